@@ -166,27 +166,3 @@ func fetchKubeconfig(ctx context.Context, values schema.Values, limit time.Durat
 		"kubernetesClientConfiguration": resource.NewProperty(access),
 	}, nil
 }
-
-func kubeconfigFunction() *provider.Function {
-	return &provider.Function{
-		Framework: true,
-		Inputs: schema.Properties{
-			"node":                schema.Req(schema.String),
-			"endpoint":            schema.Opt(schema.String),
-			"clientConfiguration": schema.Req(schema.Object).With(clientConfiguration(schema.Req)),
-			"wait":                schema.Opt(schema.Bool),
-			"timeouts":            timeouts("read"),
-		},
-		Call: func(ctx context.Context, args schema.Values) (resource.PropertyMap, error) {
-			id, out, err := fetchKubeconfig(ctx, args, timeout(args, "read"))
-			if err != nil {
-				return nil, err
-			}
-			out["id"], out["endpoint"] = schema.Text(id), schema.Text(args.Str("endpoint"))
-			if !args.Known("endpoint") {
-				out["endpoint"] = schema.Text(args.Str("node"))
-			}
-			return out, nil
-		},
-	}
-}

@@ -4,7 +4,6 @@ package talos
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/pulumi/pulumi/sdk/v3/go/common/resource"
 	"github.com/siderolabs/talos/pkg/machinery/config"
@@ -21,40 +20,20 @@ const (
 	defaultKubernetes = "1.36.0"
 )
 
-const defaultFactory = "https://factory.talos.dev"
-
-// settings are what the provider was configured with.
-type settings struct{ factory string }
-
-// Spec returns the provider.
+// Spec returns the provider, with what Oxide and its benchmark use of the official one.
 func Spec() *provider.Spec {
-	s := &settings{factory: defaultFactory}
 	return &provider.Spec{
 		Name:    "talos",
 		Version: Version,
 		Config:  schema.Properties{"imageFactoryUrl": schema.Opt(schema.String)},
-		Configure: func(_ context.Context, config schema.Values) error {
-			if url := config.Str("imageFactoryUrl"); url != "" {
-				s.factory = strings.TrimSuffix(url, "/")
-			}
-			return nil
-		},
 		Resources: map[string]*provider.Resource{
-			"talos:machine/secrets:Secrets":                       secretsResource(),
-			"talos:machine/configurationApply:ConfigurationApply": applyResource(),
-			"talos:machine/bootstrap:Bootstrap":                   bootstrapResource(),
-			"talos:cluster/kubeconfig:Kubeconfig":                 kubeconfigResource(),
-			"talos:imageFactory/schematic:Schematic":              s.schematicResource(),
+			"talos:machine/secrets:Secrets":       secretsResource(),
+			"talos:machine/bootstrap:Bootstrap":   bootstrapResource(),
+			"talos:cluster/kubeconfig:Kubeconfig": kubeconfigResource(),
 		},
 		Functions: map[string]*provider.Function{
-			"talos:machine/getConfiguration:getConfiguration":                configurationFunction(),
-			"talos:client/getConfiguration:getConfiguration":                 clientFunction(),
-			"talos:cluster/getHealth:getHealth":                              healthFunction(),
-			"talos:cluster/getKubeconfig:getKubeconfig":                      kubeconfigFunction(),
-			"talos:imageFactory/getUrls:getUrls":                             s.urlsFunction(),
-			"talos:imageFactory/getVersions:getVersions":                     s.onlineFunction(),
-			"talos:imageFactory/getExtensionsVersions:getExtensionsVersions": s.onlineFunction(),
-			"talos:imageFactory/getOverlaysVersions:getOverlaysVersions":     s.onlineFunction(),
+			"talos:machine/getConfiguration:getConfiguration": configurationFunction(),
+			"talos:client/getConfiguration:getConfiguration":  clientFunction(),
 		},
 	}
 }

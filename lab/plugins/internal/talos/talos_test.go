@@ -234,18 +234,3 @@ func TestConfigurationDemandsAnHttpsEndpoint(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-func TestUrlsNeedNoNetwork(t *testing.T) {
-	s := &settings{factory: defaultFactory}
-	out, err := s.urls(schema.Values{Map: resource.PropertyMap{
-		"platform": schema.Text("hcloud"), "schematicId": schema.Text("abc"), "talosVersion": schema.Text("1.13.9"),
-	}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	urls := out["urls"].ObjectValue()
-	if urls["installer"].StringValue() != "factory.talos.dev/hcloud-installer/abc:v1.13.9" ||
-		urls["diskImage"].StringValue() != "https://factory.talos.dev/image/abc/v1.13.9/hcloud-amd64.raw.xz" {
-		t.Errorf("urls %v", urls)
-	}
-}
