@@ -11,12 +11,12 @@ from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import later
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
-from oxide_components.facts.upgrade_steps import volumes_deadline
 from oxide_components.hetzner.ownership import stack_label
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.kubernetes.helm_release import helm_release
 from oxide_components.settings.charts import Chart, CsiAddon
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.upgrade_steps import volumes_deadline
 
 from . import csi
 from .certificate_approver import certificate_approver

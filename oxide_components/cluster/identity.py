@@ -14,22 +14,21 @@ from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import Properties, record, typed
 from oxide_components.engine.resource import Resource
 from oxide_components.facts.addressing import Ranges
-from oxide_components.facts.upgrade_steps import deadline, newer_versions
 from oxide_components.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
     DEFAULT_TALOS_VERSION,
-    UNTESTED,
     contract_of,
     gateway_api_of,
     parse,
     parse_contract,
     parse_talos,
-    skew_problems,
 )
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.image_builder import remove_snapshots
 from oxide_components.hetzner.ownership import look_after
+from oxide_components.settings.upgrade_steps import deadline, newer_versions
+from oxide_components.settings.version_skew import UNTESTED, skew_problems
 from oxide_components.talos.talosctl import client_problem
 
 from .admin_address import detect_admin_cidrs

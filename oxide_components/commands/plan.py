@@ -9,8 +9,7 @@ from textwrap import wrap
 from typing import Final
 
 from oxide_components.cluster.identity import ClusterIdentity, IdentityProps
-from oxide_components.facts.upgrade_steps import KUBERNETES_ENDS
-from oxide_components.facts.versions import parse
+from oxide_components.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.hetzner.pending_creates import SERVER
 from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.rollout.announcement import Effect

@@ -1,11 +1,9 @@
-"""Which versions of Talos, Kubernetes and Cilium fit together, and which steps lead from one to another."""
+"""Versions of Talos, Kubernetes, Cilium and the add-ons, and the tables of what runs with what."""
 
 import re
-from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
+from datetime import date
 from typing import Final, Self
-
-from oxide_components.errors import Problem
 
 DEFAULT_TALOS_VERSION: Final = "v1.14.8"
 DEFAULT_KUBERNETES_VERSION: Final = "1.36.8"
@@ -119,6 +117,31 @@ its operator is no longer built with: go.mod has had a successor of v1.3.0 since
 conformance tests of v1.3.0 (conformance/reports/v1.3.0/cilium-cilium of kubernetes-sigs/gateway-api). The definitions of v1.3.0 have all of v1.2.0.
 """
 
+KUBERNETES_ENDS: Final[dict[Minor, date]] = {
+    Minor(1, 33): date(2026, 6, 28),
+    Minor(1, 34): date(2026, 10, 27),
+    Minor(1, 35): date(2027, 2, 28),
+    Minor(1, 36): date(2027, 6, 28),
+    Minor(1, 37): date(2027, 10, 28),
+}
+"""Last day with security fixes of each Kubernetes minor.
+
+Source: content/en/releases/patch-releases.md of kubernetes/website: fourteen months after the release.
+"""
+
+KUBERNETES_RELEASES: Final = {
+    Minor(1, 33): "1.33.10",
+    Minor(1, 34): "1.34.10",
+    Minor(1, 35): "1.35.12",
+    Minor(1, 36): "1.36.8",
+    Minor(1, 37): "1.37.4",
+}
+
+CILIUM_RELEASES: Final = {Minor(1, 19): "1.19.8", Minor(1, 20): "1.20.5"}
+
+TALOS_RELEASES: Final = {Minor(1, 13): "1.13.13", Minor(1, 14): "1.14.8"}
+"""Newest releases that are known in December 2026, for advice."""
+
 MINIMUM_TALOS: Final = Minor(1, 13)
 """From this minor on, Talos can be installed without a reboot, so that the other nodes are looked at in between."""
 
@@ -168,104 +191,12 @@ def etcd_of(talos_version: str) -> Minor | None:
     return None if version is None else TALOS_ETCD.get(version.series)
 
 
-UNTESTED: Final = "rollout.untestedVersions"
-"""Setting that lets versions be one minor newer than the tables here."""
-
-_OR_UNTESTED: Final = f", or set {UNTESTED} to true"
-_UPDATE: Final = "update Oxide, or "
-"""Begins the way out for what is newer than the tables."""
-
-
-def skew_problems(
-    talos: Version | None,
-    kubernetes: Version | None,
-    cilium: Version | None,
-    *,
-    untested: bool = False,
-) -> list[Problem]:
-    """What keeps three versions from running together. None is a version that is not chosen yet.
-
-    With `untested`, they may be one minor newer than this release of Oxide was tested with. What Talos itself refuses stays refused.
-    """
-    return [
-        *_talos_problems(talos, kubernetes, untested=untested),
-        *_cilium_problems(talos, kubernetes, cilium, untested=untested),
-    ]
-
-
-def _talos_problems(
-    talos: Version | None, kubernetes: Version | None, *, untested: bool
-) -> Iterator[Problem]:
-    if talos is None:
-        return
-    known = {minor: takes for minor, takes in TALOS_KUBERNETES.items() if minor >= MINIMUM_TALOS}
-    if talos.series < MINIMUM_TALOS:
-        reason = f"is older than Talos {MINIMUM_TALOS}, the first that Oxide can upgrade safely"
-        yield Problem("talosVersion", f"v{talos}", reason, f"use a release of {_listed(known)}")
-    elif talos.series not in known:
-        yield from _unknown("talosVersion", f"v{talos}", talos.series, known, untested=untested)
-    elif kubernetes and kubernetes.series not in known[talos.series]:
-        takes = span_text(known[talos.series])
-        reason = f"does not run on Talos v{talos}, which takes Kubernetes {takes}"
-        fix = f"use Kubernetes {takes}"
-        if kubernetes.series > max(minor for taken in known.values() for minor in taken):
-            fix = _UPDATE + fix
-        if fitting := [one for one, taken in known.items() if kubernetes.series in taken]:
-            fix += f", or set talosVersion to a release of {_listed(fitting)}"
-        yield Problem("kubernetesVersion", str(kubernetes), reason, fix)
-
-
-def _cilium_problems(
-    talos: Version | None, kubernetes: Version | None, cilium: Version | None, *, untested: bool
-) -> Iterator[Problem]:
-    if cilium is None:
-        return
-    key, takes = "cilium.version", CILIUM_KUBERNETES.get(cilium.series)
-    if takes is None:
-        yield from _unknown(key, str(cilium), cilium.series, CILIUM_KUBERNETES, untested=untested)
-    elif kubernetes and kubernetes.series not in takes:
-        is_next = kubernetes.series == takes[-1].successor
-        if not (untested and is_next):
-            reason = (
-                f"is tested with Kubernetes {span_text(takes)} and not with {kubernetes.series}"
-            )
-            fix = _cilium_fix(talos, kubernetes.series) + _OR_UNTESTED * is_next
-            yield Problem(key, str(cilium), reason, fix)
-
-
-def _unknown(
-    key: str, value: str, series: Minor, known: Collection[Minor], *, untested: bool
-) -> Iterator[Problem]:
-    """Reports a minor that is in no table, unless it is the next one and allowed untested."""
-    is_next = series == max(known).successor
-    if not (untested and is_next):
-        reason = "is a minor that this release of Oxide does not know"
-        fix = _UPDATE * (series > max(known)) + f"use one of {_listed(known)}"
-        yield Problem(key, value, reason, fix + _OR_UNTESTED * is_next)
-
-
 def gateway_api_of(cilium: str) -> str:
     """Version of the Gateway API for a Cilium version; a minor that is not known yet gets the newest."""
     newest = CILIUM_GATEWAY_API[max(CILIUM_GATEWAY_API)]
     return CILIUM_GATEWAY_API.get(version_of(cilium).series, newest)
 
 
-def _listed(minors: Iterable[Minor]) -> str:
-    return ", ".join(map(str, minors))
-
-
 def span_text(minors: tuple[Minor, ...]) -> str:
     """First and last of some minors, as people write them."""
     return f"{minors[0]} to {minors[-1]}"
-
-
-def _cilium_fix(talos: Version | None, kubernetes: Minor) -> str:
-    fitting = [minor for minor, takes in CILIUM_KUBERNETES.items() if kubernetes in takes]
-    if not fitting:
-        tested = {minor for takes in CILIUM_KUBERNETES.values() for minor in takes}
-        # What Talos does not run either is no way out.
-        both = sorted(tested & {*TALOS_KUBERNETES.get(talos.series, tested)} if talos else tested)
-        return _UPDATE * (kubernetes > max(tested)) + f"use Kubernetes {span_text(tuple(both))}"
-    if version_of(DEFAULT_CILIUM_VERSION).series in fitting:
-        return f"set cilium.version to {DEFAULT_CILIUM_VERSION}"
-    return f"set cilium.version to a release of {_listed(fitting)}"

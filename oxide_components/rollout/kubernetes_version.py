@@ -10,15 +10,15 @@ from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import NODE_GROUP_LABEL
-from oxide_components.facts.upgrade_steps import (
-    kubernetes_step_problem,
-    order_problem,
-    talosctl_problem,
-)
 from oxide_components.facts.versions import parse
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.settings.upgrade_steps import (
+    kubernetes_step_problem,
+    order_problem,
+    talosctl_problem,
+)
 
 from . import etcd_snapshot
 from .announcement import Effect, announce

@@ -11,12 +11,12 @@ from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import is_known, later, record, written
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.facts.upgrade_steps import talos_step_problem
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.attachment import Lacking, give_back
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.node_info import NodeInfo
+from oxide_components.settings.upgrade_steps import talos_step_problem
 
 from . import server_type, talos_upgrade
 from .announcement import Effect, announce

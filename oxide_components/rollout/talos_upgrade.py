@@ -8,11 +8,11 @@ from oxide_components import go_yaml
 from oxide_components.engine.progress import wait_until
 from oxide_components.errors import OxideError, set_command
 from oxide_components.facts.image_factory import installer_image
-from oxide_components.facts.upgrade_steps import talos_with_etcd, talosctl_problem
 from oxide_components.facts.versions import etcd_of
 from oxide_components.kubernetes.api import ApiUnavailableError
 from oxide_components.kubernetes.cordon import back_on_failure
 from oxide_components.nodes.waiting import wait_for
+from oxide_components.settings.upgrade_steps import talos_with_etcd, talosctl_problem
 from oxide_components.talos import etcd
 from oxide_components.talos.machine_config import MASK_SIZE_FLAG, OLD_MASK_SIZE_FLAG
 from oxide_components.talos.node_api import is_lost

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Final, Literal
 
-from oxide_components.facts import kubernetes_labels, spellings, upgrade_steps, versions
+from oxide_components.facts import kubernetes_labels, spellings, versions
 from oxide_components.facts.cron import cron_schedule
 from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK, ZONES
 from oxide_components.facts.naming import is_dns_label
@@ -47,15 +47,11 @@ LoadBalancerType = Annotated[
         "use lb11, lb21 or lb31",
     ),
 ]
-TalosVersion = Annotated[
-    str, *_version(versions.DEFAULT_TALOS_VERSION, upgrade_steps.TALOS_RELEASES)
-]
+TalosVersion = Annotated[str, *_version(versions.DEFAULT_TALOS_VERSION, versions.TALOS_RELEASES)]
 KubernetesVersion = Annotated[
-    str, *_version(versions.DEFAULT_KUBERNETES_VERSION, upgrade_steps.KUBERNETES_RELEASES)
+    str, *_version(versions.DEFAULT_KUBERNETES_VERSION, versions.KUBERNETES_RELEASES)
 ]
-CiliumVersion = Annotated[
-    str, *_version(versions.DEFAULT_CILIUM_VERSION, upgrade_steps.CILIUM_RELEASES)
-]
+CiliumVersion = Annotated[str, *_version(versions.DEFAULT_CILIUM_VERSION, versions.CILIUM_RELEASES)]
 _CHARTS: Final = (
     versions.HCLOUD_CSI_CHART_VERSION,
     versions.HCLOUD_CCM_CHART_VERSION,

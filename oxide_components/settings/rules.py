@@ -19,8 +19,10 @@ from .groups import patches, server_names
 from .limits import limit_problems
 from .machine_config_patches import user_patch_problems
 from .placement import location_problems, placement_problems, quorum_warning
+from .ranges import range_problems, range_warnings
 from .schema import BackupSettings, Settings, TalosSettings
 from .unread import check, known
+from .version_skew import skew_problems
 from .worker_pools import pool_problems
 
 
@@ -94,15 +96,15 @@ def _range_problems(settings: Settings) -> Iterator[Problem]:
     control_planes, workers = known(
         lambda: (settings.control_planes, settings.most_workers), (0, 0)
     )
-    yield from plan.problems(control_planes=control_planes, workers=workers)
-    for warning in plan.warnings(control_planes=control_planes, workers=workers):
+    yield from range_problems(plan, control_planes=control_planes, workers=workers)
+    for warning in range_warnings(plan, control_planes=control_planes, workers=workers):
         yield replace(warning, level=WARNING)
 
 
 @check
 def _version_problems(settings: Settings) -> Iterator[Problem]:
     """Versions that do not fit together. The identity fills in those that are not set, and checks them all."""
-    yield from versions.skew_problems(
+    yield from skew_problems(
         versions.parse_talos(settings.talos_version),
         versions.parse(settings.kubernetes_version),
         versions.parse(settings.cilium.version),

@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from oxide_components.facts.addressing import AddressPlan
+from oxide_components.settings.ranges import range_problems, range_warnings
 
 
 def plan(**ranges: Any) -> AddressPlan:
@@ -77,7 +78,7 @@ def test_the_documented_addresses() -> None:
     assert default.worker_capacity == 254
     assert default.pod_node_capacity == 32
     assert default.pods_per_node == 126
-    assert default.problems(control_planes=9, workers=23) == []
+    assert range_problems(default, control_planes=9, workers=23) == []
 
 
 @pytest.mark.parametrize(
@@ -87,8 +88,8 @@ def test_pod_room_is_warned_of_from_half_and_refused_beyond(
     workers: int, problems: int, warnings: int
 ) -> None:
     default = plan()
-    assert len(default.problems(control_planes=3, workers=workers)) == problems
-    assert len(default.warnings(control_planes=3, workers=workers)) == warnings
+    assert len(range_problems(default, control_planes=3, workers=workers)) == problems
+    assert len(range_warnings(default, control_planes=3, workers=workers)) == warnings
 
 
 def test_the_gateway_takes_an_address_from_the_subnet_it_falls_into() -> None:
@@ -105,14 +106,14 @@ def test_control_planes_count_from_one(index: int) -> None:
 def test_disjoint_ranges_have_no_problem(
     plan: AddressPlan, control_planes: int, workers: int
 ) -> None:
-    assert plan.problems(control_planes=control_planes, workers=workers) == []
+    assert range_problems(plan, control_planes=control_planes, workers=workers) == []
 
 
 @given(plans(), st.integers(1, 9), st.integers(0, 100))
 def test_a_plan_without_problems_keeps_every_promise(
     plan: AddressPlan, control_planes: int, workers: int
 ) -> None:
-    if plan.problems(control_planes=control_planes, workers=workers):
+    if range_problems(plan, control_planes=control_planes, workers=workers):
         return
     fixed = plan.control_plane_addresses(control_planes)
     assert len({*fixed, plan.gateway, plan.load_balancer_address}) == control_planes + 2
@@ -132,7 +133,8 @@ def test_a_plan_without_problems_keeps_every_promise(
 @given(plans(), st.integers(1, 9), st.integers(0, 100))
 def test_overlaps_are_always_reported(plan: AddressPlan, control_planes: int, workers: int) -> None:
     reported = {
-        (p.setting, p.value) for p in plan.problems(control_planes=control_planes, workers=workers)
+        (p.setting, p.value)
+        for p in range_problems(plan, control_planes=control_planes, workers=workers)
     }
     if plan.pods.overlaps(plan.services):
         assert ("serviceCidr", str(plan.services)) in reported
@@ -146,8 +148,10 @@ def test_overlaps_are_always_reported(plan: AddressPlan, control_planes: int, wo
 def test_a_smaller_cluster_never_has_more_problems(
     plan: AddressPlan, control_planes: int, workers: int
 ) -> None:
-    larger = {p.setting for p in plan.problems(control_planes=control_planes, workers=workers)}
-    smaller = {p.setting for p in plan.problems(control_planes=1, workers=0)}
+    larger = {
+        p.setting for p in range_problems(plan, control_planes=control_planes, workers=workers)
+    }
+    smaller = {p.setting for p in range_problems(plan, control_planes=1, workers=0)}
     assert smaller <= larger
 
 
@@ -160,7 +164,7 @@ def test_control_plane_addresses_follow_each_other(subnet: IPv4Network, count: i
 
 @given(plans())
 def test_problems_and_warnings_are_complete_sentences(plan: AddressPlan) -> None:
-    found = plan.problems(control_planes=3, workers=10) + plan.warnings(
-        control_planes=3, workers=10
+    found = range_problems(plan, control_planes=3, workers=10) + range_warnings(
+        plan, control_planes=3, workers=10
     )
     assert all(p.setting and p.value and p.reason and p.fix for p in found)

@@ -16,6 +16,7 @@ from oxide_components.errors import ConfigError
 from oxide_components.settings.addons import POD_ROUTES
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
+from oxide_components.settings.ranges import range_problems
 from oxide_components.settings.schema import SETTINGS_BY_KEY, MetadataAccess, Taint
 
 from .stack_values import pool, raw
@@ -355,7 +356,7 @@ def test_native_routing_takes_a_pod_range_inside_the_network() -> None:
     )
     assert config.cilium.routing_mode == "native"
     assert config.pod_cidr.subnet_of(config.network.cidr)
-    assert config.address_plan.problems(control_planes=3, workers=2) == []
+    assert range_problems(config.address_plan, control_planes=3, workers=2) == []
 
 
 def test_metadata_access_names_namespaces_and_labels() -> None:

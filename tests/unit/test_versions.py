@@ -11,10 +11,27 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.facts.upgrade_steps import (
+from oxide_components.facts.versions import (
+    CILIUM_KUBERNETES,
     CILIUM_RELEASES,
+    CLUSTER_AUTOSCALER_IMAGE,
+    DEFAULT_CILIUM_VERSION,
+    DEFAULT_KUBERNETES_VERSION,
+    DEFAULT_TALOS_VERSION,
     KUBERNETES_RELEASES,
+    MINIMUM_TALOS,
+    TALOS_ETCD,
+    TALOS_KUBERNETES,
     TALOS_RELEASES,
+    Minor,
+    Version,
+    contract_of,
+    etcd_of,
+    parse,
+    parse_contract,
+    parse_talos,
+)
+from oxide_components.settings.upgrade_steps import (
     deadline,
     is_accepted,
     kubernetes_step_problem,
@@ -26,24 +43,7 @@ from oxide_components.facts.upgrade_steps import (
     talosctl_problem,
     volumes_deadline,
 )
-from oxide_components.facts.versions import (
-    CILIUM_KUBERNETES,
-    CLUSTER_AUTOSCALER_IMAGE,
-    DEFAULT_CILIUM_VERSION,
-    DEFAULT_KUBERNETES_VERSION,
-    DEFAULT_TALOS_VERSION,
-    MINIMUM_TALOS,
-    TALOS_ETCD,
-    TALOS_KUBERNETES,
-    Minor,
-    Version,
-    contract_of,
-    etcd_of,
-    parse,
-    parse_contract,
-    parse_talos,
-    skew_problems,
-)
+from oxide_components.settings.version_skew import skew_problems
 
 RECORDED: dict[str, Any] = json.loads(
     (Path(__file__).parents[1] / "golden" / "talos-compatibility.json").read_text()

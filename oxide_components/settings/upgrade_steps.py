@@ -6,9 +6,20 @@ from itertools import product
 from typing import Final
 
 from oxide_components.errors import set_command
+from oxide_components.facts import versions
+from oxide_components.facts.versions import (
+    CILIUM_RELEASES,
+    KUBERNETES_ENDS,
+    KUBERNETES_RELEASES,
+    TALOS_RELEASES,
+    Minor,
+    Version,
+    parse,
+    span_text,
+    version_of,
+)
 
-from . import versions
-from .versions import Minor, Version, parse, span_text, version_of
+from .version_skew import skew_problems
 
 TALOSCTL_PAGE: Final = "https://www.talos.dev/latest/talos-guides/install/talosctl/"
 
@@ -19,31 +30,6 @@ _READY_FOR_ETCD: Final[dict[Minor, Version]] = {Minor(3, 7): Version(1, 13, 1)}
 
 etcd 3.7 wants members of 3.6.11 or newer (upgrade_3_7.md of etcd-io/website). Talos 1.13.0 has 3.6.9, 1.13.1 has 3.6.11.
 """
-
-KUBERNETES_ENDS: Final[dict[Minor, date]] = {
-    Minor(1, 33): date(2026, 6, 28),
-    Minor(1, 34): date(2026, 10, 27),
-    Minor(1, 35): date(2027, 2, 28),
-    Minor(1, 36): date(2027, 6, 28),
-    Minor(1, 37): date(2027, 10, 28),
-}
-"""Last day with security fixes of each Kubernetes minor.
-
-Source: content/en/releases/patch-releases.md of kubernetes/website: fourteen months after the release.
-"""
-
-KUBERNETES_RELEASES: Final = {
-    Minor(1, 33): "1.33.10",
-    Minor(1, 34): "1.34.10",
-    Minor(1, 35): "1.35.12",
-    Minor(1, 36): "1.36.8",
-    Minor(1, 37): "1.37.4",
-}
-
-CILIUM_RELEASES: Final = {Minor(1, 19): "1.19.8", Minor(1, 20): "1.20.5"}
-
-TALOS_RELEASES: Final = {Minor(1, 13): "1.13.13", Minor(1, 14): "1.14.8"}
-"""Newest releases that are known in December 2026, for advice."""
 
 _Versions = tuple[str, ...]
 """Versions of Talos, Cilium and Kubernetes, in the order in which they change."""
@@ -182,7 +168,7 @@ def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) 
         talos_step_problem(before[0], talos)
         or kubernetes_step_problem(before[2], kubernetes)
         or order_problem(before[2], talos, cilium)
-        or versions.skew_problems(
+        or skew_problems(
             versions.parse_talos(talos), parse(kubernetes), parse(cilium), untested=untested
         )
     )
