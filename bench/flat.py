@@ -15,7 +15,6 @@ import pulumi_hcloud as hcloud
 import pulumi_kubernetes as kubernetes
 import pulumiverse_talos as talos
 
-from oxide_components.addons.cilium_values import cilium_values
 from oxide_components.addons.metadata_policy import metadata_rules
 from oxide_components.facts import naming
 from oxide_components.facts.firewall_rules import Rule, rules_for
@@ -27,6 +26,7 @@ from oxide_components.facts.versions import (
 )
 from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
 from oxide_components.settings.charts import CiliumModes
+from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema import SETTINGS_BY_KEY
 from oxide_components.talos.machine_config import (

@@ -1,7 +1,6 @@
 """What `oxide_components` exports."""
 
 from .addons.cilium import CiliumRelease, CiliumReleaseArgs
-from .addons.cilium_values import cilium_values
 from .cluster.component import Cluster
 from .cluster.identity import ClusterIdentity, ClusterIdentityArgs
 from .cluster.program import load_config
@@ -38,6 +37,7 @@ from .nodes.join import JoinArgs
 from .nodes.node_info import NodeInfo, RosterNode
 from .nodes.workers import TaintArgs, WorkerPoolArgs
 from .settings.charts import CiliumModes
+from .settings.cilium_values import cilium_values
 from .settings.cluster_config import ClusterConfig
 from .settings.schema import ExtraRule
 from .talos.machine_secrets import TalosSecrets, TalosSecretsArgs

@@ -13,9 +13,9 @@ from oxide_components.facts import naming
 from oxide_components.facts.versions import gateway_api_of
 from oxide_components.kubernetes.definitions import once_defined
 from oxide_components.kubernetes.helm_release import RELEASE_TIMEOUT, helm_release
+from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.cluster_config import ClusterConfig
 
-from .cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from .gateway_api import GatewayApi, GatewayApiProps, digest
 from .metadata_policy import metadata_rules
 from .objects import options_after

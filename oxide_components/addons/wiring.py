@@ -15,12 +15,12 @@ from oxide_components.hetzner.ownership import stack_label
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.kubernetes.helm_release import helm_release
 from oxide_components.settings.charts import Chart, CsiAddon
+from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.upgrade_steps import volumes_deadline
 
 from . import csi
 from .certificate_approver import certificate_approver
-from .cilium_values import merge
 from .cloud_cleanup import CloudCleanup, CloudCleanupProps
 from .cloud_controller import cloud_controller_values
 from .cloud_nodes import CloudNodes, CloudNodesProps

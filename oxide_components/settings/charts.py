@@ -7,8 +7,8 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 from oxide_components.facts import versions
 from oxide_components.facts.spellings import chosen
 
-from .declaration import Form
-from .kinds import ChartVersion, Path
+from .declaration import BOOL_OR_MAPPING, Between, Form
+from .kinds import ChartVersion, CiliumVersion, Path, Seconds
 from .unread import Part
 
 _HCLOUD_CHARTS: Final = "https://charts.hetzner.cloud"
@@ -108,3 +108,33 @@ class MetricsServer(Chart):
     official = "https://kubernetes-sigs.github.io/metrics-server/"
     version: ChartVersion = versions.METRICS_SERVER_CHART_VERSION
     chart: Path = "metrics-server"
+
+
+@dataclass(frozen=True, kw_only=True)
+class CiliumSettings(CiliumModes, Chart):
+    """The cluster's network: Cilium's chart, and what it does beyond connecting pods."""
+
+    official = "https://helm.cilium.io"
+    version: CiliumVersion = ""
+    """Version of the chart, without `v`. Default: the one that the cluster has. A change restarts Cilium."""
+    values: Mapping[str, Any] = field(default_factory=dict)
+    """Helm values, merged over Oxide's mapping by mapping; lists are replaced whole. A change restarts Cilium."""
+    chart: Path = "cilium"
+    timeout: Seconds = 900
+    """Seconds that Helm may wait for Cilium's pods."""
+    ipsec_key_id: Annotated[int, Between(1, MAX_IPSEC_KEY_ID)] = 1
+    """Number of the IPsec key, 1 to 15. A new number creates a new key (docs/operations.md)."""
+    gateway_api_manifest: Path | None = None
+    """File with these definitions, or its address followed by `#sha256=` and its checksum, where the official ones cannot be reached."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Addons(Part):
+    """What the cluster has besides Cilium. None means off."""
+
+    cloud_controller: Annotated[CloudController | None, BOOL_OR_MAPPING] = None
+    """Hetzner's cloud controller manager: provider ids and public addresses of nodes, load balancers of Services, pod routes for native routing."""
+    csi: Annotated[CsiAddon | None, BOOL_OR_MAPPING] = None
+    """Hetzner's CSI driver: volumes for claims."""
+    metrics_server: Annotated[MetricsServer | None, BOOL_OR_MAPPING] = None
+    """metrics-server, for `kubectl top` and the autoscaling of pods, with an approver for the kubelets' certificates."""

@@ -4,10 +4,9 @@ The reader follows the annotations. `python -m tests.settings_reference` writes 
 docs/configuration.md from them, and a test tells when that is due. In a stack a name is written in camelCase.
 """
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 from oxide_components.facts.addressing import AddressPlan
 from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
@@ -15,8 +14,9 @@ from oxide_components.facts.hetzner_limits import Architecture, server_type_arch
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 
 from . import kinds
-from .charts import MAX_IPSEC_KEY_ID, Chart, CiliumModes, CloudController, CsiAddon, MetricsServer
-from .declaration import BOOL_OR_MAPPING, MAY_BE_EMPTY, NEVER_SHOWN, SECRET, Between, settings_of
+from .charts import Addons as Addons
+from .charts import CiliumSettings as CiliumSettings
+from .declaration import MAY_BE_EMPTY, NEVER_SHOWN, SECRET, Between, settings_of
 from .entries import ExtraRule as ExtraRule
 from .entries import MetadataAccess as MetadataAccess
 from .entries import Taint as Taint
@@ -53,18 +53,6 @@ class SnapshotBucket(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Addons(Part):
-    """What the cluster has besides Cilium. None means off."""
-
-    cloud_controller: Annotated[CloudController | None, BOOL_OR_MAPPING] = None
-    """Hetzner's cloud controller manager: provider ids and public addresses of nodes, load balancers of Services, pod routes for native routing."""
-    csi: Annotated[CsiAddon | None, BOOL_OR_MAPPING] = None
-    """Hetzner's CSI driver: volumes for claims."""
-    metrics_server: Annotated[MetricsServer | None, BOOL_OR_MAPPING] = None
-    """metrics-server, for `kubectl top` and the autoscaling of pods, with an approver for the kubelets' certificates."""
-
-
-@dataclass(frozen=True, kw_only=True)
 class NetworkSettings(Part):
     """Addresses of the nodes, and how they reach each other and the world."""
 
@@ -94,24 +82,6 @@ class NetworkSettings(Part):
     @property
     def public_workers(self) -> bool:
         return self.public_nodes == "all"
-
-
-@dataclass(frozen=True, kw_only=True)
-class CiliumSettings(CiliumModes, Chart):
-    """The cluster's network: Cilium's chart, and what it does beyond connecting pods."""
-
-    official = "https://helm.cilium.io"
-    version: kinds.CiliumVersion = ""
-    """Version of the chart, without `v`. Default: the one that the cluster has. A change restarts Cilium."""
-    values: Mapping[str, Any] = field(default_factory=dict)
-    """Helm values, merged over Oxide's mapping by mapping; lists are replaced whole. A change restarts Cilium."""
-    chart: kinds.Path = "cilium"
-    timeout: kinds.Seconds = 900
-    """Seconds that Helm may wait for Cilium's pods."""
-    ipsec_key_id: Annotated[int, Between(1, MAX_IPSEC_KEY_ID)] = 1
-    """Number of the IPsec key, 1 to 15. A new number creates a new key (docs/operations.md)."""
-    gateway_api_manifest: kinds.Path | None = None
-    """File with these definitions, or its address followed by `#sha256=` and its checksum, where the official ones cannot be reached."""
 
 
 @dataclass(frozen=True, kw_only=True)

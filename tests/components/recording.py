@@ -16,7 +16,7 @@ import pulumi
 from pulumi.runtime import mocks, rpc, test
 
 from oxide_components import go_yaml
-from oxide_components.addons.cilium_values import merge
+from oxide_components.settings.cilium_values import merge
 
 CERTIFICATE = {"cert": "Y2VydA==", "key": "c2VjcmV0LWtleQ=="}
 

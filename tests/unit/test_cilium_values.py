@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from oxide_components.addons.cilium_values import cilium_values, merge
 from oxide_components.facts import ports
 from oxide_components.settings.charts import CiliumModes
+from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.helm_values import contradictions, weaknesses
 
 
