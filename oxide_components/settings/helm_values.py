@@ -10,10 +10,10 @@ from typing import Any, Final, NamedTuple
 from oxide_components.errors import Problem, show
 from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.facts.naming import LABEL_CLUSTER
-from oxide_components.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
 
 from .charts import CiliumModes
-from .paths import as_text, find
+from .cilium_values import cilium_values
+from .paths import as_text, find, value_at
 
 
 class _Harm(NamedTuple):
@@ -39,38 +39,41 @@ _BLIND: Final = (
 )
 
 _WIRED: Final = {
-    "k8sServiceHost": _Harm(
-        _is_not(KUBEPRISM_HOST), f"would take Cilium away from KubePrism at {KUBEPRISM_HOST}"
-    ),
-    "k8sServicePort": _Harm(
-        _is_not(KUBEPRISM_PORT), f"would take Cilium away from KubePrism on port {KUBEPRISM_PORT}"
-    ),
-    "kubeProxyReplacement": _Harm(
-        _is_not(True),
-        "would leave the cluster without a service proxy, because Talos runs no kube-proxy here",
-    ),
+    "k8sServiceHost": "would take Cilium away from KubePrism at {}",
+    "k8sServicePort": "would take Cilium away from KubePrism on port {}",
+    "kubeProxyReplacement": "would leave the cluster without a service proxy, because Talos runs no kube-proxy here",
+    "autoDirectNodeRoutes": "fails at Hetzner, where nodes reach each other through a gateway",
+    "cgroup.autoMount.enabled": "fails on Talos, which mounts cgroups itself",
+    "rollOutCiliumPods": "would leave running agents with the configuration that they have started with",
+}
+"""Values of Cilium's chart that have to stay as Oxide sets them, and what a different one does."""
+
+_DECIDED: Final = {
+    "routingMode": ("routingMode",),
+    "encryption": ("encryption.enabled", "encryption.type"),
+    "hubble": ("hubble.enabled", "hubble.relay.enabled", "hubble.ui.enabled"),
+    "gatewayApi": ("gatewayAPI.enabled",),
+    "egressGateway": ("egressGateway.enabled",),
+    "bandwidthManager": ("bandwidthManager.enabled",),
+    "nodeIpam": ("nodeIPAM.enabled",),
+}
+"""More of them, by the setting that decides them."""
+
+_UNFIT: Final = {
     "ipam.mode": _Harm(
         lambda value: value != "kubernetes",
         "would ignore the pod ranges that Kubernetes gives to nodes",
         "remove it; podCidr and network.nodeCidrMaskSize decide the ranges",
     ),
-    "autoDirectNodeRoutes": _Harm(
-        _is(True), "fails at Hetzner, where nodes reach each other through a gateway"
-    ),
-    "cgroup.autoMount.enabled": _Harm(_is(True), "fails on Talos, which mounts cgroups itself"),
     "ipv6.enabled": _Harm(_is(True), "needs IPv6 pod ranges, and podCidr is IPv4"),
     "ipv4.enabled": _Harm(_is_not(True), "leaves pods without addresses, because podCidr is IPv4"),
-    "rollOutCiliumPods": _Harm(
-        _is_not(True),
-        "would leave running agents with the configuration that they have started with",
-    ),
     "securityContext.capabilities.ciliumAgent": _Harm(
         lambda value: "SYS_MODULE" in str(value),
         "asks for SYS_MODULE, which Talos grants to no container",
         "leave SYS_MODULE out",
     ),
 }
-"""Values of Cilium's chart on which the cluster hangs."""
+"""Values that do not fit the ranges of the cluster, or Talos."""
 
 _AGENT_OPTIONS: Final = {
     "policy-audit-mode": _Harm(_is("true", ""), _UNENFORCED),
@@ -147,7 +150,7 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
             first, rest = key.split(".", 1)
             reason = "has a dot in its name, and Helm values are nested"
             yield Problem(key, show(values[key]), reason, f"write {first}: with {rest} below it")
-    for path, harm in {**_WIRED, **_decided(modes)}.items():
+    for path, harm in (*_locked(modes), *_UNFIT.items()):
         found = find(values, path)
         # One value may stand in place of several.
         if found is None or found[0] in told:
@@ -164,24 +167,18 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
         yield Problem(at, show(value), reason, harm.fix)
 
 
-def _decided(modes: CiliumModes) -> dict[str, _Harm]:
-    wanted = {
-        "routingMode": ("routingMode", modes.routing_mode),
-        "encryption.enabled": ("encryption", modes.encryption != "none"),
-        "encryption.type": ("encryption", modes.encryption),
-        "hubble.enabled": ("hubble", modes.hubble != "off"),
-        "hubble.relay.enabled": ("hubble", modes.hubble in ("relay", "ui")),
-        "hubble.ui.enabled": ("hubble", modes.hubble == "ui"),
-        "gatewayAPI.enabled": ("gatewayApi", modes.gateway_api),
-        "egressGateway.enabled": ("egressGateway", modes.egress_gateway),
-        "bandwidthManager.enabled": ("bandwidthManager", modes.bandwidth_manager),
-        "nodeIPAM.enabled": ("nodeIpam", modes.node_ipam),
-    }
-    found = {}
-    for path, (key, value) in wanted.items():
+def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
+    """Paths at which every value but Oxide's own does harm. The size and the ranges of a cluster decide none of them."""
+    own = cilium_values(
+        control_plane_count=1, worker_count=0, network_cidr="", pod_cidr="", modes=modes
+    )
+    for path, reason in _WIRED.items():
+        value = value_at(own, path)
+        yield path, _Harm(_is_not(value), reason.format(value))
+    for key, paths in _DECIDED.items():
         reason = f"contradicts cilium.{key}, which also sees to what that needs"
-        found[path] = _Harm(_is_not(value), reason, f"remove it and set cilium.{key}")
-    return found
+        fix = f"remove it and set cilium.{key}"
+        yield from ((path, _Harm(_is_not(value_at(own, path)), reason, fix)) for path in paths)
 
 
 def user_weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from oxide_components.settings.machine_config_patches import OWNED_PATHS
 from oxide_components.talos.machine_config import (
     ClusterFacts,
     NodeFacts,
@@ -143,3 +144,33 @@ def test_the_cloud_provider_and_the_serving_certificates_are_settings_of_every_n
         assert documents[0]["cluster"]["externalCloudProvider"] == {"enabled": True}
         kubelet = documents[0]["machine"]["kubelet"]
         assert kubelet["extraArgs"] == {"rotate-server-certificates": "true"}
+
+
+def test_a_key_that_oxide_sets_is_refused_in_patches_unless_it_is_listed_here() -> None:
+    def unowned(values: dict, above: str = "") -> set[str]:
+        found = set()
+        for key, value in values.items():
+            if (path := above + key) not in OWNED_PATHS:
+                found |= unowned(value, f"{path}.") if isinstance(value, dict) else {path}
+        return found
+
+    cluster = ClusterFacts(
+        **CLUSTER, external_cloud_provider=True, kubelet_serving_certificates=True
+    )
+    control_plane = control_plane_documents(cluster, CONTROL_PLANE)[0]
+    worker = worker_documents(cluster, replace(WORKER, labels={}, annotations={}))[0]
+
+    assert unowned(control_plane) | unowned(worker) == {
+        # A patch adds to these lists.
+        "machine.certSANs",
+        "cluster.apiServer.certSANs",
+        "machine.kubelet.extraConfig.registerWithTaints",
+        # These have checks of their own.
+        "machine.features.hostDNS.forwardKubeDNSToHost",
+        "machine.nodeLabels.oxide/pool",
+        "cluster.allowSchedulingOnControlPlanes",
+        # Users may run their own resolver, cloud controller or approver.
+        "machine.features.hostDNS.enabled",
+        "cluster.externalCloudProvider.enabled",
+        "machine.kubelet.extraArgs.rotate-server-certificates",
+    }
