@@ -19,14 +19,13 @@ from oxide_components.nodes.cluster_args import ClusterArgs
 from oxide_components.nodes.control_plane import ControlPlane
 from oxide_components.nodes.control_plane_args import ControlPlaneArgs
 from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.workers import PlannedPool, planned_workers
+from oxide_components.nodes.workers import PlannedPool
 from oxide_components.rollout.inputs import Rollout
 from oxide_components.rollout.node import WantedSystem
 from oxide_components.rollout.stored_snapshot import snapshot_file
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.exposure import NO_LOAD_BALANCER, PUBLIC
-from oxide_components.settings.schema import WorkerPoolConfig
 from oxide_components.talos.machine_config import etcd_backup_patch
 from oxide_components.talos.machine_secrets import TalosSecrets
 
@@ -212,6 +211,7 @@ def control_plane(
     network: Network,
     firewalls: Sequence[Firewall],
     balancers: Sequence[ApiLoadBalancer],
+    pools: Sequence[PlannedPool],
 ) -> ControlPlaneArgs:
     """The control planes, and all workers that are wanted: the roster lets the others leave."""
     return ControlPlaneArgs(
@@ -231,11 +231,7 @@ def control_plane(
             *([etcd_backup_patch(NAMESPACE)] if config.backup.schedule else []),
             *config.patches_of(),
         ],
-        workers=[
-            worker
-            for pool in config.pools
-            for worker in planned_workers(config.cluster_name, pool, config.location)
-        ],
+        workers=[worker for pool in pools for worker in pool.nodes],
         autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
         drain_timeout=config.rollout.drain_timeout,
         restore_from=with_run_error(snapshot_file)(config.backup),
@@ -244,16 +240,14 @@ def control_plane(
     )
 
 
-def worker_pool(
-    config: ClusterConfig, pool: WorkerPoolConfig, join: JoinArgs, roster: pulumi.Resource
-) -> PlannedPool:
-    """One of the cluster's own pools."""
-    return PlannedPool(
-        join=join,
-        pool=pool.but(config_patches=config.patches_of(pool)),
-        rdns=config.network.rdns if config.network.public_workers else None,
-        roster=roster,
-    )
+def worker_pools(config: ClusterConfig, join: JoinArgs) -> list[PlannedPool]:
+    """The cluster's own pools that have fixed nodes."""
+    rdns = config.network.rdns if config.network.public_workers else None
+    return [
+        PlannedPool(join=join, pool=pool.but(config_patches=config.patches_of(pool)), rdns=rdns)
+        for pool in config.pools
+        if pool.size
+    ]
 
 
 def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:

@@ -1,6 +1,7 @@
 """The component of a whole cluster: which part gets what, and what waits for what."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pulumi
@@ -139,6 +140,7 @@ class Cluster(pulumi.ComponentResource):
         )
         facts = arguments.facts(config, identity, secrets)
         join = arguments.join(config, facts, network, firewalls, images)
+        plans = arguments.worker_pools(config, join)
 
         # An operator whose address has changed is let in before anything needs the cluster.
         own = scope.options(depends_on=[network.last, *firewalls])
@@ -146,19 +148,20 @@ class Cluster(pulumi.ComponentResource):
         # Its roster lists the workers too, and lets removed nodes leave.
         control_plane = ControlPlane(
             scope.name(naming.CONTROL_PLANE_POOL),
-            arguments.control_plane(config, facts, images, secrets, network, firewalls, balancers),
+            arguments.control_plane(
+                config, facts, images, secrets, network, firewalls, balancers, plans
+            ),
             scope.options(depends_on=[identity]),
             protect=protect,
             after=[cleanup],
         )
         pools = [
             WorkerPool(
-                scope.name(pool.name),
-                arguments.worker_pool(config, pool, join, control_plane.roster),
+                scope.name(plan.pool.name),
+                replace(plan, roster=control_plane.roster),
                 scope.options(depends_on=[identity]),
             )
-            for pool in config.pools
-            if pool.size
+            for plan in plans
         ]
         self.nodes = [*control_plane.nodes, *(node for pool in pools for node in pool.nodes)]
 

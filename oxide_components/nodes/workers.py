@@ -58,23 +58,7 @@ class WorkerPoolArgs(TypedDict):
     config_patches: NotRequired[Sequence[str]]
     """Strategic merge patches for this pool, as YAML. Default: none."""
     generation: NotRequired[int]
-    """Another number makes other servers under other names, and the old ones go. Default: 1."""
-
-
-def planned_workers(
-    cluster: pulumi.Input[str], pool: WorkerPoolConfig, location: pulumi.Input[str]
-) -> list[PlannedNode]:
-    """The workers of a pool, in index order; `location` is for a pool that names none."""
-    return [
-        PlannedNode(
-            name=later(computed(naming.server_name, cluster, pool.name, index, pool.generation)),
-            role=naming.ROLE_WORKER,
-            pool=pool.name,
-            index=index,
-            location=pool.location or later(location),
-        )
-        for index in range(1, pool.size + 1)
-    ]
+    """A higher number replaces the servers of the pool with new ones. Default: 1."""
 
 
 def worker_configuration(
@@ -114,8 +98,20 @@ class PlannedPool:
 
     @property
     def nodes(self) -> list[PlannedNode]:
-        """The workers, in index order."""
-        return planned_workers(self.join["name"], self.pool, self.join["location"])
+        """The workers, in index order: what the roster lists, and what gets a server."""
+        cluster, pool = self.join["name"], self.pool
+        return [
+            PlannedNode(
+                name=later(
+                    computed(naming.server_name, cluster, pool.name, index, pool.generation)
+                ),
+                role=naming.ROLE_WORKER,
+                pool=pool.name,
+                index=index,
+                location=pool.location or later(self.join["location"]),
+            )
+            for index in range(1, pool.size + 1)
+        ]
 
 
 def declare_workers(
