@@ -32,7 +32,7 @@ config:
     description: Hetzner server type of the control planes. cax types are Arm, all others x86. A change drains the nodes.
   workers:
     default: 2
-    description: Nodes of the default pool, which is named worker. With no worker in any pool, the control planes take pods.
+    description: Nodes of the default pool, which is named worker.
   workerServerType:
     default: cx33
     description: Server type of the default pool, and of pools that name no other. A change drains the nodes.
@@ -41,10 +41,10 @@ config:
     description: More pools.
   talosVersion:
     default: ''
-    description: 'Talos version of all nodes, with its v; 1.13 or 1.14. Default: the one that the cluster has. A change drains the nodes.'
+    description: 'Talos version, 1.13 or 1.14. Default: the cluster''s. A change drains the nodes.'
   kubernetesVersion:
     default: ''
-    description: 'Kubernetes version of the cluster, without v. Default: the one that it has.'
+    description: 'Kubernetes version. Default: the cluster''s.'
   podCidr:
     default: 10.0.16.0/20
     description: Range of all pods. Fixed.
@@ -59,7 +59,7 @@ config:
     description: DNS name of the Kubernetes API for people, such as api.example.com; it goes into the certificates and the kubeconfig.
   addons:
     default: {}
-    description: 'Add-ons of the cluster. Each is true, false, or a mapping, which switches it on. All are off by default. Its keys: cloudController, csi, metricsServer.'
+    description: 'Add-ons of the cluster. Each is true, false, or a mapping, which switches it on. Without a setting it is off; projects from bin/new switch cloudController and csi on. Its keys: cloudController, csi, metricsServer.'
   deletionProtection:
     default: true
     description: While true, a destroy is refused. Set it to false and run pulumi up before pulumi destroy.

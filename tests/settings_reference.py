@@ -15,7 +15,7 @@ from typing import Any, get_args
 
 import yaml
 
-from oxide_components.settings.declaration import SECRET, Setting, meanings, plain, settings_of
+from oxide_components.settings.declaration import Setting, meanings, plain, settings_of
 from oxide_components.settings.schema import Settings
 from tests import typed_arguments
 
@@ -62,10 +62,9 @@ def declared_settings(kind: type[Any], prefix: str = "") -> Iterator[tuple[str, 
 def _row(path: str, setting: Setting, meaning: str) -> str:
     default = typed_arguments.default_text(setting)
     shown = f" `{default}` " if default else " "
-    secret = " May be stored as a secret." if SECRET in setting.notes else ""
     linked = re.sub(r"docs/([\w-]+)\.md", r"[\1](\1.md)", _LATER.sub("", meaning))
     anchor = f'<a id="{path.replace("[]", "")}"></a>'
-    return f"| {anchor}`{path}` | {setting.kind} |{shown}|{_later(setting, meaning)}| {linked}{secret} |"
+    return f"| {anchor}`{path}` | {setting.kind} |{shown}|{_later(setting, meaning)}| {linked} |"
 
 
 def _later(setting: Setting, meaning: str) -> str:

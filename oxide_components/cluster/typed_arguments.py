@@ -59,7 +59,7 @@ class ChartDict(TypedDict):
     """A Helm chart, and what the user adds to its values."""
 
     version: NotRequired[str | None]
-    """Version of the chart, without `v`."""
+    """Version of the chart."""
     values: NotRequired[Mapping[str, Any] | None]
     """Helm values, merged over Oxide's mapping by mapping; lists are replaced whole."""
     chart: NotRequired[str | None]
@@ -100,7 +100,7 @@ class CiliumDict(TypedDict):
     """The cluster's network: Cilium's chart, and what it does beyond connecting pods."""
 
     version: NotRequired[str | None]
-    """Version of the chart, without `v`. Default: the one that the cluster has. A change restarts Cilium."""
+    """Version of the chart. Default: the cluster's. A change restarts Cilium."""
     values: NotRequired[Mapping[str, Any] | None]
     """Helm values, merged over Oxide's mapping by mapping; lists are replaced whole. A change restarts Cilium."""
     chart: NotRequired[str | None]
@@ -126,14 +126,14 @@ class CiliumDict(TypedDict):
     ipsec_key_id: NotRequired[int | None]
     """Number of the IPsec key, 1 to 15. A new number creates a new key. Default: `1`."""
     gateway_api_manifest: NotRequired[str | None]
-    """File with these definitions, or its address followed by `#sha256=` and its checksum, where the official ones cannot be reached."""
+    """File with the Gateway API's definitions, or its address followed by `#sha256=` and its checksum, where the official ones cannot be reached."""
 
 
 class NetworkDict(TypedDict):
     """Addresses of the nodes, and how they reach each other and the world."""
 
     id: NotRequired[int | None]
-    """Id of an existing Hetzner network with the range `network.cidr`, in which the two subnets are created. A destroy leaves it. Default: a new network. Fixed."""
+    """Existing Hetzner network with the range `network.cidr`, for the two subnets. A destroy leaves it. Default: a new network. Fixed."""
     cidr: NotRequired[str | None]
     """Range of the Hetzner network, /8 to /24 of RFC 1918. Its first address is Hetzner's gateway. Fixed. Default: `10.0.0.0/21`."""
     control_plane_subnet: NotRequired[str | None]
@@ -238,9 +238,9 @@ class RolloutDict(TypedDict):
     pause: NotRequired[bool | None]
     """While true, no node gets a new Talos or Kubernetes version, those of `rollout.canary` included. Default: `false`."""
     drain_timeout: NotRequired[int | None]
-    """Seconds that the drain of one node may take. Then the run ends and names the pods. Default: `600`."""
+    """Seconds that the drain of one node may take. Default: `600`."""
     node_timeout: NotRequired[int | None]
-    """Seconds that a new or changed node may take to be healthy. Then the run ends with the failed check, and no further node changes. Default: `900`."""
+    """Seconds that a new or changed node may take to be healthy. Default: `900`."""
     untested_versions: NotRequired[bool | None]
     """Lets versions be one minor newer than this release of Oxide was tested with; Talos' own limits stay. Every preview warns. Default: `false`."""
     workers_generation: NotRequired[int | None]
@@ -253,7 +253,7 @@ class SnapshotBucketDict(TypedDict):
     endpoint: str
     """Required. Address of the storage, `https://fsn1.your-objectstorage.com` for Hetzner's in Falkenstein."""
     bucket: str
-    """Required. Name of the bucket, which has to be there."""
+    """Required. Name of an existing bucket."""
     region: NotRequired[str | None]
     """Region of the bucket. Default: the first part of the name of a Hetzner endpoint, else `us-east-1`."""
     prefix: NotRequired[str | None]
@@ -261,9 +261,9 @@ class SnapshotBucketDict(TypedDict):
     access_key: NotRequired[str | None]
     """Access key. Default: both keys come from the usual environment, such as `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`."""
     secret_key: NotRequired[str | None]
-    """Secret key. It is refused unless it was set with `--secret`."""
+    """Secret key; needs `--secret`."""
     age_public_key: NotRequired[str | None]
-    """Public key of [age](https://age-encryption.org) that encrypts what is uploaded. Default: none, and snapshots are uploaded in plain text."""
+    """Public key of [age](https://age-encryption.org) that encrypts what is uploaded. Default: no encryption."""
 
 
 class BackupDict(TypedDict):
@@ -274,7 +274,7 @@ class BackupDict(TypedDict):
     bucket: NotRequired[SnapshotBucketDict | None]
     """Object storage (S3) that also gets this snapshot, before the upgrade begins."""
     schedule: NotRequired[str | None]
-    """Times in UTC at which the cluster itself uploads a snapshot to `backup.bucket`, such as `0 3 * * *` for every night at three. Needs `access_key`, `secret_key` and `age_public_key` of the bucket. Default: never."""
+    """Cron schedule, in UTC, for snapshots to `backup.bucket`. Needs `access_key`, `secret_key` and `age_public_key` of the bucket. Default: never."""
     restore_from: NotRequired[str | None]
     """Snapshot for a new cluster, or for one that has lost all control planes: a path, relative to the project, or an address such as `s3://my-backups/prod/latest`. Remove it after use."""
     age_key_file: NotRequired[str | None]
@@ -299,15 +299,15 @@ class ClusterDict(TypedDict):
     control_plane_server_type: NotRequired[str | None]
     """Hetzner server type of the control planes. `cax` types are Arm, all others x86. A change drains the nodes. Default: `cx33`."""
     workers: NotRequired[int | None]
-    """Nodes of the default pool, which is named `worker`. With no worker in any pool, the control planes take pods. Default: `2`."""
+    """Nodes of the default pool, which is named `worker`. Default: `2`."""
     worker_server_type: NotRequired[str | None]
     """Server type of the default pool, and of pools that name no other. A change drains the nodes. Default: `cx33`."""
     worker_pools: NotRequired[Sequence[WorkerPoolDict] | None]
     """More pools."""
     talos_version: NotRequired[str | None]
-    """Talos version of all nodes, with its `v`; 1.13 or 1.14. Default: the one that the cluster has. A change drains the nodes."""
+    """Talos version, 1.13 or 1.14. Default: the cluster's. A change drains the nodes."""
     kubernetes_version: NotRequired[str | None]
-    """Kubernetes version of the cluster, without `v`. Default: the one that it has."""
+    """Kubernetes version. Default: the cluster's."""
     pod_cidr: NotRequired[str | None]
     """Range of all pods. Fixed. Default: `10.0.16.0/20`."""
     service_cidr: NotRequired[str | None]
@@ -317,7 +317,7 @@ class ClusterDict(TypedDict):
     api_hostname: NotRequired[str | None]
     """DNS name of the Kubernetes API for people, such as `api.example.com`; it goes into the certificates and the kubeconfig."""
     addons: NotRequired[AddonsDict | None]
-    """Add-ons of the cluster. Each is `true`, `false`, or a mapping, which switches it on. All are off by default."""
+    """Add-ons of the cluster. Each is `true`, `false`, or a mapping, which switches it on. Without a setting it is off; projects from `bin/new` switch `cloud_controller` and `csi` on."""
     deletion_protection: NotRequired[bool | None]
     """While true, a destroy is refused. Set it to false and run `pulumi up` before `pulumi destroy`. Default: `true`."""
     delete_volumes: NotRequired[bool | None]

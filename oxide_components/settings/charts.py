@@ -65,7 +65,7 @@ class Chart(Part):
     """Helm repository of the official chart."""
 
     version: ChartVersion = ""
-    """Version of the chart, without `v`."""
+    """Version of the chart."""
     values: Mapping[str, Any] = field(default_factory=dict)
     """Helm values, merged over Oxide's mapping by mapping; lists are replaced whole."""
     chart: Path = ""
@@ -116,7 +116,7 @@ class CiliumSettings(CiliumModes, Chart):
 
     official = "https://helm.cilium.io"
     version: CiliumVersion = ""
-    """Version of the chart, without `v`. Default: the one that the cluster has. A change restarts Cilium."""
+    """Version of the chart. Default: the cluster's. A change restarts Cilium."""
     values: Mapping[str, Any] = field(default_factory=dict)
     """Helm values, merged over Oxide's mapping by mapping; lists are replaced whole. A change restarts Cilium."""
     chart: Path = "cilium"
@@ -125,7 +125,7 @@ class CiliumSettings(CiliumModes, Chart):
     ipsec_key_id: Annotated[int, Between(1, MAX_IPSEC_KEY_ID)] = 1
     """Number of the IPsec key, 1 to 15. A new number creates a new key (docs/operations.md)."""
     gateway_api_manifest: Path | None = None
-    """File with these definitions, or its address followed by `#sha256=` and its checksum, where the official ones cannot be reached."""
+    """File with the Gateway API's definitions, or its address followed by `#sha256=` and its checksum, where the official ones cannot be reached."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -39,7 +39,7 @@ class SnapshotBucket(Part):
     endpoint: str = ""
     """Required. Address of the storage, `https://fsn1.your-objectstorage.com` for Hetzner's in Falkenstein."""
     bucket: str = ""
-    """Required. Name of the bucket, which has to be there."""
+    """Required. Name of an existing bucket."""
     region: str = ""
     """Region of the bucket. Default: the first part of the name of a Hetzner endpoint, else `us-east-1`."""
     prefix: str = ""
@@ -47,9 +47,9 @@ class SnapshotBucket(Part):
     access_key: str = ""
     """Access key. Default: both keys come from the usual environment, such as `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`."""
     secret_key: Annotated[str, NEVER_SHOWN] = ""
-    """Secret key. It is refused unless it was set with `--secret`."""
+    """Secret key; needs `--secret`."""
     age_public_key: kinds.AgeKey | None = None
-    """Public key of [age](https://age-encryption.org) that encrypts what is uploaded. Default: none, and snapshots are uploaded in plain text."""
+    """Public key of [age](https://age-encryption.org) that encrypts what is uploaded. Default: no encryption."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,7 +57,7 @@ class NetworkSettings(Part):
     """Addresses of the nodes, and how they reach each other and the world."""
 
     id: kinds.Id | None = None
-    """Id of an existing Hetzner network with the range `network.cidr`, in which the two subnets are created. A destroy leaves it. Default: a new network. Fixed."""
+    """Existing Hetzner network with the range `network.cidr`, for the two subnets. A destroy leaves it. Default: a new network. Fixed."""
     cidr: IPv4Network = IPv4Network("10.0.0.0/21")
     """Range of the Hetzner network, /8 to /24 of RFC 1918. Its first address is Hetzner's gateway. Fixed."""
     control_plane_subnet: IPv4Network = IPv4Network("10.0.0.0/24")
@@ -152,9 +152,9 @@ class RolloutSettings(Part):
     pause: bool = False
     """While true, no node gets a new Talos or Kubernetes version, those of `rollout.canary` included."""
     drain_timeout: kinds.Seconds = 600
-    """Seconds that the drain of one node may take. Then the run ends and names the pods."""
+    """Seconds that the drain of one node may take."""
     node_timeout: kinds.Seconds = 900
-    """Seconds that a new or changed node may take to be healthy. Then the run ends with the failed check, and no further node changes."""
+    """Seconds that a new or changed node may take to be healthy."""
     untested_versions: bool = False
     """Lets versions be one minor newer than this release of Oxide was tested with; Talos' own limits stay. Every preview warns."""
     workers_generation: kinds.Generation = 1
@@ -170,7 +170,7 @@ class BackupSettings(Part):
     bucket: SnapshotBucket | None = None
     """Object storage (S3) that also gets this snapshot, before the upgrade begins."""
     schedule: kinds.Schedule | None = None
-    """Times in UTC at which the cluster itself uploads a snapshot to `backup.bucket`, such as `0 3 * * *` for every night at three. Needs `accessKey`, `secretKey` and `agePublicKey` of the bucket. Default: never."""
+    """Cron schedule, in UTC, for snapshots to `backup.bucket`. Needs `accessKey`, `secretKey` and `agePublicKey` of the bucket. Default: never."""
     restore_from: str | None = None
     """Snapshot for a new cluster, or for one that has lost all control planes (docs/backups.md): a path, relative to the project, or an address such as `s3://my-backups/prod/latest`. Remove it after use."""
     age_key_file: kinds.Path | None = None
@@ -199,15 +199,15 @@ class Settings(Part):
     control_plane_server_type: kinds.ServerType = "cx33"
     """Hetzner server type of the control planes. `cax` types are Arm, all others x86. A change drains the nodes."""
     workers: kinds.Count = 2
-    """Nodes of the default pool, which is named `worker`. With no worker in any pool, the control planes take pods."""
+    """Nodes of the default pool, which is named `worker`."""
     worker_server_type: kinds.ServerType = "cx33"
     """Server type of the default pool, and of pools that name no other. A change drains the nodes."""
     worker_pools: Annotated[tuple[WorkerPoolConfig, ...], SECRET] = ()
     """More pools."""
     talos_version: kinds.TalosVersion = ""
-    """Talos version of all nodes, with its `v`; 1.13 or 1.14. Default: the one that the cluster has. A change drains the nodes."""
+    """Talos version, 1.13 or 1.14. Default: the cluster's. A change drains the nodes."""
     kubernetes_version: kinds.KubernetesVersion = ""
-    """Kubernetes version of the cluster, without `v`. Default: the one that it has."""
+    """Kubernetes version. Default: the cluster's."""
     pod_cidr: IPv4Network = IPv4Network("10.0.16.0/20")
     """Range of all pods. Fixed."""
     service_cidr: IPv4Network = IPv4Network("10.0.8.0/21")
@@ -217,7 +217,7 @@ class Settings(Part):
     api_hostname: kinds.HostName | None = None
     """DNS name of the Kubernetes API for people, such as `api.example.com`; it goes into the certificates and the kubeconfig."""
     addons: Annotated[Addons, SECRET] = Addons()
-    """Add-ons of the cluster. Each is `true`, `false`, or a mapping, which switches it on. All are off by default."""
+    """Add-ons of the cluster. Each is `true`, `false`, or a mapping, which switches it on. Without a setting it is off; projects from `bin/new` switch `cloudController` and `csi` on."""
     deletion_protection: bool = True
     """While true, a destroy is refused. Set it to false and run `pulumi up` before `pulumi destroy`."""
     delete_volumes: bool = False
