@@ -1,4 +1,4 @@
-# The smallest real cluster: one control plane and one worker at Hetzner.
+# A small real cluster: one control plane and one worker at Hetzner.
 #
 #   pulumi stack init dev
 #   pulumi config set --secret hcloud:token ...
