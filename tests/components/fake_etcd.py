@@ -55,7 +55,7 @@ class FakeEtcd:
         """Answer `talosctl etcd downgrade`."""
         if action == "cancel":
             if self.target is None:
-                raise _refused("no inflight downgrade job")
+                return ""
             self.target = None
             self._clock.after(5, self.follow)
             return ""

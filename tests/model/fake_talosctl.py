@@ -188,7 +188,7 @@ class FakeTalosctl:
         if words[0] == "downgrade":
             # All versions of this world bring the same minor of etcd.
             assert words[1] == "cancel", words
-            raise _failed(["etcd"], server.private, "etcdserver: no inflight downgrade job")
+            return ""
         if words[0] == "members":
             heads = ["NODE", "ID", "HOSTNAME", "PEER URLS", "CLIENT URLS", "LEARNER"]
             rows = [

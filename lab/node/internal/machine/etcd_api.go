@@ -95,7 +95,7 @@ func (b *Boot) LeaveEtcd(ctx context.Context) error {
 
 	// A member that has just removed itself may stop before it answers.
 	if err != nil && !errors.Is(err, rpctypes.ErrMemberNotFound) && !errors.Is(err, rpctypes.ErrStopped) {
-		return fmt.Errorf("failed to remove member %d: %w", id, err)
+		return fmt.Errorf("1 error(s) occurred:\n\tfailed to remove member %d: %w", id, err)
 	}
 
 	return b.DropEtcd()

@@ -257,8 +257,9 @@ func (b *Boot) EtcdStorageVersion() string {
 
 // DowngradeEtcd validates, enables or cancels the way back to an older minor, and tells the version of the cluster.
 func (b *Boot) DowngradeEtcd(ctx context.Context, action clientv3.DowngradeAction, version string) (string, error) {
-	if b.countsEtcdMembers(ctx) == 0 {
-		return "", rpctypes.ErrNoLeader
+	hasQuorum := b.countsEtcdMembers(ctx) > 0
+	if !hasQuorum && action != clientv3.DowngradeCancel {
+		return "", rpctypes.ErrTimeout
 	}
 
 	b.env.etcdVersions.Lock()
@@ -269,8 +270,9 @@ func (b *Boot) DowngradeEtcd(ctx context.Context, action clientv3.DowngradeActio
 	answer := fmt.Sprintf("%d.%d", known.Version.Major, known.Version.Minor)
 
 	if action == clientv3.DowngradeCancel {
-		if !known.isGoingBack() {
-			return "", rpctypes.ErrNoInflightDowngrade
+		// etcd only logs why it has cancelled nothing.
+		if !hasQuorum || !known.isGoingBack() {
+			return answer, nil
 		}
 
 		known.Target = semver.Version{}

@@ -103,8 +103,12 @@ var serviceActions = map[string]machineapi.ServiceStateEvent_Action{
 func (s *Service) health() *machineapi.ServiceHealth {
 	health := &machineapi.ServiceHealth{Unknown: s.Unknown, Healthy: s.Healthy, LastChange: timestamppb.New(s.changed)}
 	// Talos keeps what is wrong, and no word of what is right.
-	if !s.Healthy {
+	if !s.Healthy && !s.Unknown {
 		health.LastMessage = s.Message
+	}
+
+	if s.State == ServiceFinished {
+		health.Unknown, health.LastMessage = false, "service not running"
 	}
 
 	return health

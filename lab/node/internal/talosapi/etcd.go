@@ -76,7 +76,7 @@ func (s *machineServer) EtcdRemoveMemberByID(ctx context.Context, in *machineapi
 
 	if _, err := client.MemberRemove(clientv3.WithRequireLeader(ctx), in.MemberId); err != nil {
 		if errors.Is(err, rpctypes.ErrMemberNotFound) {
-			return nil, status.Error(codes.NotFound, err.Error())
+			return nil, status.Errorf(codes.NotFound, "failed to remove member %d: %s", in.MemberId, err)
 		}
 
 		return nil, fmt.Errorf("failed to remove member: failed to remove member %d: %w", in.MemberId, err)
@@ -90,6 +90,15 @@ func (s *machineServer) EtcdRemoveMemberByID(ctx context.Context, in *machineapi
 func (s *machineServer) EtcdLeaveCluster(ctx context.Context, _ *machineapi.EtcdLeaveClusterRequest) (*machineapi.EtcdLeaveClusterResponse, error) {
 	if err := controlPlane(s.boot, "etcd leave"); err != nil {
 		return nil, err
+	}
+
+	// Without a member of its own, Talos waits for one.
+	if !s.boot.Etcd().HasData() {
+		client, err := s.boot.EtcdClient(ctx, true)
+		if err != nil {
+			return nil, err
+		}
+		defer client.Close() //nolint:errcheck
 	}
 
 	if err := s.boot.LeaveEtcd(ctx); err != nil {

@@ -24,18 +24,20 @@ func (s *machineServer) List(in *machineapi.ListRequest, stream machineapi.Machi
 	root := filepath.Clean("/" + in.GetRoot())
 	missing := fmt.Errorf("lstat %s: no such file or directory", root)
 	entries, err := os.ReadDir(s.boot.Etcd().DataDir)
-	hasData := err == nil
+	// A control plane has the directory also while it is empty.
+	_, hasService := s.boot.Services.Get("etcd")
+	exists := err == nil || hasService
 
 	var names []string
 
 	switch root {
 	case varLib:
 		names = slices.Clone(programs)
-		if hasData {
+		if exists {
 			names = append(names, "etcd")
 		}
 	case etcdDirectory:
-		if !hasData {
+		if !exists {
 			return missing
 		}
 

@@ -48,7 +48,7 @@ func (s *machineServer) Version(context.Context, *emptypb.Empty) (*machineapi.Ve
 
 	reply := &machineapi.Version{
 		Version: &machineapi.VersionInfo{
-			Tag: s.boot.Installed.TalosVersion, Sha: "lab", Built: "", GoVersion: runtime.Version(), Os: "linux", Arch: arch,
+			Tag: s.boot.Installed.TalosVersion, Sha: "undefined", Built: "", GoVersion: runtime.Version(), Os: "linux", Arch: arch,
 		},
 		Platform: &machineapi.PlatformInfo{Name: "hcloud", Mode: "cloud"},
 	}

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"oxide.lab/node/internal/machine"
 )
 
 func (s *machineServer) Memory(context.Context, *emptypb.Empty) (*machineapi.MemoryResponse, error) {
@@ -149,11 +151,11 @@ func (s *machineServer) Logs(in *machineapi.LogsRequest, stream machineapi.Machi
 
 	data, err := os.ReadFile(s.boot.LogFile(filepath.Base(name)))
 	if err != nil {
-		if _, known := s.boot.Services.Get(in.Id); known {
+		if service, known := s.boot.Services.Get(in.Id); known && service.State != machine.ServicePreparing {
 			return nil
 		}
 
-		return status.Errorf(codes.NotFound, "log %q was not registered", in.Id)
+		return status.Errorf(codes.Unknown, "log %q was not registered", in.Id)
 	}
 
 	if len(data) > logTail {
