@@ -67,14 +67,15 @@ def real_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
             os.environ.update(variables)
             yield lab
         # A cgroup goes only when its last process has gone.
-        assert _cgroups(lab) == []
+        assert cgroups(lab.state_dir) == []
     finally:
         if not os.environ.get("LAB_KEEP"):
             shutil.rmtree(directory, ignore_errors=True)
 
 
-def _cgroups(lab: Lab) -> list[Path]:
-    name = sha256(str(lab.state_dir / "nodes").encode()).hexdigest()[:8]
+def cgroups(state: Path) -> list[Path]:
+    """Those of the lab with this directory."""
+    name = sha256(str(state / "nodes").encode()).hexdigest()[:8]
     return list(Path("/sys/fs/cgroup").rglob(f"oxide-lab-{name}"))
 
 
@@ -86,7 +87,7 @@ def make_real_stack(lab: Lab, project: Path, **settings: object) -> Stack:
     )
     (stack.project / ".lab").symlink_to(paths.LAB)
     stack.up()
-    assert _cgroups(lab)
+    assert cgroups(lab.state_dir)
     return stack
 
 

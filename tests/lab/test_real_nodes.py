@@ -2,14 +2,13 @@
 
 import json
 import re
-import subprocess
-from collections.abc import Callable
 
 import pytest
 
 from lab.instance import Lab
 from oxide_components.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
 
+from .documented_commands import documented
 from .documented_restore import perform, restoring, take_snapshot
 from .real_nodes import (
     APPLICATION,
@@ -23,7 +22,7 @@ from .real_nodes import (
     real_lab,
     serves,
 )
-from .stacks import Stack
+from .stacks import Stack, typed
 from .talos_support import eventually
 
 __all__ = ["real_lab"]
@@ -78,46 +77,14 @@ def test_pods_do_not_reach_what_the_policy_of_the_metadata_service_forbids(real:
         assert get(real, "http://hello/") == "here"
 
 
-def test_emulated_nodes_answer_as_real_ones(real: Stack, new_stack: Callable[..., Stack]) -> None:
-    emulated = new_stack("same", controlPlanes="1", workers="1")
-    emulated.up()
+def test_talosctl_does_what_the_manual_prints(real: Stack) -> None:
+    # Those that emulated nodes do not know.
+    calls = re.compile(r"talosctl -n \S+ (.*(config new|disarm|list /var/log|--namespace cri).*)")
+    found = [call[1] for call in map(calls.fullmatch, documented()) if call]
 
-    assert _answers(emulated) == _answers(real)
-
-
-def _answers(stack: Stack) -> dict[str, tuple[int, str]]:
-    """Exit codes of talosctl and the form of what it says: without numbers, names and times."""
-    broken, unknown = stack.project / "broken.yaml", stack.project / "unknown.yaml"
-    broken.write_text("machine: {}\n")
-    unknown.write_text("version: v1alpha1\nmachine:\n  type: controlplane\n  nothing: 1\n")
-    questions = (
-        *("list /var/lib/etcd", "list /var/lib/nothing", "service etcd", "service kubelet"),
-        *("service nothing", "get extensions", "get staticpods", "get nodename", "etcd members"),
-        *("etcd status", "etcd alarm list", "bootstrap", "get machineconfig v1alpha1"),
-        *(f"apply-config --mode={mode} --file=broken.yaml" for mode in ("no-reboot", "staged")),
-        "apply-config --mode=no-reboot --file=unknown.yaml",
-        "read /proc/sys/kernel/random/boot_id",
-    )
-    return {question: _answer(stack, question) for question in questions}
-
-
-def _answer(stack: Stack, question: str) -> tuple[int, str]:
-    (stack.project / "talosconfig").write_text(stack.outputs()["talosconfig"])
-    done = subprocess.run(
-        ["talosctl", "--talosconfig=talosconfig", "-n", "10.0.0.11", *question.split()],
-        cwd=stack.project,
-        env=stack.env,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        timeout=60,
-        check=False,
-    )
-    # Which events a service has had differs from run to run.
-    text = done.stdout.partition("\nEVENTS")[0].replace(stack.name, "NAME")
-    text = re.sub(r"\b[0-9a-f]{16}\b|\b[0-9a-f]{8}-[0-9a-f-]{27}\b", "ID", text)
-    text = re.sub(r"\d+(\.\d+)*( [kM]B)?", "0", text)
-    return done.returncode, re.sub(r"[ \t-]+", " ", text)
+    assert len(found) == 4
+    for call in found:
+        real.talosctl("-n", "10.0.0.11", *call.replace("~", str(real.project)).split())
 
 
 def test_a_changed_label_and_kubelet_setting_reach_the_nodes(real: Stack) -> None:
@@ -139,8 +106,10 @@ def test_a_worker_joins(real: Stack) -> None:
 
 def test_a_worker_leaves_after_its_pods(real: Stack) -> None:
     real.set("workers", "1")
+    plan = typed(real.lab, real.project, "bin/oxide plan")
     real.up()
 
+    assert re.search(r"^real-worker-2 .*drained", plan.stdout, re.MULTILINE), plan.stdout
     assert real.agreed() == ["real-cp-1", "real-worker-1"]
     assert serves(real)
 

@@ -1,0 +1,202 @@
+"""
+The commands of talosctl that Oxide uses, sent to emulated and to real nodes in the same situations. The tests build on each other.
+
+Both have to end with the same code and a text of the same form, or both not end in time. lab/README.md lists what still differs.
+"""
+
+import re
+import signal
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from .real_nodes import cgroups, needs_real_nodes
+from .small_cluster import CP, IDS, NAMES, WORKER, bootstrap, put, running
+from .talos_support import Cluster, NodeLab, eventually
+
+pytestmark = needs_real_nodes
+
+Both = list[tuple[NodeLab, Cluster]]
+
+SECOND, SECOND_ID = "10.0.0.12", 1003
+
+IN_TIME = 20
+"""Seconds that Oxide gives a question."""
+
+OF_THE_NODE = (
+    *("version", "read /proc/sys/kernel/random/boot_id", "get machineconfig v1alpha1"),
+    *("get extensions", "service kubelet", "service nothing", "list /var/lib/nothing"),
+)
+OF_ETCD = (
+    *("service etcd", "list /var/lib/etcd", "etcd members", "etcd status", "etcd snapshot etcd.db"),
+    *("etcd downgrade validate 3.5", "etcd downgrade cancel", "etcd remove-member 1"),
+)
+
+
+@pytest.fixture(scope="module")
+def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
+    """A control plane and a worker of each kind, before their bootstrap."""
+    with ExitStack() as labs:
+        found = []
+        for kind in ("emulated", "real"):
+            lab = labs.enter_context(contextmanager(running)(tmp_path_factory, kind))
+            cluster = Cluster(tmp_path_factory.mktemp(kind), lab.public(IDS[CP]))
+            put(lab, cluster)
+            found.append((lab, cluster))
+        yield found
+
+
+def answer(cluster: Cluster, node: str, command: str) -> str:
+    """The exit code, and what talosctl says without its numbers."""
+    try:
+        done = subprocess.run(
+            [cluster.binary("talosctl"), "--talosconfig=talosconfig", "-n", node, *command.split()],
+            cwd=cluster.directory,
+            capture_output=True,
+            text=True,
+            timeout=IN_TIME,
+        )
+    except subprocess.TimeoutExpired:
+        return "no answer"
+    # Which events a service has had differs from run to run.
+    text = done.stdout.partition("\nEVENTS")[0] + done.stderr
+    text = re.sub(r"[\w+/=]{100,}|\b[0-9a-f]{8}-[0-9a-f-]{27}\b|\b[0-9a-f]{6,}\b", "0", text)
+    text = re.sub(r"\d+(\.\d+)*( [kM]B)?", "0", text)
+    # Why a server that is off cannot be reached is up to the network.
+    text = re.sub(r'(Error while dialing)[^"]*', r"\1", text)
+    return f"{done.returncode}: " + re.sub(r"[ \t-]+", " ", text)
+
+
+def differences(both: Both, node: str, *commands: str) -> dict[str, list[str]]:
+    """The emulated and the real answer to each command where they differ. All are sent at once, because many never end."""
+    with ThreadPoolExecutor(2 * len(commands)) as threads:
+        sent = {one: [threads.submit(answer, c, node, one) for _, c in both] for one in commands}
+    answers = {command: [one.result() for one in pair] for command, pair in sent.items()}
+    return {command: pair for command, pair in answers.items() if pair[0] != pair[1]}
+
+
+def agree(both: Both, node: str, *questions: str) -> None:
+    """Ask until the answers are the same: the two kinds do not reach a situation at the same moment."""
+    left = questions
+
+    def same() -> bool:
+        nonlocal left
+        left = differences(both, node, *left)
+        assert not left, left
+        return True
+
+    eventually("the same answers", same)
+
+
+def test_before_the_bootstrap(both: Both) -> None:
+    agree(
+        both, CP, *OF_THE_NODE, *OF_ETCD, "kubeconfig -", "get staticpods", "logs etcd --tail=100"
+    )
+
+
+def test_a_running_cluster(both: Both) -> None:
+    for _, cluster in both:
+        bootstrap(cluster)
+
+    agree(
+        both,
+        CP,
+        *OF_THE_NODE,
+        *OF_ETCD,
+        "kubeconfig -",
+        "get staticpods",
+        "get nodename",
+        "etcd alarm list",
+        "bootstrap",
+    )
+    agree(both, CP, "bootstrap --recover-from=etcd.db", "etcd leave")
+    agree(both, WORKER, *OF_THE_NODE, *OF_ETCD, "kubeconfig -", "bootstrap")
+
+
+def test_configs_that_are_taken_and_refused(both: Both) -> None:
+    for _, cluster in both:
+        files = {
+            "good": cluster.config("worker", NAMES[WORKER]),
+            "label": cluster.config(
+                "worker", NAMES[WORKER], {"machine": {"nodeLabels": {"a b": "c"}}}
+            ),
+            "empty": "machine: {}\n",
+            "unknown": "version: v1alpha1\nmachine:\n  type: worker\n  nothing: 1\n",
+        }
+        for name, text in files.items():
+            (cluster.directory / name).write_text(text)
+
+    for mode in ("staged", "no-reboot"):
+        agree(both, WORKER, *(f"apply-config --mode={mode} --file={name}" for name in files))
+
+
+def test_a_missing_image(both: Both) -> None:
+    assert not differences(
+        both, WORKER, "upgrade --image=registry.invalid/installer/none:v1.14.8 --no-reboot"
+    )
+
+
+def test_a_kubelet_that_starts_again(both: Both) -> None:
+    agree(both, WORKER, "service kubelet start")
+    agree(both, WORKER, "service kubelet restart")
+
+
+def test_a_worker_that_is_reset(both: Both) -> None:
+    wipe = "--system-labels-to-wipe=STATE --system-labels-to-wipe=EPHEMERAL"
+    assert not differences(
+        both, WORKER, f"reset --graceful=false --reboot=false {wipe} --wait=false"
+    )
+    eventually(
+        "both are off", lambda: all(lab.status(IDS[WORKER])["power"] == "off" for lab, _ in both)
+    )
+
+    agree(both, WORKER, "version", "service kubelet")
+
+
+def two_members(both: Both) -> None:
+    for _, cluster in both:
+        eventually(
+            "two votes", lambda c=cluster: answer(c, SECOND, "etcd members").count("false") == 2
+        )
+
+
+def test_a_lost_quorum(both: Both) -> None:
+    for lab, cluster in both:
+        lab.put(SECOND_ID, "demo-cp-2", SECOND, cluster.config("controlplane", "demo-cp-2"))
+    two_members(both)
+    for lab, cluster in both:
+        lab.call("POST", f"/servers/{SECOND_ID}/actions/poweroff")
+        eventually("no leader", lambda c=cluster: "no leader" in answer(c, CP, "etcd status"))
+
+    agree(both, CP, *OF_ETCD)
+
+
+def test_a_control_plane_that_has_left_etcd(both: Both) -> None:
+    for lab, _ in both:
+        lab.call("POST", f"/servers/{SECOND_ID}/actions/poweron")
+    two_members(both)
+
+    assert not differences(both, SECOND, "etcd leave")
+    agree(both, SECOND, *OF_ETCD, "etcd leave")
+    agree(both, CP, "etcd members")
+
+
+def test_a_reboot(both: Both) -> None:
+    assert not differences(both, SECOND, "reboot --wait=false")
+
+
+def test_a_killed_lab_leaves_nothing_after_its_next_start_and_end(both: Both) -> None:
+    lab, _ = both[1]
+    assert cgroups(lab.directory)
+    lab.stop(signal.SIGKILL)
+    lab.start()
+    lab.stop()
+
+    # A cgroup goes after its last process, and namespaces with it unless they are mounted.
+    assert cgroups(lab.directory) == []
+    assert lab.children() == []
+    assert str(lab.directory) not in Path("/proc/self/mountinfo").read_text()
