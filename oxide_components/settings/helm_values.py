@@ -168,13 +168,15 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
 
 
 def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
-    """Paths at which every value but Oxide's own does harm. The size and the ranges of a cluster decide none of them."""
+    """Paths that have to keep Oxide's own value. The size and the ranges of a cluster decide none of them."""
     own = cilium_values(
         control_plane_count=1, worker_count=0, network_cidr="", pod_cidr="", modes=modes
     )
     for path, reason in _WIRED.items():
         value = value_at(own, path)
-        yield path, _Harm(_is_not(value), reason.format(value))
+        # Helm has several forms of off, such as 0.
+        differs = _is(True) if value is False else _is_not(value)
+        yield path, _Harm(differs, reason.format(value))
     for key, paths in _DECIDED.items():
         reason = f"contradicts cilium.{key}, which also sees to what that needs"
         fix = f"remove it and set cilium.{key}"
