@@ -8,9 +8,8 @@ from oxide_components.errors import OxideError
 from oxide_components.settings.hetzner_client import ERRORS
 
 from . import recover
-from .access import NO_ACCESS, access
+from .access import NO_ACCESS, access, secrets
 from .diagnose import diagnose
-from .secrets import secrets
 from .stack import PulumiCli
 
 

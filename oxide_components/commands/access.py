@@ -1,4 +1,4 @@
-"""`oxide access`: credentials of a stack's cluster, in files that only their owner can read."""
+"""`oxide access` and `oxide secrets`: the credentials and the machine secrets of a stack's cluster."""
 
 import hashlib
 import json
@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from oxide_components import go_yaml
 from oxide_components.talos.talosctl import write_private
 
 from .stack import PulumiCli, PulumiError, exported, resources_of
@@ -110,3 +111,20 @@ def _authority(kubeconfig: str) -> str:
 
 def _digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def secrets(pulumi: PulumiCli) -> str:
+    """The secrets as a secrets.yaml of Talos, which `backup.secretsFile` and talosctl read."""
+    recorded = pulumi.outputs("join")["join"]["machine_secrets"]
+    return go_yaml.dump(_as_talos_writes(recorded))
+
+
+def _as_talos_writes(recorded: Mapping[str, Any]) -> dict[str, Any]:
+    """The same fields with Talos' names: those of the provider in lower case, and crt for cert."""
+    return {
+        {"cert": "crt"}.get(key, key.replace("_", "").lower()): _as_talos_writes(value)
+        if isinstance(value, Mapping)
+        else value
+        for key, value in recorded.items()
+        if value is not None
+    }

@@ -26,10 +26,15 @@ from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import not_ready_reason
 from oxide_components.settings.hetzner_client import ERRORS
 
-from .backup_findings import backup_findings
-from .finding import Finding
+from .findings import (
+    Finding,
+    backup_findings,
+    control_planes_of,
+    etcd_findings,
+    kubelet_findings,
+    quorum_of,
+)
 from .stack import PulumiCli, hetzner_client, view_of
-from .talos_findings import control_planes_of, etcd_findings, kubelet_findings, quorum_of
 
 _API_TIMEOUT = 5.0
 """Seconds that a server of the Kubernetes API may take for one answer."""

@@ -1,5 +1,6 @@
 """Makes Talos snapshots: a small server boots its rescue system, writes the image to its own disk, and goes again."""
 
+import shlex
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -14,13 +15,74 @@ from hcloud.servers import BoundServer
 from hcloud.ssh_keys import BoundSSHKey
 
 from oxide_components.engine.progress import is_interrupted, log_progress, log_warning, wait_until
+from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
+from oxide_components.facts.image_factory import SCHEMATICS, disk_image, schematic_of
 from oxide_components.settings.hetzner_client import ERRORS, is_refusal
 
 from .api import CLEANING, cleaner, client, explained, look
-from .ownership import belongs, certain, living
-from .talos_source import TalosSource
+from .ownership import belongs, certain, living, with_uid
+
+_REGISTER: Final = """
+curl --fail --silent --show-error --retry 5 --output /dev/null --data-binary {schematic} {address}
+"""
+
+_WRITE: Final = """
+blkdiscard --force /dev/sda || true
+curl --fail --silent --show-error --location --retry 5 {address} | xz --decompress | dd of=/dev/sda bs=4M conv=fsync status=none
+"""
+
+
+@record
+class TalosSource(Properties):
+    """What a snapshot is made from, and whose it is."""
+
+    cluster_name: str
+    uid: str | None = None
+    """The cluster's uid. None where an earlier release has made it."""
+    architecture: str
+    """Architecture of the servers that boot from it."""
+    talos_version: str
+    schematic_id: str
+    """Schematic of the Image Factory."""
+    extensions: Sequence[str] = ()
+    """System extensions that make up the schematic. Empty for one that the factory knows."""
+
+    @property
+    def name(self) -> str:
+        """Name of the server and of the SSH key that make the snapshot."""
+        return f"{self.cluster_name}-{self.architecture}"
+
+    @property
+    def labels(self) -> dict[str, str]:
+        """Labels of the snapshot."""
+        return {**with_uid(naming.labels(self.cluster_name), self.uid), **self.content}
+
+    @property
+    def content(self) -> dict[str, str]:
+        """Those of its labels that tell what is in it."""
+        return {
+            naming.LABEL_IMAGE: self.architecture,
+            "talos-version": self.talos_version,
+            # Values end at 63 characters, and a schematic has 64.
+            "schematic": self.schematic_id[:32],
+        }
+
+    @property
+    def address(self) -> str:
+        """Address of the image."""
+        return disk_image(self.schematic_id, self.talos_version, self.architecture)
+
+    @property
+    def script(self) -> str:
+        """What a rescue system has to do to write the image to its disk."""
+        script = _WRITE.format(address=self.address)
+        if self.extensions:
+            schematic = shlex.quote(schematic_of(self.extensions))
+            script = _REGISTER.format(schematic=schematic, address=SCHEMATICS) + script
+        return script
+
 
 _BASE: Final = "debian-13"
 """A server has to be made from something; nothing of it ever boots."""

@@ -10,8 +10,7 @@ from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 
-from .image_builder import is_gone, remove_snapshots, talos_snapshot
-from .talos_source import TalosSource
+from .image_builder import TalosSource, is_gone, remove_snapshots, talos_snapshot
 
 
 @record

@@ -16,8 +16,8 @@ from oxide_components.engine import progress
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner import image_builder
+from oxide_components.hetzner.image_builder import TalosSource
 from oxide_components.hetzner.talos_image import TalosImage
-from oxide_components.hetzner.talos_source import TalosSource
 
 from .engine import Engine, FailedError
 

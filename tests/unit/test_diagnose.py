@@ -8,11 +8,10 @@ from typing import Any, ClassVar
 import pytest
 from hcloud import APIException
 
-from oxide_components.commands import diagnose, talos_findings
-from oxide_components.commands.backup_findings import backup_findings
-from oxide_components.commands.diagnose import Finding, findings
+from oxide_components.commands import diagnose, findings
+from oxide_components.commands.diagnose import Finding
+from oxide_components.commands.findings import backup_findings, control_planes_of
 from oxide_components.commands.stack import PulumiCli
-from oxide_components.commands.talos_findings import control_planes_of
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.hetzner.lost_objects import SERVER, View
 from oxide_components.kubernetes.api import KubernetesApi
@@ -59,7 +58,7 @@ def test_an_address_that_the_firewall_does_not_admit_is_the_only_finding(
     monkeypatch.setattr(diagnose, "KubernetesApi", _SilentApi)
     monkeypatch.setattr(diagnose, "stranger_address", lambda _: "198.51.100.9")
 
-    assert findings(_Pulumi()) == [
+    assert diagnose.findings(_Pulumi()) == [
         Finding(
             "firewall",
             "does not admit your address 198.51.100.9, but 203.0.113.7/32",
@@ -279,9 +278,9 @@ class _Talosctl:
 
 
 def test_a_control_plane_whose_etcd_is_silent_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(talos_findings, "Talosctl", _Talosctl)
+    monkeypatch.setattr(findings, "Talosctl", _Talosctl)
 
-    (found,) = talos_findings.etcd_findings("", control_planes_of(CONTROL_PLANES))
+    (found,) = findings.etcd_findings("", control_planes_of(CONTROL_PLANES))
     assert (found.subject, found.problem) == ("demo-cp-2", "etcd: 192.0.2.2 is silent")
     assert "talosctl -n 10.0.0.12 service etcd" in found.next_step
 
@@ -290,15 +289,15 @@ def test_services_that_talos_has_given_up_are_named_with_what_revives_them(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """No registry had their image for two minutes."""
-    monkeypatch.setattr(talos_findings, "Talosctl", _Talosctl)
+    monkeypatch.setattr(findings, "Talosctl", _Talosctl)
     monkeypatch.setattr(_Talosctl, "services", GIVEN_UP)
     ways = control_planes_of(CONTROL_PLANES)
 
-    (etcd,) = talos_findings.etcd_findings("", ways)
+    (etcd,) = findings.etcd_findings("", ways)
     assert etcd.problem == "Talos has given its etcd up: Failed to run pre stage: no image"
     assert "`talosctl -n 10.0.0.12 reboot`" in etcd.next_step
 
-    kubelets = partial(talos_findings.kubelet_findings, "", ways)
+    kubelets = partial(findings.kubelet_findings, "", ways)
     api: Any = SimpleNamespace(list_nodes=list)
     found = {one.subject: one.next_step for one in diagnose._nodes(api, CONTROL_PLANES, kubelets)}
     assert found.keys() == {one["name"] for one in CONTROL_PLANES}

@@ -7,7 +7,7 @@ import pytest
 
 from oxide_components import go_yaml
 from oxide_components.commands import move_in
-from oxide_components.commands.differences import Difference, differences, problems
+from oxide_components.commands.move_in import Difference, differences, problems
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
 from oxide_components.kubernetes.api import KubernetesApi

@@ -1,17 +1,29 @@
-"""What `oxide diagnose` hears from the Talos API of the nodes: of etcd, and of services that Talos has given up."""
+"""What `oxide diagnose` hears from the cluster itself: from Talos about etcd and the kubelets, from Kubernetes about backups."""
 
 from collections.abc import Iterator, Mapping, Sequence, Sized
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any
 
-from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.facts.naming import ETCD_BACKUP, ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import Endpoint
+from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
-from .finding import Finding
+
+@dataclass(frozen=True)
+class Finding:
+    """One thing that is wrong."""
+
+    subject: str
+    """Node, budget or part of the cluster that it is about."""
+    problem: str
+    """What is wrong, in one line."""
+    next_step: str
+    """What to do about it."""
 
 
 def control_planes_of(nodes: Sequence[Mapping[str, Any]]) -> list[Endpoint]:
@@ -106,3 +118,46 @@ def _may_hold_data(talosctl: Talosctl, node: Endpoint) -> bool:
         return etcd.holds_data(talosctl, node)
     except TalosError:
         return True
+
+
+def backup_findings(api: KubernetesApi) -> Iterator[Finding]:
+    """Scheduled backups that are not made: somebody has suspended them, or the last one failed."""
+    batch = "/apis/batch/v1/namespaces/kube-system"
+    label = f"?labelSelector=app.kubernetes.io%2Fname%3D{ETCD_BACKUP}"
+    schedules = api.items(f"{batch}/cronjobs{label}")
+    if not schedules:
+        return
+    good = (schedules[0].get("status") or {}).get("lastSuccessfulTime", "none")
+    if schedules[0]["spec"].get("suspend"):
+        yield Finding(
+            "backups",
+            f"no backup of etcd is made any more, because the CronJob is suspended; last good one: {good}",
+            f"""run `kubectl -n kube-system patch cronjob {ETCD_BACKUP} -p '{{"spec":{{"suspend":false}}}}'`""",
+        )
+    elif reason := _failure(
+        api.items(f"{batch}/jobs{label}"),
+        api.items(f"/api/v1/namespaces/kube-system/pods{label}"),
+    ):
+        yield Finding(
+            "backups",
+            f"the last backup of etcd failed: {reason}; last good one: {good}",
+            "correct backup.bucket, run `pulumi up`, and try again with "
+            f"`kubectl -n kube-system create job --from=cronjob/{ETCD_BACKUP} try`",
+        )
+
+
+def _failure(jobs: Sequence[Mapping[str, Any]], pods: Sequence[Mapping[str, Any]]) -> str:
+    """Why the last job failed, in one line; empty if it did not."""
+    last = max(jobs, key=lambda job: str(job["metadata"]["creationTimestamp"]), default=None)
+    if last is None or last["status"].get("succeeded"):
+        return ""
+    reasons = [condition.get("message", "") for condition in last["status"].get("conditions", ())]
+    # One that was ended after its deadline has no pod any more.
+    if not last["status"].get("failed") and not reasons:
+        return ""
+    for pod in pods:
+        if pod["metadata"]["ownerReferences"][0]["name"] == last["metadata"]["name"]:
+            for container in pod["status"].get("containerStatuses", ()):
+                reasons.append(container["state"].get("terminated", {}).get("message", ""))
+    known = [reason.strip() for reason in reasons if reason.strip()]
+    return str(known[-1].splitlines()[-1]) if known else "no reason is known"
