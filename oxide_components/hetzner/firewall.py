@@ -71,58 +71,46 @@ class Firewall(pulumi.ComponentResource):
             ]
 
         cluster = args["cluster_name"]
-        made = hcloud.Firewall(
+        made: pulumi.CustomResource = hcloud.Firewall(
             f"{self.pulumi_resource_name}-{label}",
             name=f"{cluster}-{label}",
             labels=naming.labels(cluster, role=label),
             rules=pulumi.Output.from_input(args["admin_cidrs"]).apply(with_run_error(rules)),
             opts=child_options(self, opts),
         )
-        id_: pulumi.Output[int] = made.id.apply(int)
-        return id_
+        return made.id.apply(int)
 
 
 def finished_rules(role: Role, args: FirewallArgs, admin_cidrs: Sequence[str]) -> list[Rule]:
-    """
-    The rules for nodes of a role, once the administrators' ranges are known.
-
-    Raises:
-        ConfigError: They could not have been given like this.
-    """
+    """The rules for nodes of a role, once the administrators' ranges are known. ConfigError if they could not have been given like this."""
     # Of a cluster that is yet to be made, a preview may know that there are none so far.
     if admin_cidrs:
         allow_public = args.get("allow_public_api", False)
         refuse("Firewall", admin_cidr_problems(admin_cidrs, allow_public=allow_public))
     extra = [one.rule for one in args.get("extra_rules", ()) if one.is_for(role)]
-    found = rules_for(role, admin_cidrs, _ports(args)[role].values(), extra)
+    found = rules_for(role, admin_cidrs, _ports(role, args).values(), extra)
     refuse("Firewall", too_many(role, found))
     return found
 
 
-def _ports(args: FirewallArgs) -> dict[Role, dict[str, int]]:
-    """Ports that are open to everybody, by their places in the arguments."""
+def _ports(role: Role, args: FirewallArgs) -> dict[str, int]:
+    """Ports of a role that are open to everybody, by their paths in the arguments."""
     workers = args.get("worker_ingress_ports", DEFAULT_WORKER_INGRESS_PORTS)
-    control_planes = args.get("control_plane_ingress_ports", ())
-    return {
-        "controlPlane": {
-            f"controlPlaneIngressPorts[{n}]": one for n, one in enumerate(control_planes)
-        },
-        "worker": {f"workerIngressPorts[{n}]": one for n, one in enumerate(workers)},
-    }
+    ports = workers if role == "worker" else args.get("control_plane_ingress_ports", ())
+    return {f"{role}IngressPorts[{index}]": port for index, port in enumerate(ports)}
 
 
 def _refuse_openings(name: str, args: FirewallArgs) -> None:
     """Refuses rules that let everybody in by mistake."""
     extra, allow_public = args.get("extra_rules", ()), args.get("allow_public_api", False)
     problems = list(rule_problems(extra))
-    for role, ports in _ports(args).items():
-        wrong = {
-            key: one
-            for key, one in ports.items()
-            if type(one) is not int or not 1 <= one <= MAX_PORT
-        }
-        fix = f"use a number from 1 to {MAX_PORT}"
-        problems += (Problem(key, show(one), "is not a port", fix) for key, one in wrong.items())
-        ports = {key: one for key, one in ports.items() if key not in wrong}
+    for role in ("controlPlane", "worker"):
+        ports = {}
+        for key, port in _ports(role, args).items():
+            if type(port) is int and 1 <= port <= MAX_PORT:
+                ports[key] = port
+            else:
+                fix = f"use a number from 1 to {MAX_PORT}"
+                problems.append(Problem(key, show(port), "is not a port", fix))
         problems += firewall_problems(role, (), ports, extra, allow_public=allow_public)
     refuse(f"Firewall {name}", problems)

@@ -2,7 +2,7 @@
 
 import shlex
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -23,6 +23,18 @@ from oxide_components.settings.hetzner_client import ERRORS, is_refusal
 
 from .api import CLEANING, cleaner, client, explained, look
 from .ownership import belongs, certain, living, with_uid
+
+_BASE: Final = "debian-13"
+"""A server has to be made from something; nothing of it ever boots."""
+
+_SNAPSHOT_TIMEOUT = 1200.0
+"""Seconds that Hetzner may take for the snapshot."""
+
+_STEP_TIMEOUT = 120.0
+"""Seconds that Hetzner may take to start or stop the server."""
+
+_OFFERS = 5
+"""Server types that are tried: Hetzner may have sold the last one of a type a moment ago."""
 
 _REGISTER: Final = """
 curl --fail --silent --show-error --retry 5 --output /dev/null --data-binary {schematic} {address}
@@ -83,64 +95,52 @@ class TalosSource(Properties):
             script = _REGISTER.format(schematic=schematic, address=SCHEMATICS) + script
         return script
 
-
-_BASE: Final = "debian-13"
-"""A server has to be made from something; nothing of it ever boots."""
-
-_SNAPSHOT_TIMEOUT = 1200.0
-"""Seconds that Hetzner may take for the snapshot."""
-
-_STEP_TIMEOUT = 120.0
-"""Seconds that Hetzner may take to start or stop the server."""
-
-_OFFERS = 5
-"""Server types that are tried: Hetzner may have sold the last one of a type a moment ago."""
+    def tell(self, doing: str) -> None:
+        """Show how far the snapshot is."""
+        log_progress(self.urn, f"makes a snapshot of Talos {self.talos_version}: {doing}")
 
 
 def talos_snapshot(source: TalosSource, location: str, recorded: str | None = None) -> str:
     """
-    Id of the cluster's snapshot from this source, which is made where there is none.
+    Id of the cluster's snapshot from this source, which is created where there is none, if possible in `location`.
 
-    Args:
-        location: Where the server is made, if its type is to be had there.
-        recorded: Id of the snapshot that the cluster has had so far.
-
-    Raises:
-        OxideError: Hetzner or the Image Factory refuses, or the user has interrupted the run. Nothing is left over, or a warning names
-            it, and the next run removes it.
+    `recorded` is the one so far. After an error or Ctrl-C nothing is left over, or a warning names it and the next run removes it.
     """
-    hetzner = client()
+    hetzner, cluster = client(), source.cluster_name
     with explained(f"no Talos image for {source.architecture}"):
-        _remove_helpers(source.cluster_name, source.architecture, source.uid)
-        there = hetzner.images.get_all(
-            label_selector=owned_by(source.cluster_name, source.architecture)
-        )
-        if recorded and not there and not living(hetzner, source.cluster_name):
+        _remove_helpers(cluster, source.architecture, source.uid)
+        there = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
+        if recorded and not there and not living(hetzner, cluster):
             raise OxideError(
-                f"no Talos image for {source.architecture}: Hetzner shows nothing of the cluster {source.cluster_name}; "
+                f"no Talos image for {source.architecture}: Hetzner shows nothing of the cluster {cluster}; "
                 "check that hcloud:token is that of its project"
             )
-        ours = certain(hetzner, source.cluster_name, source.uid, there)
         # A run may have ended before it could record what it had made.
-        found = [image for image in ours if _is_from(image, source)] or [
-            # An earlier release has made it, and nothing tells yet whose it is.
-            image
-            for image in there
-            if str(image.id) == recorded
-            and naming.LABEL_UID not in image.labels
-            and _is_from(image, source)
-        ]
-        image = found[0] if found else _made(hetzner, source, location)
-        if found and image in ours and source.uid and naming.LABEL_UID not in image.labels:
-            image.update(labels={**image.labels, naming.LABEL_UID: source.uid})
+        ours = certain(hetzner, cluster, source.uid, there)
+        # An earlier release has made these, and only the record tells whose they are.
+        unmarked = [one for one in there if naming.LABEL_UID not in one.labels]
+        candidates = [*ours, *(one for one in unmarked if str(one.id) == recorded)]
+        found = next((one for one in candidates if _is_from(one, source)), None)
+        image = found or _made(hetzner, source, location)
+        if source.uid and image in ours and image in unmarked:
+            image.update(labels=with_uid(image.labels, source.uid))
         _remove_images([one for one in ours if one.id != image.id], source.urn)
     return str(image.id)
 
 
 def _is_from(image: BoundImage, source: TalosSource) -> bool:
     # The client's own filter by status sends Hetzner the size of a page in its place (hcloud 2.27).
-    labels: Mapping[str, str] = image.labels
-    return bool(image.status == "available") and source.content.items() <= labels.items()
+    return bool(image.status == "available" and source.content.items() <= image.labels.items())
+
+
+def image_of(hetzner: Client, image_id: str) -> BoundImage | None:
+    """The image with this id; None where Hetzner says that there is none."""
+    try:
+        return hetzner.images.get_by_id(int(image_id))
+    except APIException as error:
+        if error.code != "not_found":
+            raise
+        return None
 
 
 def is_gone(image_id: str, cluster_name: str, uid: str | None) -> bool:
@@ -151,12 +151,7 @@ def is_gone(image_id: str, cluster_name: str, uid: str | None) -> bool:
     """
     try:
         hetzner = look()
-        try:
-            image = hetzner.images.get_by_id(int(image_id))
-        except APIException as error:
-            if error.code != "not_found":
-                raise
-        else:
+        if image := image_of(hetzner, image_id):
             is_ours = image.labels.get(naming.LABEL_UID, uid) == uid
             return not (is_ours and image.status == "available")
         return any(belongs(one.labels, cluster_name) for _, one in living(hetzner, cluster_name))
@@ -167,14 +162,7 @@ def is_gone(image_id: str, cluster_name: str, uid: str | None) -> bool:
 def remove_snapshots(
     cluster_name: str, architecture: str | None = None, *, uid: str | None, urn: str | None
 ) -> None:
-    """
-    Remove the cluster's snapshots, and what a killed run has left of the making.
-
-    Args:
-        architecture: The only one that it is about. None for all of them.
-        uid: The cluster's uid. None if its last run was one of an earlier release.
-        urn: Resource that shows what stays.
-    """
+    """Remove the cluster's snapshots, of all architectures or of one, and what a killed run has left. An earlier release had no uid."""
     try:
         _remove_helpers(cluster_name, architecture, uid)
         hetzner = client()
@@ -188,9 +176,8 @@ def remove_snapshots(
 
 def owned_by(cluster_name: str, architecture: str | None) -> str:
     """Selector of what makes the cluster's snapshots, and of these. No node carries the second label."""
-    return f"{naming.LABEL_CLUSTER}={cluster_name},{naming.LABEL_IMAGE}" + (
-        f"={architecture}" if architecture else ""
-    )
+    image = f"{naming.LABEL_IMAGE}={architecture}" if architecture else naming.LABEL_IMAGE
+    return f"{naming.LABEL_CLUSTER}={cluster_name},{image}"
 
 
 def _remove_images(images: Sequence[BoundImage], urn: str | None) -> None:
@@ -199,10 +186,9 @@ def _remove_images(images: Sequence[BoundImage], urn: str | None) -> None:
             image.delete()
         except APIException as error:
             if error.code == "protected":
+                fix = f"`hcloud image disable-protection {image.id} delete` lets you delete it"
                 log_warning(
-                    urn,
-                    f"the Talos image {image.id} is protected at Hetzner, and stays: "
-                    f"`hcloud image disable-protection {image.id} delete` lets you delete it",
+                    urn, f"the Talos image {image.id} is protected at Hetzner, and stays: {fix}"
                 )
             elif error.code != "not_found":
                 raise
@@ -214,10 +200,8 @@ def _remove_helpers(cluster_name: str, architecture: str | None, uid: str | None
     hetzner = cleaner(_SNAPSHOT_TIMEOUT)
     end = time.monotonic() + _SNAPSHOT_TIMEOUT
     selector = owned_by(cluster_name, architecture)
-    there = [
-        *hetzner.servers.get_all(label_selector=selector),
-        *hetzner.ssh_keys.get_all(label_selector=selector),
-    ]
+    kinds = (hetzner.servers, hetzner.ssh_keys)
+    there = [one for kind in kinds for one in kind.get_all(label_selector=selector)]
     refusals = []
     for helper in certain(hetzner, cluster_name, uid, there):
         try:
@@ -261,24 +245,19 @@ def _made(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
     # Its import takes longer than most runs, which make no image, need for all the rest.
     import paramiko
 
-    def tell(doing: str) -> None:
-        log_progress(source.urn, f"makes a snapshot of Talos {source.talos_version}: {doing}")
-
-    tell("starts a small server for about two minutes")
+    source.tell("starts a small server for about two minutes")
     private_key = paramiko.ECDSAKey.generate()
+    public_key = f"{private_key.get_name()} {private_key.get_base64()}"
     try:
-        key = hetzner.ssh_keys.create(
-            source.name, f"{private_key.get_name()} {private_key.get_base64()}", source.labels
-        )
+        key = hetzner.ssh_keys.create(source.name, public_key, source.labels)
         server = _small_server(hetzner, source, location, key)
         _wait(server.enable_rescue("linux64", [key.id]).action, "the rescue system", source.urn)
         _wait(server.power_on(), "the server to start", source.urn)
-        _write(server, private_key, source, tell)
+        _write(server, private_key, source)
         _wait(server.power_off(), "the server to stop", source.urn)
-        tell("Hetzner copies the disk")
-        copied = server.create_image(
-            f"Talos {source.talos_version} for {source.cluster_name}", "snapshot", source.labels
-        )
+        source.tell("Hetzner copies the disk")
+        description = f"Talos {source.talos_version} for {source.cluster_name}"
+        copied = server.create_image(description, "snapshot", source.labels)
         # Until then the server is locked.
         _wait(copied.action, "the snapshot", source.urn, _SNAPSHOT_TIMEOUT)
         return copied.image
@@ -287,10 +266,8 @@ def _made(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
         try:
             _remove_helpers(source.cluster_name, source.architecture, source.uid)
         except ERRORS as error:
-            log_warning(
-                source.urn,
-                f"the server {source.name} may be left ({error}): `hcloud server delete {source.name}`",
-            )
+            fix = f"`hcloud server delete {source.name}`"
+            log_warning(source.urn, f"the server {source.name} may be left ({error}): {fix}")
 
 
 def _small_server(
@@ -328,14 +305,12 @@ def _small_server(
     )
 
 
-def _write(
-    server: BoundServer, private_key: Any, source: TalosSource, tell: Callable[[str], None]
-) -> None:
+def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:
     """Put the image on the server's disk."""
     # It brings paramiko: see `_made`.
     from .rescue_system import run_script
 
-    writes = partial(tell, "writes the image to the server's disk")
+    writes = partial(source.tell, "writes the image to the server's disk")
     if problem := run_script(server, private_key, source.script, source.urn, writes):
         raise OxideError(
             f"no Talos image for {source.architecture}: {source.address} cannot be written to a disk: {problem}; "

@@ -15,25 +15,15 @@ Images = Mapping[str, pulumi.Input[str]]
 
 
 def given_images(image: str) -> pulumi.Input[Images]:
-    """
-    Snapshots of the user's. A missing one is an error of the first server that needs it.
-
-    Args:
-        image: Id of the one snapshot for all servers, or a label selector, whose newest matches count.
-    """
+    """The user's snapshots, by id or as the newest of a label selector. A missing one is an error of the first server that needs it."""
     if image.isdigit():
         return {"x86": image, "arm": image}
-    # The function for a single image would fail with a traceback where there is none.
-    found = with_explanation(
-        hcloud.get_images_output(
-            with_selector=image,
-            # A snapshot that is still being made boots nothing.
-            with_statuses=["available"],
-            most_recent=True,
-        ),
-        "Hetzner's images cannot be listed",
-        "check hcloud:token and the connection",
+    # The function for a single image would fail with a traceback where there is none. A snapshot that is still being made boots nothing.
+    asked = hcloud.get_images_output(
+        with_selector=image, with_statuses=["available"], most_recent=True
     )
+    fix = "check hcloud:token and the connection"
+    found = with_explanation(asked, "Hetzner's images cannot be listed", fix)
     # The look-up puts the newest first.
     return found.images.apply(
         lambda images: {image.architecture: str(image.id) for image in reversed(images)}

@@ -57,10 +57,7 @@ class ApiLoadBalancer(pulumi.ComponentResource):
     """Its public addresses, IPv4 first; empty where it is private."""
 
     def __init__(
-        self,
-        name: str,
-        args: ApiLoadBalancerArgs,
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, args: ApiLoadBalancerArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__(naming.TYPE_API_LOAD_BALANCER, name, {}, opts)
         self.load_balancer_name = naming.api_load_balancer_name(args["cluster_name"])
@@ -108,16 +105,10 @@ class ApiLoadBalancer(pulumi.ComponentResource):
         )
         # Of the part that is made last, so that targets depend on that alone.
         self.load_balancer_id = service.load_balancer_id.apply(int)
-        self.public_addresses = (
-            pulumi.Output.all(balancer.ipv4, balancer.ipv6)
-            if args["public"]
-            else pulumi.Output.from_input([])
-        )
+        addresses = [balancer.ipv4, balancer.ipv6] if args["public"] else []
+        self.public_addresses = pulumi.Output.from_input(addresses)
         self.register_outputs(
-            {
-                "load_balancer_id": self.load_balancer_id,
-                "public_addresses": self.public_addresses,
-            }
+            {"load_balancer_id": self.load_balancer_id, "public_addresses": self.public_addresses}
         )
 
     @property

@@ -49,9 +49,8 @@ class Network(pulumi.ComponentResource):
         protect: bool = False,
     ) -> None:
         super().__init__(naming.TYPE_NETWORK, name, {}, opts)
-        existing, nat_gateway = args.get("network_id"), args.get("nat_gateway")
         network = None
-        if existing:
+        if existing := args.get("network_id"):
             self.network_id = pulumi.Output.from_input(existing)
         else:
             network = hcloud.Network(
@@ -67,34 +66,30 @@ class Network(pulumi.ComponentResource):
             self.network_id = network.id.apply(int)
         # Hetzner changes a network one thing at a time, and who is refused waits longer and longer.
         before: list[pulumi.Resource] = []
-        if nat_gateway:
-            before = [
-                hcloud.NetworkRoute(
-                    f"{name}-nat",
-                    network_id=self.network_id,
-                    destination="0.0.0.0/0",
-                    gateway=nat_gateway,
-                    # Hetzner deletes a network with its routes and subnets at once.
-                    opts=child_options(self, opts, deleted_with=network),
-                )
-            ]
-        subnets = {}
-        for role, ip_range in (
-            ("control", args["control_subnet_cidr"]),
-            ("worker", args["worker_subnet_cidr"]),
-        ):
-            subnets[role] = hcloud.NetworkSubnet(
+        if nat_gateway := args.get("nat_gateway"):
+            route = hcloud.NetworkRoute(
+                f"{name}-nat",
+                network_id=self.network_id,
+                destination="0.0.0.0/0",
+                gateway=nat_gateway,
+                # Hetzner deletes a network with its routes and subnets at once.
+                opts=child_options(self, opts, deleted_with=network),
+            )
+            before = [route]
+
+        def subnet(role: str, ip_range: str, after: list[pulumi.Resource]) -> hcloud.NetworkSubnet:
+            return hcloud.NetworkSubnet(
                 f"{name}-{role}",
                 network_id=self.network_id,
                 type="cloud",
                 ip_range=ip_range,
                 network_zone=args["network_zone"],
-                opts=child_options(self, opts, depends_on=before, deleted_with=network),
+                opts=child_options(self, opts, depends_on=after, deleted_with=network),
             )
-            before = [subnets[role]]
-        (self.last,) = before
-        self.control_subnet_id = subnets["control"].id
-        self.worker_subnet_id = subnets["worker"].id
+
+        control = subnet("control", args["control_subnet_cidr"], before)
+        worker = subnet("worker", args["worker_subnet_cidr"], [control])
+        self.control_subnet_id, self.worker_subnet_id, self.last = control.id, worker.id, worker
         self.register_outputs(
             {
                 "network_id": self.network_id,

@@ -29,25 +29,21 @@ def reverse_dns(
         ipv6: Whether it has an IPv6 network; the entry is for the network's first address, which Talos takes.
     """
     dns_ptr = computed(template.replace, NAME, server_name)
+    name = f"{logical_name}-rdns"
 
-    def entry(
-        suffix: str, address: pulumi.Output[str], **owner: pulumi.Output[int]
-    ) -> pulumi.Resource:
-        made: pulumi.Resource = hcloud.Rdns(
-            f"{logical_name}-{suffix}",
+    def entry(name: str, address: pulumi.Output[str], **owner: pulumi.Output[int]) -> hcloud.Rdns:
+        return hcloud.Rdns(
+            name,
             ip_address=address,
             dns_ptr=dns_ptr,
             opts=child_options(parent, parent_opts),
             **owner,
         )
-        return made
 
-    server_id = server.id.apply(int)
-    entries = [
-        entry("rdns", server.ipv4_address, server_id=server_id)
-        if primary_ip is None
-        else entry("rdns", primary_ip.ip_address, primary_ip_id=primary_ip.id.apply(int))
-    ]
+    if primary_ip is None:
+        entries = [entry(name, server.ipv4_address, server_id=server.id.apply(int))]
+    else:
+        entries = [entry(name, primary_ip.ip_address, primary_ip_id=primary_ip.id.apply(int))]
     if ipv6:
-        entries.append(entry("rdns-ipv6", server.ipv6_address, server_id=server_id))
+        entries.append(entry(f"{name}-ipv6", server.ipv6_address, server_id=server.id.apply(int)))
     return entries

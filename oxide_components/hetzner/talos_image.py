@@ -46,12 +46,12 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
     def create(self, props: TalosImageProps) -> TalosImageProps:
         """Make the snapshot, or find the one that a killed run has made."""
-        return _with_snapshot(props, None)
+        return replace(props, image_id=talos_snapshot(props, props.location))
 
     def update(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
         """Make the new snapshot, then remove the old one. Without the new one, existing nodes can change all the same."""
         try:
-            return _with_snapshot(news, olds.image_id)
+            return replace(news, image_id=talos_snapshot(news, news.location, olds.image_id))
         except OxideError as error:
             if is_interrupted() or olds.is_lost:
                 raise
@@ -68,10 +68,6 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
     def delete(self, props: TalosImageProps) -> None:
         """Remove the snapshot."""
         remove_snapshots(props.cluster_name, props.architecture, uid=props.uid, urn=props.urn)
-
-
-def _with_snapshot(props: TalosImageProps, recorded: str | None) -> TalosImageProps:
-    return replace(props, image_id=talos_snapshot(props, props.location, recorded))
 
 
 class TalosImage(Resource[TalosImageProps], life_cycle=TalosImageLifeCycle):
