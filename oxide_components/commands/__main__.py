@@ -7,43 +7,33 @@ from collections.abc import Sequence
 from oxide_components.errors import OxideError
 from oxide_components.settings.hetzner_client import ERRORS
 
-from . import recover
 from .access import NO_ACCESS, access, secrets
 from .diagnose import diagnose
+from .recover import recover
 from .stack import PulumiCli
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command; returns its exit code."""
     given = list(sys.argv[1:] if arguments is None else arguments)
+    code = 1
     try:
-        code = _run(given)
+        code = _run(_parser().parse_args(given))
     except SystemExit as end:
         # Of argparse: the help, or what is wrong with the arguments.
         code = int(end.code or 0)
+    except ERRORS as error:
+        print(f"oxide: Hetzner: {error}; check hcloud:token and the connection", file=sys.stderr)
+    except (OxideError, OSError) as error:
+        print(f"oxide: {error}", file=sys.stderr)
+    except KeyboardInterrupt:
+        code = 130
     if code and given[:1] == ["access"] and not sys.stdout.isatty():
         print(NO_ACCESS)
     return code
 
 
-def _run(arguments: Sequence[str]) -> int:
-    given = _parser().parse_args(arguments)
-    try:
-        return _answer(given)
-    except ERRORS as error:
-        print(
-            f"oxide: Hetzner: {error}; check hcloud:token and the connection",
-            file=sys.stderr,
-        )
-    except (OxideError, OSError) as error:
-        print(f"oxide: {error}", file=sys.stderr)
-    except KeyboardInterrupt:
-        return 130
-    return 1
-
-
-def _answer(given: argparse.Namespace) -> int:
-    """Do what was asked for; returns the exit code."""
+def _run(given: argparse.Namespace) -> int:
     if given.command == "move-in":
         from .move_in import move_in
 
@@ -58,7 +48,7 @@ def _answer(given: argparse.Namespace) -> int:
             detailed = given.detailed_exitcode
             return plan(pulumi, markdown=given.markdown, as_json=given.json, detailed=detailed)
         case "recover":
-            return recover.recover(pulumi, confirmed=given.yes)
+            return recover(pulumi, confirmed=given.yes)
         case "diagnose":
             return diagnose(pulumi, as_json=given.json)
         case "secrets":
@@ -110,15 +100,10 @@ def _parser() -> argparse.ArgumentParser:
         "the cluster's keys, to be kept for the day when the state is lost",
         "Prints them in plain text and writes no file.",
     )
+    which = "name of the cluster, if the stack has several: that of its output"
     for one in (entry, check, keep):
-        one.add_argument(
-            "--cluster", help="name of the cluster, if the stack has several: that of its output"
-        )
-    ahead = command(
-        "plan",
-        "what the next `pulumi up` does to each node",
-        "Changes nothing.",
-    )
+        one.add_argument("--cluster", help=which)
+    ahead = command("plan", "what the next `pulumi up` does to each node", "Changes nothing.")
     form = ahead.add_mutually_exclusive_group()
     form.add_argument("--markdown", action="store_true", help="for a pull request")
     form.add_argument("--json", action="store_true", help="for machines")

@@ -18,7 +18,6 @@ from .stack import PulumiCli, PulumiError, exported, resources_of
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """Outputs of the stack, and the variables by which kubectl and talosctl find their files."""
 
-
 NO_ACCESS = f"export {' '.join(f'{one}=/dev/null' for one in _FILES.values())}; false"
 """Makes the shell that evaluates it fail, and keeps kubectl and talosctl from the cluster of an earlier call, or of ~/.kube/config."""
 
@@ -28,13 +27,10 @@ _BACKEND = "backend"
 
 def access(pulumi: PulumiCli) -> str:
     """
-    Write both credentials where only their owner can read them, outside of every repository.
+    Write both credentials where only their owner can read them, outside of every repository; returns the shell lines that use them.
 
     Each cluster has a folder of its own: a later call for another one changes nothing for open terminals. Scripts may know the paths above
     it, which have the stack's name alone. They lead to the stack's cluster, unless stacks in several backends have that name.
-
-    Returns:
-        Shell lines that make kubectl and talosctl use them.
     """
     outputs = pulumi.outputs(*_FILES)
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")
@@ -115,16 +111,15 @@ def _digest(text: str) -> str:
 
 def secrets(pulumi: PulumiCli) -> str:
     """The secrets as a secrets.yaml of Talos, which `backup.secretsFile` and talosctl read."""
-    recorded = pulumi.outputs("join")["join"]["machine_secrets"]
-    return go_yaml.dump(_as_talos_writes(recorded))
+    return go_yaml.dump(_as_talos_writes(pulumi.outputs("join")["join"]["machine_secrets"]))
 
 
-def _as_talos_writes(recorded: Mapping[str, Any]) -> dict[str, Any]:
+def _as_talos_writes(recorded: Any) -> Any:
     """The same fields with Talos' names: those of the provider in lower case, and crt for cert."""
+    if not isinstance(recorded, Mapping):
+        return recorded
     return {
-        {"cert": "crt"}.get(key, key.replace("_", "").lower()): _as_talos_writes(value)
-        if isinstance(value, Mapping)
-        else value
+        "crt" if key == "cert" else key.replace("_", "").lower(): _as_talos_writes(value)
         for key, value in recorded.items()
         if value is not None
     }

@@ -2,13 +2,13 @@
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from hcloud import APIException, Client
+from hcloud import Client
 
 from oxide_components.cluster.admin_address import stranger_address
 from oxide_components.errors import OxideError
@@ -20,6 +20,7 @@ from oxide_components.facts.naming import (
     node_name,
 )
 from oxide_components.hetzner.api import explained
+from oxide_components.hetzner.image_builder import image_of
 from oxide_components.hetzner.lost_objects import View
 from oxide_components.hetzner.pending_creates import SERVER
 from oxide_components.kubernetes.api import KubernetesApi
@@ -28,6 +29,7 @@ from oxide_components.settings.hetzner_client import ERRORS
 
 from .findings import (
     Finding,
+    Nodes,
     backup_findings,
     control_planes_of,
     etcd_findings,
@@ -59,95 +61,74 @@ def findings(pulumi: PulumiCli) -> list[Finding]:
     # A load balancer may let everybody in.
     is_kept_out = all(direct or silent.values())
     stranger = list(_access(outputs.get("adminCidrs") or [])) if is_kept_out else []
-    found += stranger
-    if not stranger:
-        found = _probed(found, "etcd", lambda: etcd_findings(talosconfig, control_planes))
-    elif all(silent.values()):
-        # Whatever else cannot be reached from here may be well.
-        return found
+    found += stranger or _probe("etcd", etcd_findings(talosconfig, control_planes), found)
     if all(silent.values()):
+        if stranger:
+            # Whatever else cannot be reached from here may be healthy.
+            return found
         # Their kubelets start the API servers.
-        places = {node.name: node.private_address for node in control_planes}
-        found = _probed(found, "kubelets", lambda: kubelets(places))
+        addresses = {node.name: node.private_address for node in control_planes}
+        found += _probe("kubelets", kubelets(addresses), found)
         reasons = "; ".join(f"{server}: {reason}" for server, reason in silent.items())
         step = "solve what stands above; without anything above, run `pulumi up`"
         return [*found, Finding("Kubernetes API", f"does not answer: {reasons}", step)]
     named = {one.subject for one in found}
     left = [node for node in nodes if node["name"] not in named]
-    found = _probed(found, "nodes", lambda: _nodes(api, left, kubelets))
+    found += _probe("nodes", _nodes(api, left, kubelets), found)
     if not stranger:
-        found = _probed(found, "addresses", lambda: _addresses(hetzner, silent, nodes))
-    found = _probed(found, "budgets", lambda: _budgets(api))
-    return _probed(found, "backups", lambda: backup_findings(api))
+        found += _probe("addresses", _addresses(hetzner, silent, nodes), found)
+    found += _probe("budgets", _budgets(api), found)
+    return found + _probe("backups", backup_findings(api), found)
 
 
-def _probed(
-    causes: Sequence[Finding], subject: str, probe: Callable[[], Iterable[Finding]]
-) -> list[Finding]:
-    """Findings with those of a probe. Further ones about the same subjects are taken for consequences and left out."""
+def _probe(subject: str, probe: Iterator[Finding], causes: Sequence[Finding]) -> list[Finding]:
+    """What a generator finds, or why it fails. Further findings about the subjects of the causes are taken for consequences and left out."""
     named = {one.subject for one in causes}
     try:
-        return [*causes, *(one for one in probe() if one.subject not in named)]
+        return [one for one in probe if one.subject not in named]
     except OxideError as error:
         step = "solve what stands above, then try again"
-        return [*causes, Finding(subject, f"cannot be looked at: {error}", step)]
+        return [Finding(subject, f"cannot be looked at: {error}", step)]
 
 
 def _at_hetzner(
-    hetzner: Client,
-    view: View,
-    nodes: Sequence[Mapping[str, Any]],
-    join: Mapping[str, Any] | None,
+    hetzner: Client, view: View, nodes: Nodes, join: Mapping[str, Any] | None
 ) -> Iterator[Finding]:
     if view.is_elsewhere:
-        step = (
-            "set the token of the cluster's project: `pulumi config set --secret hcloud:token`. Run no `pulumi refresh` before: it would "
-            "forget the cluster"
-        )
         yield Finding(
-            "Hetzner", "hcloud:token is of a project that has nothing of this cluster", step
+            "Hetzner",
+            "hcloud:token is of a project that has nothing of this cluster",
+            "set the token of the cluster's project: `pulumi config set --secret hcloud:token`. Run no `pulumi refresh` before: it would "
+            "forget the cluster",
         )
         return
     yield from _servers(view.servers_of_nodes, nodes)
-    yield from _unrecorded(view, {node["pool"] for node in nodes})
-    yield from _images(hetzner, (join or {}).get("images") or {})
-
-
-def _unrecorded(view: View, pools: Collection[str]) -> Iterator[Finding]:
+    # Another program may have further pools.
+    pools = {node["pool"] for node in nodes}
     for (type_token, _), found in view.unrecorded.items():
-        # Another program may have further pools.
         if type_token == SERVER and found.labels.get(LABEL_POOL) in pools:
             step = "run `oxide recover`, which takes it over again; it stays as it is"
             name = node_name(found.name, found.labels)
             yield Finding(name, "the stack's state does not know its server", step)
-
-
-def _images(hetzner: Client, images: Mapping[str, str]) -> Iterator[Finding]:
-    """Existing nodes do without the image that they came from, so that nobody would notice before there are to be more."""
-    for architecture, id_ in images.items():
-        try:
-            status = hetzner.images.get_by_id(int(id_)).status
-        except APIException as error:
-            if error.code != "not_found":
-                raise
-            status = "gone"
-        if status != "available":
+    # Existing nodes do without the image that they came from, so that only the next new one would notice.
+    for architecture, id_ in ((join or {}).get("images") or {}).items():
+        image = image_of(hetzner, id_)
+        if (status := image.status if image else "gone") != "available":
             step = "run `pulumi up --refresh`; if talos.image names it, make that snapshot again"
             problem = f"snapshot {id_} is {status}, and no new server can boot without it"
             yield Finding(f"Talos image for {architecture}", problem, step)
 
 
-def _servers(known: Mapping[str, Any], nodes: Sequence[Mapping[str, Any]]) -> Iterator[Finding]:
+def _servers(known: Mapping[str, Any], nodes: Nodes) -> Iterator[Finding]:
     servers = {node["name"]: known.get(node["name"]) for node in nodes}
+    restore = "bring them back with a snapshot: docs/backups.md, 'All control planes are lost'"
     if nodes and not any(servers.values()):
-        step = "bring them back with a snapshot: docs/backups.md, 'All control planes are lost'"
-        yield Finding("Hetzner", "has none of the cluster's servers", step)
+        yield Finding("Hetzner", "has none of the cluster's servers", restore)
         return
     control_planes = [node["name"] for node in nodes if node["role"] == ROLE_CONTROL_PLANE]
     lost = [name for name in control_planes if servers[name] is None]
     if lost and not quorum_of(control_planes, lost).holds:
-        step = "bring them back with a snapshot: docs/backups.md, 'All control planes are lost'"
-        yield Finding("etcd", f"has lost its quorum: {', '.join(lost)} have no server", step)
+        yield Finding("etcd", f"has lost its quorum: {', '.join(lost)} have no server", restore)
         servers = {name: server for name, server in servers.items() if name not in lost}
     for name, server in servers.items():
         if server is None:
@@ -161,7 +142,7 @@ def _servers(known: Mapping[str, Any], nodes: Sequence[Mapping[str, Any]]) -> It
     yield from _moved(servers, nodes)
 
 
-def _moved(servers: Mapping[str, Any], nodes: Sequence[Mapping[str, Any]]) -> Iterator[Finding]:
+def _moved(servers: Mapping[str, Any], nodes: Nodes) -> Iterator[Finding]:
     """Nodes whose public address is not the recorded one any more."""
     for node in nodes:
         server, recorded = servers.get(node["name"]), node.get("publicAddress")
@@ -187,57 +168,40 @@ def _access(admitted: Sequence[str]) -> Iterator[Finding]:
 
 
 def _nodes(
-    api: KubernetesApi,
-    nodes: Sequence[Mapping[str, Any]],
-    kubelets: Callable[[Mapping[str, str]], Iterable[Finding]],
+    api: KubernetesApi, nodes: Nodes, kubelets: Callable[[Mapping[str, str]], Iterable[Finding]]
 ) -> Iterator[Finding]:
     known = {one.name: one for one in api.list_nodes()}
-    places = {node["name"]: node["privateAddress"] for node in nodes}
-    places |= {
-        name: node.internal_address
-        for name, node in known.items()
-        if NODE_GROUP_LABEL in node.labels
-    }
-    silent = {
-        name: address
-        for name, address in places.items()
-        if name not in known or not known[name].is_ready
-    }
-    given_up = {one.subject: one for one in kubelets(silent)} if silent else {}
-    yield from given_up.values()
-    places = {name: address for name, address in places.items() if name not in given_up}
-    for name, address in places.items():
-        found = known.get(name)
+    autoscaled = [one for one in known.values() if NODE_GROUP_LABEL in one.labels]
+    addresses = {node["name"]: node["privateAddress"] for node in nodes}
+    addresses |= {one.name: one.internal_address for one in autoscaled}
+    silent = {name: ip for name, ip in addresses.items() if not_ready_reason(known.get(name))}
+    for finding in kubelets(silent) if silent else ():
+        del addresses[finding.subject]
+        yield finding
+    for name, address in addresses.items():
+        found, talosctl = known.get(name), f"talosctl -n {address}"
         if found is None:
             # Somebody may have deleted it. Only a kubelet that starts registers its node.
-            step = f"run `talosctl -n {address} service kubelet restart`, and look at `talosctl -n {address} logs kubelet` if that does not help"
+            step = f"run `{talosctl} service kubelet restart`, and look at `{talosctl} logs kubelet` if that does not help"
             yield Finding(name, "its server runs, but Kubernetes has no such node", step)
         elif reason := not_ready_reason(found) or found.no_network_reason:
-            step = (
-                f"look at `talosctl -n {address} dmesg` and `talosctl -n {address} service kubelet`"
-            )
+            step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
             yield Finding(name, reason, step)
         elif found.is_cordoned:
-            step = (
-                "run `pulumi up`, which goes on"
-                if found.is_marked
-                else f"run `kubectl uncordon {name}`"
-            )
-            yield Finding(name, "takes no new pods: it is cordoned", step)
+            fix = "`pulumi up`, which goes on" if found.is_marked else f"`kubectl uncordon {name}`"
+            yield Finding(name, "takes no new pods: it is cordoned", f"run {fix}")
 
 
 def _addresses(
-    hetzner: Client, silent: Mapping[str, str | None], nodes: Sequence[Mapping[str, Any]]
+    hetzner: Client, silent: Mapping[str, str | None], nodes: Nodes
 ) -> Iterator[Finding]:
     """Addresses of the Kubernetes API that do not serve, while others do."""
     failed = {urlsplit(server).hostname: reason for server, reason in silent.items() if reason}
     if not failed:
         return
-    places = {
-        node["publicAddress"] or node["privateAddress"]: (
-            node["name"],
-            f"look at `talosctl -n {node['privateAddress']} dmesg`",
-        )
+    look = "look at `talosctl -n {privateAddress} dmesg`"
+    owners = {
+        node["publicAddress"] or node["privateAddress"]: (node["name"], look.format_map(node))
         for node in nodes
     }
     is_public = any(node["publicAddress"] for node in nodes if node["role"] == ROLE_CONTROL_PLANE)
@@ -245,19 +209,19 @@ def _addresses(
         balancers = hetzner.load_balancers.get_all()
     for one in balancers:
         step = f"run `pulumi up`; `hcloud load-balancer describe {one.id}` tells which control planes it finds healthy"
-        place = f"load balancer {one.name}", step
+        owner = f"load balancer {one.name}", step
         if one.public_net.enabled:
-            places |= {one.public_net.ipv4.ip: place, one.public_net.ipv6.ip: place}
+            owners |= {one.public_net.ipv4.ip: owner, one.public_net.ipv6.ip: owner}
         for link in one.private_net or ():
-            places[link.ip] = place
+            owners[link.ip] = owner
             if is_public and not one.public_net.enabled:
                 # It serves its network, and this machine need not be in there.
                 failed.pop(link.ip, None)
     for address, reason in failed.items():
-        if address not in places and not is_dns_name(str(address)):
+        if address not in owners and not is_dns_name(str(address)):
             # Hetzner does not show whose it is.
             continue
-        subject, step = places.get(address, (str(address), "check its DNS record"))
+        subject, step = owners.get(address, (str(address), "check its DNS record"))
         yield Finding(subject, f"the Kubernetes API does not answer at {address}: {reason}", step)
 
 
@@ -280,10 +244,8 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     found = findings(pulumi)
     if pulumi.stack:
         command = rf"`pulumi \1 --stack {pulumi.stack}"
-        found = [
-            replace(one, next_step=re.sub(r"`pulumi (config set|up)", command, one.next_step))
-            for one in found
-        ]
+        for one in found:
+            one.next_step = re.sub(r"`pulumi (config set|up)", command, one.next_step)
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))
     elif not found:

@@ -13,20 +13,21 @@ from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
+Nodes = Sequence[Mapping[str, Any]]
+"""The output `nodes` of a stack."""
 
-@dataclass(frozen=True)
+
+@dataclass
 class Finding:
-    """One thing that is wrong."""
+    """One thing that is wrong, in one line, and what to do about it."""
 
     subject: str
     """Node, budget or part of the cluster that it is about."""
     problem: str
-    """What is wrong, in one line."""
     next_step: str
-    """What to do about it."""
 
 
-def control_planes_of(nodes: Sequence[Mapping[str, Any]]) -> list[Endpoint]:
+def control_planes_of(nodes: Nodes) -> list[Endpoint]:
     """The control planes among the nodes of a stack's output."""
     return [
         Endpoint(
@@ -45,26 +46,22 @@ def quorum_of(control_planes: Sized, lost: Sized) -> etcd.Quorum:
 
 
 def etcd_findings(talosconfig: str, control_planes: Sequence[Endpoint]) -> Iterator[Finding]:
-    """Control planes that say that etcd is not well, or say nothing."""
+    """Control planes that say that etcd is unhealthy, or say nothing."""
     with Talosctl(talosconfig) as talosctl, ThreadPoolExecutor() as threads:
         # Each that is silent takes its time.
         answers = threads.map(lambda node: etcd.unhealthy_reasons(talosctl, [node]), control_planes)
-        failed = [
-            (node, reasons[0])
-            for node, reasons in zip(control_planes, answers, strict=True)
-            if reasons
-        ]
+        failed = {node: why[0] for node, why in zip(control_planes, answers, strict=True) if why}
         quorum = quorum_of(control_planes, failed)
-        places = {node.name: node.private_address for node, _ in failed}
-        given_up = _given_up(talosctl, control_planes, places, "etcd")
-        is_founded = quorum.voting > 0 or any(_may_hold_data(talosctl, node) for node, _ in failed)
+        addresses = {node.name: node.private_address for node in failed}
+        given_up = _given_up(talosctl, control_planes, addresses, "etcd")
+        is_founded = quorum.voting > 0 or any(_may_hold_data(talosctl, node) for node in failed)
     for name, event in given_up.items():
-        restart = f"run `talosctl -n {places[name]} reboot`, since nothing else starts it again"
+        restart = f"run `talosctl -n {addresses[name]} reboot`, since nothing else starts it again"
         step = restart if is_founded else "run `pulumi up`, which bootstraps it again"
         yield Finding(name, f"Talos has given its etcd up: {event}", step)
     if not quorum.holds:
         # One cause may keep all of them from saying so.
-        reasons = "; ".join(reason for _, reason in failed)
+        reasons = "; ".join(failed.values())
         yield Finding(
             "etcd",
             f"{quorum.voting} of {quorum.members} control planes say that it is well, and {quorum.needed} have to: {reasons}",
@@ -72,45 +69,37 @@ def etcd_findings(talosconfig: str, control_planes: Sequence[Endpoint]) -> Itera
             "(docs/backups.md)",
         )
         return
-    for node, reason in failed:
+    for node, reason in failed.items():
         if node.name not in given_up:
             step = f"look at `talosctl -n {node.private_address} service etcd`, or replace the node (docs/troubleshooting.md)"
             yield Finding(node.name, f"etcd: {reason.removeprefix(f'{node.name}: ')}", step)
 
 
 def kubelet_findings(
-    talosconfig: str, control_planes: Sequence[Endpoint], places: Mapping[str, str]
+    talosconfig: str, control_planes: Sequence[Endpoint], addresses: Mapping[str, str]
 ) -> Iterator[Finding]:
-    """
-    Nodes whose kubelet Talos has given up.
-
-    Args:
-        places: Private addresses of the nodes to ask, by name.
-    """
+    """Those of some nodes, private addresses by name, whose kubelet Talos has given up."""
     with Talosctl(talosconfig) as talosctl:
-        given_up = _given_up(talosctl, control_planes, places, "kubelet")
+        given_up = _given_up(talosctl, control_planes, addresses, "kubelet")
     for name, event in given_up.items():
-        step = f"run `talosctl -n {places[name]} service kubelet start`"
+        step = f"run `talosctl -n {addresses[name]} service kubelet start`"
         yield Finding(name, f"Talos has given its kubelet up: {event}", step)
 
 
 def _given_up(
-    talosctl: Talosctl, ways: Sequence[Endpoint], places: Mapping[str, str], service: str
+    talosctl: Talosctl, ways: Sequence[Endpoint], addresses: Mapping[str, str], service: str
 ) -> dict[str, str]:
     """What happened to a service on the nodes where it has failed for good, as without its image; silent nodes tell nothing."""
 
     def event(name: str) -> str:
         with suppress(TalosError):
-            found = TalosNode(talosctl, name, places[name], ways).service(service)
+            found = TalosNode(talosctl, name, addresses[name], ways).service(service)
             return found.event if found.is_given_up else ""
         return ""
 
     with ThreadPoolExecutor() as threads:
-        return {
-            name: text
-            for name, text in zip(places, threads.map(event, places), strict=True)
-            if text
-        }
+        events = dict(zip(addresses, threads.map(event, addresses), strict=True))
+    return {name: text for name, text in events.items() if text}
 
 
 def _may_hold_data(talosctl: Talosctl, node: Endpoint) -> bool:

@@ -1,4 +1,4 @@
-"""`oxide move-in`: what a new stack needs to go on with a Talos cluster of another tool."""
+"""`oxide move-in`: what a new stack needs to continue a Talos cluster of another tool, and what will differ."""
 
 import json
 import os
@@ -30,20 +30,22 @@ from oxide_components.talos.talosctl import Talosctl, TalosError, ask, write_pri
 
 SECRETS: Final = Path("secrets.yaml")
 
+_NETWORKS: Final = {
+    "cilium": ("Cilium", "Cilium as Oxide sets it up; cilium.values changes it"),
+    "kube-flannel": ("Flannel", "Cilium; Flannel is removed"),
+    "": ("another one", "Cilium; remove the other one yourself"),
+}
+"""DaemonSets of networks: their name, and what becomes of them."""
+
+_KEPT: Final = "the same"
+_AT_HETZNER: Final = "the same, in the same Hetzner project"
+
 
 def move_in(file: str, node: str | None) -> str:
     """
     Save the machine secrets and a snapshot of etcd in this directory, in files that only their owner can read.
 
-    Args:
-        file: A talosconfig of an administrator, or the machine config of a control plane.
-        node: Address of a control plane. Default: those that the talosconfig names.
-
-    Returns:
-        Lines for a shell: what will differ, as comments, and the commands that give the new stack its settings.
-
-    Raises:
-        OxideError: The file is neither, no control plane answers, or other secrets would be overwritten.
+    Returns lines for a shell: what will differ, as comments, and the commands that give the new stack its settings.
     """
     talosconfig, machine, endpoints = _read(file)
     with Talosctl(talosconfig) as talosctl:
@@ -144,17 +146,6 @@ def _keep_snapshot(talosctl: Talosctl, way: Endpoint, name: str) -> str:
     return file
 
 
-_NETWORKS: Final = {
-    "cilium": ("Cilium", "Cilium as Oxide sets it up; cilium.values changes it"),
-    "kube-flannel": ("Flannel", "Cilium; Flannel is removed"),
-    "": ("another one", "Cilium; remove the other one yourself"),
-}
-"""DaemonSets of networks: their name, and what becomes of them."""
-
-_KEPT: Final = "the same"
-_AT_HETZNER: Final = "the same, in the same Hetzner project"
-
-
 class Difference(NamedTuple):
     """A row for people, and the settings with which the new cluster keeps what it can."""
 
@@ -167,17 +158,7 @@ class Difference(NamedTuple):
 def differences(
     api: KubernetesApi, node: KubeNode, machine: Sequence[Any], server: str
 ) -> Iterator[Difference]:
-    """
-    Compare a running cluster with what Oxide makes.
-
-    Args:
-        node: Node object of a control plane.
-        machine: Documents of its machine config.
-        server: Address of the Kubernetes API as the nodes know it.
-
-    Raises:
-        ApiUnavailableError: The cluster does not answer.
-    """
+    """What Oxide changes of a cluster. `node` and `machine` are those of a control plane, `server` is the API as the nodes know it."""
     for subject, key, setting in (
         ("pod range", "podSubnets", "podCidr"),
         ("service range", "serviceSubnets", "serviceCidr"),
@@ -240,7 +221,7 @@ def _address(server: str) -> Difference:
 
 
 def problems(settings: Mapping[str, str]) -> Sequence[str]:
-    """What Oxide would refuse of these settings in the preview, with the way out."""
+    """What Oxide would refuse of these settings in the preview, with the fix."""
     addons = {key.removeprefix("addons."): True for key in settings if key.startswith("addons.")}
     plain = {key: value for key, value in settings.items() if "." not in key}
     try:

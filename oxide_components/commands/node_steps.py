@@ -56,9 +56,7 @@ def node_steps(preview: Preview) -> list[NodeStep]:
         for urn, step in preview.steps.items()
         if step.kind in READERS and (changes := list(READERS[step.kind](preview, urn, step)))
     }
-
     waiting = {urn for urn, (first, *_) in found.items() if first.effect == Effect.WAITING}
-
     autoscaled = {urn for urn in found if preview.steps[urn].kind == AutoscaledPool.type_token}
 
     @cache

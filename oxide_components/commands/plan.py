@@ -71,7 +71,6 @@ def plan_of(preview: Preview) -> Plan:
         minutes += _IMAGE_MINUTES
     if not any(old for old, _ in nodes):
         minutes += _BIRTH_MINUTES
-    in_rows = " ".join(one.change for one in steps)
     return Plan(
         refused=(),
         has_changes=bool(changed),
@@ -84,16 +83,17 @@ def plan_of(preview: Preview) -> Plan:
         ],
         monthly_price=[_price(preview, found) for found in zip(*nodes, strict=True)],
         versions=list(_versions(preview)),
-        notes=list(
-            dict.fromkeys(
-                " ".join(text.split())
-                for urn, text in preview.said
-                if urn not in preview.steps
-                or preview.steps[urn].kind not in READERS
-                or (text in preview.warnings and text not in in_rows)
-            )
-        ),
+        notes=list(dict.fromkeys(_notes(preview, steps))),
     )
+
+
+def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
+    """What the preview says, except for what the rows of the nodes tell."""
+    in_rows = " ".join(one.change for one in steps)
+    for urn, text in preview.said:
+        is_of_node = urn in preview.steps and preview.steps[urn].kind in READERS
+        if not is_of_node or (text in preview.warnings and text not in in_rows):
+            yield " ".join(text.split())
 
 
 def _price(preview: Preview, nodes: Iterable[NodeProps | None]) -> float | None:
@@ -131,13 +131,11 @@ def as_text(plan: Plan, *, markdown: bool, width: int = _WIDTH) -> str:
         lines.append(f"- Takes about {max(plan.minutes, 1)} min, more if pods are slow to end")
     lines += [f"- {one}" for one in plan.obstacles]
     if plan.others:
-        lines.append(f"- Beside the nodes: {_listed(plan.others)}")
+        lines.append(f"- Beside the nodes: {_abridged(plan.others)}")
     if plan.monthly_price:
         prices = ("unknown" if one is None else f"{one:.2f}" for one in plan.monthly_price)
         price = " -> ".join(dict.fromkeys(prices))
-        lines.append(
-            f"- Servers a month: {price} (Hetzner's list price, without VAT and addresses)"
-        )
+        lines += [f"- Servers a month: {price} (Hetzner's list price, without VAT and addresses)"]
     return "\n".join([*lines, *(f"- {one}" for one in (*plan.versions, *plan.notes))])
 
 
@@ -146,8 +144,8 @@ def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
     # Nodes that stay in service share a row.
     for _, found in groupby(steps, lambda one: (one.change, one.effect.takes_out and one.node)):
         group = list(found)
-        one, names = group[0], _listed(_spans(each.node for each in group))
-        yield names, one.change, one.effect, _listed(_spans(one.after)), one.etcd
+        one, names = group[0], _abridged(_spans(each.node for each in group))
+        yield names, one.change, one.effect, _abridged(_spans(one.after)), one.etcd
 
 
 def _markdown(rows: Sequence[Sequence[str]]) -> Iterator[str]:
@@ -157,7 +155,7 @@ def _markdown(rows: Sequence[Sequence[str]]) -> Iterator[str]:
 
 
 def _columns(rows: Sequence[Sequence[str]], width: int) -> Iterator[str]:
-    """The table for a terminal. The widest columns give way, and their cells go on in the next line."""
+    """The table for a terminal. The widest columns give way, and their cells continue in the next line."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     while sum(widths) + 2 * (len(widths) - 1) > max(width, _NARROWEST):
         widths[widths.index(max(widths))] -= 1
@@ -179,7 +177,7 @@ def _spans(names: Iterable[str]) -> list[str]:
     return [one[0] + (f"..{one[-1].rpartition('-')[2]}" if len(one) > 1 else "") for one in found]
 
 
-def _listed(names: Sequence[str]) -> str:
+def _abridged(names: Sequence[str]) -> str:
     more = [f"{len(names) - 8} more"] if len(names) > 8 else []
     return ", ".join([*names[:8], *more])
 
@@ -188,15 +186,15 @@ def plan(pulumi: PulumiCli, *, markdown: bool, as_json: bool, detailed: bool) ->
     """Print the plan; returns 1 where the run is refused, and with `detailed` 2 where it changes something."""
     found = plan_of(next_run(pulumi))
     if not found.refused:
-        found = replace(found, obstacles=[*obstacles(pulumi, found.nodes)])
+        found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
     width, _ = get_terminal_size((_WIDTH, 0))
     text = json.dumps(asdict(found), indent=2) if as_json else ""
     print(text or as_text(found, markdown=markdown, width=width))
     return REFUSED if found.refused else CHANGED if detailed and found.has_changes else UNCHANGED
 
 
-def obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
-    """What to know before a run with these steps begins."""
+def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
+    """What can hold up these steps and no preview tells: another run, budgets, and pods that no other node takes."""
     try:
         state = exported(pulumi, "--show-secrets")
     except PulumiError as error:
@@ -204,9 +202,8 @@ def obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
         return
     begun = state.get("deployment", {}).get("pending_operations") or ()
     if names := [one["resource"]["urn"].rpartition("::")[2] for one in begun]:
-        yield (
-            f"Another run is changing {listed(names)}, or was killed: wait for it, or finish it with `oxide recover`"
-        )
+        fix = "wait for it, or finish it with `oxide recover`"
+        yield f"Another run is changing {listed(names)}, or was killed: {fix}"
     for name, api in apis_of(state, LOOK_UP_TIMEOUT):
         # The same lists count for each node.
         api.items = cache(api.items)  # type: ignore[method-assign]
@@ -222,11 +219,8 @@ def obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
 def _held(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Iterator[str]:
     """Budgets that let no pod go now, and the nodes whose drain waits for them. They go, or only restart."""
     budgets = api.items("/apis/policy/v1/poddisruptionbudgets") if comes_back else ()
-    strict = {
-        one["metadata"]["namespace"]
-        for one in budgets
-        if not one.get("status", {}).get("disruptionsAllowed")
-    }
+    used_up = [one for one in budgets if not one.get("status", {}).get("disruptionsAllowed")]
+    strict = {one["metadata"]["namespace"] for one in used_up}
     held = defaultdict[str, dict[str, None]](dict)
     for node in comes_back if strict else ():
         for pod in pods_to_move(api, node, comes_back=comes_back[node]):

@@ -58,12 +58,7 @@ class Preview:
 
 
 def next_run(pulumi: PulumiCli) -> Preview:
-    """
-    The preview of the next `pulumi up`, also where that is refused.
-
-    Raises:
-        OxideError: Pulumi has failed for another reason.
-    """
+    """The preview of the next `pulumi up`, also where that is refused. PulumiError if it fails for another reason."""
     os.environ[FACTS] = "true"
     try:
         return read(pulumi.read("preview", "--json", "--show-sames"))

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, TypeGuard
+from typing import Any
 
 from hcloud import Client
 
@@ -31,15 +31,9 @@ class PulumiError(OxideError):
 
 
 class PulumiCli:
-    """The pulumi command on one stack."""
-
-    stack: str | None = None
-    """Its name, if a person gave it."""
-    cluster: str | None = None
-    """Name of the cluster, of a stack that has several."""
+    """The pulumi command on one stack: the selected one, unless it is named. `cluster` picks one where the stack has several."""
 
     def __init__(self, stack: str | None, cluster: str | None = None) -> None:
-        """Find pulumi. Without a name, the stack is the selected one."""
         executable = shutil.which("pulumi")
         if executable is None:
             raise OxideError("pulumi is not on PATH; install it and run this command again")
@@ -83,27 +77,21 @@ class PulumiCli:
 def outputs_of(
     exported: Mapping[str, Any], cluster: str | None, needed: Sequence[str]
 ) -> dict[str, Any]:
-    """
-    Outputs of one cluster, which a program exports one by one or together under a name.
-
-    Args:
-        exported: All outputs of the stack.
-        cluster: That name, or the cluster's own. Default: the only one.
-
-    Raises:
-        OxideError: One that is needed is missing, there is no such cluster, or more than one.
-    """
-
-    def has_outputs(value: object) -> TypeGuard[Mapping[str, Any]]:
-        return isinstance(value, Mapping) and all(name in value for name in needed)
-
-    alone = [exported] if has_outputs(exported) else []
-    named = {name: value for name, value in exported.items() if has_outputs(value)}
-    found = alone or [*named.values()]
-    if cluster is not None:
+    """Outputs of one cluster, exported one by one or together under a name. `cluster` is that name or its own; default: the only one."""
+    missing = [name for name in needed if name not in exported]
+    alone = [] if missing else [exported]
+    named = {
+        name: value
+        for name, value in exported.items()
+        if isinstance(value, Mapping) and value.keys() >= set(needed)
+    }
+    if cluster is None:
+        found = alone or [*named.values()]
+    elif cluster in named:
+        found = [named[cluster]]
+    else:
         every = [*alone, *named.values()]
-        own_name = [one for one in every if (one.get("join") or {}).get("name") == cluster]
-        found = [named[cluster]] if cluster in named else own_name[:1]
+        found = [one for one in every if (one.get("join") or {}).get("name") == cluster][:1]
     if len(found) == 1:
         return dict(found[0])
     if named:
@@ -111,39 +99,32 @@ def outputs_of(
             f"the stack has {'no cluster ' + cluster if cluster else 'several clusters'}; name one: "
             + ", ".join(f"--cluster {name}" for name in sorted(named))
         )
-    if cluster is not None and alone:
+    if alone:
         raise OxideError(
             f"no output of the stack tells of a cluster {cluster}; in the program, export each cluster under its name: "
             f'`pulumi.export("{cluster}", {cluster}.outputs)`'
         )
-    missing = next(name for name in needed if name not in exported)
     raise OxideError(
-        f"the stack has no output {missing}; run `pulumi up`, or export what `cluster.outputs` has"
+        f"the stack has no output {missing[0]}; run `pulumi up`, or export what `cluster.outputs` has"
     )
 
 
 def renew_token(deployment: Mapping[str, Any]) -> bool:
     """
-    Give the recorded providers the stack's token, and tell whether one had another: a refresh uses the one of the last run.
+    Give the providers in a state with plain secrets the stack's token, and tell whether one had another.
 
-    If that was of another project, the refresh would find nothing and forget the whole cluster.
-
-    Args:
-        deployment: The exported stack with its secrets in plain text.
+    A refresh uses the token of the last run. If that was of another project, it would find nothing and forget the whole cluster.
     """
     renewed = False
     for resource in resources_of(deployment):
         name = _TOKENS.get(resource["type"], "")
         recorded = resource.get("inputs", {}).get(name)
-        if recorded and _plain(recorded) != token():
+        plain = json.loads(recorded["plaintext"]) if isinstance(recorded, Mapping) else recorded
+        if recorded and plain != token():
             for properties in (resource["inputs"], resource.get("outputs") or {}):
                 properties[name] = {**_SECRET, "plaintext": json.dumps(token())}
             renewed = True
     return renewed
-
-
-def _plain(value: Any) -> Any:
-    return json.loads(value["plaintext"]) if isinstance(value, Mapping) else value
 
 
 def hetzner_client(pulumi: PulumiCli) -> Client:
@@ -169,13 +150,7 @@ def resources_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
 def apis_of(
     deployment: Mapping[str, Any], timeout: float = 10
 ) -> Iterator[tuple[str, KubernetesApi]]:
-    """
-    Names of the clusters whose API has served, and that API.
-
-    Args:
-        deployment: The exported stack with its secrets in plain text.
-        timeout: Seconds that one request may take.
-    """
+    """Names of the clusters whose API has served, and that API, out of a state with plain secrets."""
     for resource in resources_of(deployment):
         if resource["type"] == "oxide:index:ApiGate":
             # An earlier release may have recorded it in another way.

@@ -21,6 +21,7 @@ from oxide_components.talos.talosctl import TalosError
 class _Pulumi(PulumiCli):
     def __init__(self) -> None:
         """Find no command."""
+        self.cluster = None
 
     nodes: ClassVar[list[dict[str, str]]] = []
 
