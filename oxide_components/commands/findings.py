@@ -145,7 +145,8 @@ def _failure(jobs: Sequence[Mapping[str, Any]], pods: Sequence[Mapping[str, Any]
     if not last["status"].get("failed") and not reasons:
         return ""
     for pod in pods:
-        if pod["metadata"]["ownerReferences"][0]["name"] == last["metadata"]["name"]:
+        owners = [owner["name"] for owner in pod["metadata"].get("ownerReferences", ())]
+        if last["metadata"]["name"] in owners:
             for container in pod["status"].get("containerStatuses", ()):
                 reasons.append(container["state"].get("terminated", {}).get("message", ""))
     known = [reason.strip() for reason in reasons if reason.strip()]

@@ -138,6 +138,15 @@ def test_backups_that_are_not_made_are_told(cluster: Any, reason: str | None) ->
     ]
 
 
+def test_a_pod_of_backups_that_has_no_owner_is_passed_over() -> None:
+    """`kubectl delete job --cascade=orphan` leaves one."""
+    cluster: Any = _Backups({"failed": 1}, message="no bucket")
+    cluster.found["pods"].append({"metadata": {}, "status": {}})
+
+    (found,) = backup_findings(cluster)
+    assert "failed: no bucket" in found.problem
+
+
 def _server(id_: int, name: str, pool: str) -> SimpleNamespace:
     labels = {"cluster": "demo", "pool": pool}
     return SimpleNamespace(
