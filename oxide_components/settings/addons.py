@@ -6,12 +6,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from oxide_components.errors import ONLY_NEW, Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
 
 from .charts import ENCRYPTED_VOLUMES, Chart
 from .declaration import settings_of
 from .helm_values import contradictions, user_weaknesses
-from .paths import as_text, find
+from .machine_config_patches import documents
+from .paths import as_text, find, value_at
 from .schema import Addons, Settings
 from .split_keys import split_keys
 from .unread import check
@@ -22,6 +23,8 @@ POD_ROUTES: Final = "HCLOUD_NETWORK_ROUTES_ENABLED"
 _REPOSITORY: Final = re.compile(r"https?://[^\s/]+\S*")
 _PINNED_URL: Final = re.compile(r"https?://[^\s/#]+[^\s#]*#sha256=[0-9a-f]{64}")
 _CONTROLLER: Final = ("addons.cloudController", "true")
+_SETTING: Final = "allowSchedulingOnControlPlanes"
+_WAY_OUT: Final = f"set workers to 1 or more, or leave a pool without NoSchedule and NoExecute, or patch cluster.{_SETTING}"
 
 
 def addon_problems(settings: Settings) -> Iterator[Problem]:
@@ -136,3 +139,41 @@ def _cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
         reason = "needs a route per node in the Hetzner network, which the cloud controller makes"
         fix = "set addons.cloudController to true, or use tunnel"
         yield Problem("cilium.routingMode", mode, reason, fix, _CONTROLLER)
+
+
+def _are_open(settings: Settings, *, default: bool) -> bool:
+    """Whether control planes take ordinary pods, of which the last patch decides that says something."""
+    patches = (*settings.talos.patches.all, *settings.talos.patches.control_planes)
+    found = [document for patch in patches for document in documents(patch)]
+    said = [value_at(one, f"cluster.{_SETTING}") for one in found]
+    return next((value for value in reversed(said) if isinstance(value, bool)), default)
+
+
+@check
+def placement_problems(settings: Settings) -> Iterator[Problem]:
+    """Releases whose pods would find no node, because Helm waits for them, and what other pods find."""
+    pools = [pool for pool in settings.pools if pool.size]
+    if any(pool.takes_any_pod for pool in pools) or _are_open(settings, default=not pools):
+        return
+    if pools:
+        names = ",".join(pool.name for pool in pools)
+        why = "control planes take ordinary pods only where there are no workers"
+        reason = f"have taints that keep pods without tolerations off every worker, and {why}"
+        yield Problem("workerPools", show(names), reason, _WAY_OUT, level=WARNING)
+    elif settings.most_workers:
+        return
+    else:
+        why = f"a patch sets cluster.{_SETTING} to false"
+        reason = f"leaves no node for ordinary pods, because {why}"
+        yield Problem("workers", "0", reason, _WAY_OUT, level=WARNING)
+    reason = f"would wait for pods that no node takes: {'all workers have taints, and ' if pools else ''}{why}"
+    hubble, server = settings.cilium.hubble, settings.addons.metrics_server
+    parts = [f"hubble.{part}.tolerations" for part in ("relay", "ui") if hubble in (part, "ui")]
+    # Pools of other programs may have joined since.
+    level: Level = "refused" if pools else ONLY_NEW
+    if bare := [path for path in parts if not value_at(settings.cilium.values, path)]:
+        fix = f"{_WAY_OUT}, or set it to metrics, or give {' and '.join(bare)} in cilium.values"
+        yield Problem("cilium.hubble", hubble, reason, fix, level=level)
+    if server and not server.values.get("tolerations"):
+        fix = f"{_WAY_OUT}, or remove it, or give tolerations in addons.metricsServer.values"
+        yield Problem("addons.metricsServer", "true", reason, fix, level=level)

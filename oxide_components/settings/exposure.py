@@ -1,19 +1,17 @@
 """Who reaches what in a stack's configuration: administrators, everybody, nodes without public addresses, and pods."""
 
 from collections.abc import Iterator
-from contextlib import suppress
 from ipaddress import IPv4Address
 from math import prod
 from typing import Final
 
 from oxide_components.errors import WARNING, Problem, inside, show
-from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS, normalise
+from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
 from oxide_components.facts.kubernetes_labels import qualified_name_problem
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, is_dns_name, server_name
 
-from .firewall import FIREWALLS, admin_cidr_problems, firewall_problems, rule_problems
 from .schema import Settings
-from .unread import UnreadError, check, known
+from .unread import check, known
 
 PUBLIC: Final = "public"
 NO_LOAD_BALANCER: Final = "none"
@@ -28,41 +26,11 @@ _NAME: Final = "{name}"
 
 def exposure_problems(settings: Settings) -> Iterator[Problem]:
     """What opens too much, nodes that reach nothing, and settings about public addresses that no node has."""
-    yield from _admin_problems(settings)
-    yield from _firewall_problems(settings)
     yield from _load_balancer_problems(settings)
     yield from _nat_problems(settings)
     yield from _rdns_problems(settings)
     yield from _needless_settings(settings)
     yield from _metadata_problems(settings)
-
-
-@check
-def _admin_problems(settings: Settings) -> Iterator[Problem]:
-    if settings.admin_cidrs is not None:
-        yield from admin_cidr_problems(
-            settings.admin_cidrs,
-            # What cannot be read may allow it.
-            allow_public=bool(settings.api.given("allow_public")),
-            public_nodes=settings.network.public_control_planes,
-        )
-
-
-@check
-def _firewall_problems(settings: Settings) -> Iterator[Problem]:
-    rules, ports = settings.firewall.rules, settings.firewall.worker_ports
-    yield from rule_problems(rules)
-    admin_cidrs: tuple[str, ...] = ()
-    # Ranges with host bits are told already.
-    with suppress(UnreadError, ValueError):
-        admin_cidrs = normalise(settings.admin_cidrs or ())
-    opened = {f"firewall.workerPorts[{index}]": port for index, port in enumerate(ports)}
-    for role in FIREWALLS:
-        # Without workers the control planes serve what workers would.
-        own = opened if role == "worker" or not settings.worker_count else {}
-        yield from firewall_problems(
-            role, admin_cidrs, own, rules, allow_public=bool(settings.api.given("allow_public"))
-        )
 
 
 @check

@@ -11,7 +11,7 @@ from oxide_components.facts.addressing import RFC1918
 from oxide_components.facts.firewall_rules import ANYWHERE, Rule, is_public, normalise
 from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 
-from .schema import ExtraRule, Role
+from .schema import ExtraRule, Role, Settings
 from .unread import UnreadError, check
 
 MAX_DESCRIPTION_LENGTH: Final = 255
@@ -178,3 +178,31 @@ def too_many(role: Role, rules: Sequence[Rule], setting: str = _KEY) -> Iterator
         reason = f"for role {role} are more than the {most} that a Hetzner firewall takes; each rule counts once for each of its ranges, and those of Oxide count too"
         fix = "join ranges, in adminCidrs as well, or make a port range of several rules"
         yield Problem(setting, f"{effective} effective rules", reason, fix)
+
+
+@check
+def admin_problems(settings: Settings) -> Iterator[Problem]:
+    if settings.admin_cidrs is not None:
+        yield from admin_cidr_problems(
+            settings.admin_cidrs,
+            # What cannot be read may allow it.
+            allow_public=bool(settings.api.given("allow_public")),
+            public_nodes=settings.network.public_control_planes,
+        )
+
+
+@check
+def opening_problems(settings: Settings) -> Iterator[Problem]:
+    rules, ports = settings.firewall.rules, settings.firewall.worker_ports
+    yield from rule_problems(rules)
+    admin_cidrs: tuple[str, ...] = ()
+    # Ranges with host bits are told already.
+    with suppress(UnreadError, ValueError):
+        admin_cidrs = normalise(settings.admin_cidrs or ())
+    opened = {f"firewall.workerPorts[{index}]": port for index, port in enumerate(ports)}
+    for role in FIREWALLS:
+        # Without workers the control planes serve what workers would.
+        own = opened if role == "worker" or not settings.worker_count else {}
+        yield from firewall_problems(
+            role, admin_cidrs, own, rules, allow_public=bool(settings.api.given("allow_public"))
+        )

@@ -1,13 +1,17 @@
-"""The nodes that a stack asks for, with those together that are alike."""
+"""The nodes that a stack asks for, in groups of those that are alike: their number, names and locations."""
 
-from collections.abc import Iterator, Sequence, Set
-from contextlib import suppress
+import difflib
+from collections import Counter
+from collections.abc import Iterator, Mapping, Set
 from typing import NamedTuple
 
+from oxide_components.errors import WARNING, Problem, show
+from oxide_components.facts import hetzner_limits, naming
+from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 
 from .schema import Settings, WorkerPoolConfig
-from .unread import UNREAD, UnreadError
+from .unread import check
 
 
 class Group(NamedTuple):
@@ -48,19 +52,109 @@ def groups(settings: Settings) -> Iterator[Group]:
         yield Group(entry, pool, names, settings.network.public_workers)
 
 
-def patches(settings: Settings) -> dict[str, Sequence[str]]:
-    """All lists of patches by their paths, as far as they can be read."""
-    own = settings.talos.patches
-    found: dict[str, Sequence[str]] = {
-        "talos.patches.all": own.given("all"),
-        "talos.patches.controlPlanes": own.given("control_planes"),
-        "talos.patches.workers": own.given("workers"),
-    }
-    with suppress(UnreadError):
-        for index, pool in enumerate(settings.worker_pools):
-            found[f"workerPools[{index}].configPatches"] = pool.given("config_patches")
-    return {path: texts for path, texts in found.items() if texts is not UNREAD}
-
-
 def server_names(settings: Settings) -> frozenset[str]:
     return frozenset().union(*(group.names for group in groups(settings)))
+
+
+@check
+def size_problems(settings: Settings) -> Iterator[Problem]:
+    key = "workerPools" if settings.worker_pools else "workers"
+    sizes = [settings.control_planes, *(pool.size for pool in settings.pools)]
+    servers = settings.control_planes + settings.most_workers
+    if servers > hetzner_limits.MAX_SERVERS_PER_NETWORK:
+        reason = f"is more than the {hetzner_limits.MAX_SERVERS_PER_NETWORK} that a Hetzner network takes"
+        yield Problem(key, f"{servers} servers", reason, "use fewer, larger servers")
+    placement_groups = sum(map(naming.group_count, sizes))
+    if placement_groups > hetzner_limits.MAX_PLACEMENT_GROUPS:
+        reason = f"is more than the {hetzner_limits.MAX_PLACEMENT_GROUPS} of a Hetzner project"
+        yield Problem(key, f"{placement_groups} placement groups", reason, "use fewer pools")
+
+
+@check
+def generation_problems(settings: Settings) -> Iterator[Problem]:
+    names = {pool.name for pool in settings.pools}
+    for entry, pool, *_ in groups(settings):
+        # Whatever the other pool's generation is, servers of its first one may still be there.
+        taken = naming.generation_name(pool.name, pool.generation)
+        if pool.generation > 1 and taken in names:
+            key = f"{entry}.generation" if entry else "rollout.workersGeneration"
+            reason = f"gives the servers of pool {pool.name} the names of pool {taken}"
+            fix = "use another generation or rename that pool"
+            yield Problem(key, str(pool.generation), reason, fix)
+
+
+@check
+def long_name_problems(settings: Settings) -> Iterator[Problem]:
+    cluster = settings.cluster_name
+    for entry, pool, names, _ in groups(settings):
+        first = naming.server_name(cluster, pool.name, 1, pool.generation)
+        longest = max(sorted(names), key=len, default=first)
+        if pool.autoscale:
+            longest = f"{naming.node_group(cluster, pool.name)}-{'f' * naming.AUTOSCALER_SUFFIX}"
+        if len(longest) > naming.MAX_HOSTNAME_LENGTH:
+            key, name = (f"{entry}.name", pool.name) if entry else ("clusterName", cluster)
+            reason = f"makes server names such as {longest} longer than {naming.MAX_HOSTNAME_LENGTH} characters"
+            yield Problem(key, name, reason, "use a shorter clusterName or pool name")
+            return
+
+
+@check
+def node_name_problems(settings: Settings) -> Iterator[Problem]:
+    """Names that are no nodes of the cluster."""
+    nodes = sorted(server_names(settings))
+    pools = [CONTROL_PLANE_POOL, *(pool.name for pool in settings.pools)]
+    for key, names, there, noun in (
+        ("rollout.skipNodes", settings.rollout.skip_nodes, nodes, "node"),
+        ("rollout.canary", settings.rollout.canary, [*nodes, *pools], "node or pool"),
+    ):
+        for index, name in enumerate(names):
+            if name not in there:
+                fix = "remove it"
+                for nearest in difflib.get_close_matches(name, there, n=1):
+                    fix = f"did you mean {nearest}? If not, remove it"
+                yield Problem(f"{key}[{index}]", show(name), f"is no {noun} of this cluster", fix)
+
+
+@check
+def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> Iterator[Problem]:
+    """
+    Locations that are none, or not in the cluster's network zone.
+
+    Args:
+        offered: Network zone of each location at Hetzner; None where it could not be asked.
+    """
+    locations, own = {"location": settings.location}, settings.control_plane_locations
+    for index, location in enumerate(own if own != (settings.location,) else ()):
+        path = f"controlPlaneLocations[{index}]"
+        if location in own[:index]:
+            yield Problem(path, location, "is listed twice", "remove one of them")
+        else:
+            locations[path] = location
+    for index, pool in enumerate(settings.worker_pools):
+        locations[f"workerPools[{index}].location"] = pool.location or settings.location
+    zones = ZONES if offered is None else offered
+    cluster_zone = zones.get(settings.location)
+    told: set[str] = set()
+    for path, location in locations.items():
+        zone = zones.get(location)
+        if zone is None and location not in told:
+            told.add(location)
+            reason = "is not a location that this release knows"
+            if offered is not None:
+                reason = "does not exist at Hetzner"
+            yield Problem(path, location, reason, f"use one of {', '.join(sorted(zones))}")
+        elif zone and cluster_zone and zone != cluster_zone:
+            reason = f"is in network zone {zone} and the cluster is in {cluster_zone}"
+            fix = "keep all nodes in one zone, because a network has only one"
+            yield Problem(path, location, reason, fix)
+
+
+@check
+def quorum_warning(settings: Settings) -> Iterator[Problem]:
+    """One of several locations that holds the quorum."""
+    own, count = settings.control_plane_locations, settings.control_planes
+    (heaviest, most), *others = Counter(in_turn(own, n + 1) for n in range(count)).most_common()
+    if others and most > count // 2:
+        reason = f"puts {most} of {count} control planes into {heaviest}, without which there is no quorum"
+        fix = "use three locations if the cluster is to outlive the loss of any one"
+        yield Problem("controlPlaneLocations", show(",".join(own)), reason, fix, level=WARNING)

@@ -1,11 +1,12 @@
 """Whether the ranges of a cluster fit together, and have room for its nodes."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 from itertools import combinations
 from typing import Final
 
-from oxide_components.errors import Problem
+from oxide_components.errors import WARNING, Problem
 from oxide_components.facts.addressing import (
     CONTROL_SUBNET,
     FIRST_CONTROL_PLANE_OFFSET,
@@ -13,6 +14,9 @@ from oxide_components.facts.addressing import (
     WORKER_SUBNET,
     AddressPlan,
 )
+
+from .schema import Settings
+from .unread import check, known
 
 LARGEST_SERVICE_PREFIX: Final = 12
 """kube-apiserver refuses a larger service range."""
@@ -150,3 +154,15 @@ def _node_mask_problems(plan: AddressPlan, nodes: int) -> Iterator[Problem]:
         )
         fix = "choose a larger podCidr before the cluster is created, or fewer nodes"
         yield Problem("podCidr", str(plan.pods), reason, fix)
+
+
+@check
+def address_problems(settings: Settings) -> Iterator[Problem]:
+    plan = settings.address_plan
+    # Ranges are checked for an empty cluster where its size cannot be read.
+    control_planes, workers = known(
+        lambda: (settings.control_planes, settings.most_workers), (0, 0)
+    )
+    yield from range_problems(plan, control_planes=control_planes, workers=workers)
+    for warning in range_warnings(plan, control_planes=control_planes, workers=workers):
+        yield replace(warning, level=WARNING)

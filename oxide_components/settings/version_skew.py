@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 from oxide_components.errors import Problem
+from oxide_components.facts import versions
 from oxide_components.facts.versions import (
     CILIUM_KUBERNETES,
     DEFAULT_CILIUM_VERSION,
@@ -14,6 +15,9 @@ from oxide_components.facts.versions import (
     span_text,
     version_of,
 )
+
+from .schema import Settings
+from .unread import check
 
 UNTESTED: Final = "rollout.untestedVersions"
 """Setting that lets versions be one minor newer than the tables here."""
@@ -105,3 +109,14 @@ def _cilium_fix(talos: Version | None, kubernetes: Minor) -> str:
     if version_of(DEFAULT_CILIUM_VERSION).series in fitting:
         return f"set cilium.version to {DEFAULT_CILIUM_VERSION}"
     return f"set cilium.version to a release of {_listed(fitting)}"
+
+
+@check
+def version_problems(settings: Settings) -> Iterator[Problem]:
+    """Versions that do not fit together. The identity fills in those that are not set, and checks them all."""
+    yield from skew_problems(
+        versions.parse_talos(settings.talos_version),
+        versions.parse(settings.kubernetes_version),
+        versions.parse(settings.cilium.version),
+        untested=settings.rollout.untested_versions,
+    )
