@@ -28,13 +28,10 @@ _WAY_OUT: Final = f"set workers to 1 or more, or leave a pool without NoSchedule
 
 
 def addon_problems(settings: Settings) -> Iterator[Problem]:
-    """Charts that cannot be found, values that undo what Oxide does, and add-ons that miss another one."""
+    """Charts that cannot be found, and values that undo what Oxide does."""
     yield from _cilium_problems(settings)
     for addon in settings_of(Addons):
         yield from _problems_of_addon(settings, addon.name, f"addons.{addon.key}")
-    yield from _storage_class_problems(settings)
-    yield from _node_address_problems(settings)
-    yield from _cloud_controller_problems(settings)
 
 
 @check
@@ -93,8 +90,7 @@ def _manifest_problems(source: str) -> Iterator[Problem]:
         yield Problem(key, show(source), "is no file", fix)
 
 
-@check
-def _storage_class_problems(settings: Settings) -> Iterator[Problem]:
+def storage_class_problems(settings: Settings) -> Iterator[Problem]:
     csi = settings.addons.csi
     if csi and csi.default_storage_class == ENCRYPTED_VOLUMES and not csi.encrypted_storage_class:
         key, switch = "addons.csi.defaultStorageClass", "addons.csi.encryptedStorageClass"
@@ -102,8 +98,7 @@ def _storage_class_problems(settings: Settings) -> Iterator[Problem]:
         yield Problem(key, ENCRYPTED_VOLUMES, reason, fix, (switch, "true"))
 
 
-@check
-def _node_address_problems(settings: Settings) -> Iterator[Problem]:
+def node_address_problems(settings: Settings) -> Iterator[Problem]:
     """Node IPAM where nodes have no ExternalIP, whose addresses it gives to services."""
     network = settings.network
     # Talos excludes control planes from load balancers, unless they are the only nodes.
@@ -121,8 +116,7 @@ def _node_address_problems(settings: Settings) -> Iterator[Problem]:
         yield Problem(key, "true", reason, fix, _CONTROLLER)
 
 
-@check
-def _cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
+def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
     """What only the cloud controller can provide, where it does not."""
     controller, mode = settings.addons.cloud_controller, settings.cilium.routing_mode
     wanted = mode == "native"
@@ -149,7 +143,6 @@ def _are_open(settings: Settings, *, default: bool) -> bool:
     return next((value for value in reversed(said) if isinstance(value, bool)), default)
 
 
-@check
 def placement_problems(settings: Settings) -> Iterator[Problem]:
     """Releases whose pods would find no node, because Helm waits for them, and what other pods find."""
     pools = [pool for pool in settings.pools if pool.size]

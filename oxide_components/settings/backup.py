@@ -10,7 +10,7 @@ from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Probl
 from oxide_components.facts.spellings import SWITCHES
 
 from .etcd_snapshots import ENCRYPTED, IN_STORAGE, LATEST, snapshot_problem
-from .schema import BackupSettings, Settings, SnapshotBucket
+from .schema import Settings, SnapshotBucket
 from .unread import check
 from .user_files import key_file_problem, secrets_problem
 
@@ -20,30 +20,8 @@ _NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
 """Names of buckets, https://docs.aws.amazon.com/AmazonS3/latest/userguide/bucketnamingrules.html."""
 
 
-@check
-def backup_problems(settings: Settings, *, is_secret: bool) -> Iterator[Problem]:
-    """
-    Places where no snapshot can be, and files that are not what they are named for.
-
-    Args:
-        is_secret: Whether the stack stores the settings of backups encrypted, or a program has them.
-    """
-    backup = settings.backup
-    yield from _directory_problems(backup)
-    yield from _bucket_problems(backup, is_secret=is_secret)
-    yield from _schedule_problems(backup)
-    yield from _snapshot_problems(backup)
-    yield from _file_problems(
-        "backup.secretsFile", backup.secrets_file, "oxide secrets", secrets_problem
-    )
-    yield from _file_problems(
-        "backup.ageKeyFile", backup.age_key_file, "age-keygen", key_file_problem
-    )
-
-
-@check
-def _directory_problems(backup: BackupSettings) -> Iterator[Problem]:
-    key, directory = "backup.directory", backup.directory
+def directory_problems(settings: Settings) -> Iterator[Problem]:
+    key, directory = "backup.directory", settings.backup.directory
     yield from _home_problems(key, directory, ONLY_NEW)
     if os.path.exists(directory) and not os.path.isdir(directory):
         yield Problem(key, show(directory), "is no directory", "name one, or one to be made")
@@ -59,10 +37,9 @@ def _home_problems(key: str, path: str, level: Level = "refused") -> Iterator[Pr
         yield Problem(key, show(path), f"begins with {what}", "write the whole path", level=level)
 
 
-@check
-def _bucket_problems(backup: BackupSettings, *, is_secret: bool) -> Iterator[Problem]:
+def bucket_problems(settings: Settings, *, is_secret: bool) -> Iterator[Problem]:
     """A bucket that cannot be written to, and a secret key in plain text."""
-    if (bucket := backup.bucket) is None:
+    if (bucket := settings.backup.bucket) is None:
         return
     # A secret inside makes the whole object one.
     if bucket.secret_key and not is_secret:
@@ -106,12 +83,11 @@ def _endpoint_problems(bucket: SnapshotBucket) -> Iterator[Problem]:
         yield Problem(path, show(text), reason, fix, level=WARNING)
 
 
-@check
-def _schedule_problems(backup: BackupSettings) -> Iterator[Problem]:
+def schedule_problems(settings: Settings) -> Iterator[Problem]:
     """What scheduled backups lack: a bucket, credentials that a pod can have, or a key to encrypt for."""
-    if not backup.schedule:
+    if not settings.backup.schedule:
         return
-    if (bucket := backup.bucket) is None:
+    if (bucket := settings.backup.bucket) is None:
         yield Problem(_BUCKET, "", "is missing", "set it, or remove backup.schedule")
         return
     if not bucket.secret_key:
@@ -124,9 +100,9 @@ def _schedule_problems(backup: BackupSettings) -> Iterator[Problem]:
         yield Problem(f"{_BUCKET}.agePublicKey", "", reason, fix)
 
 
-@check
-def _snapshot_problems(backup: BackupSettings) -> Iterator[Problem]:
+def snapshot_problems(settings: Settings) -> Iterator[Problem]:
     """A snapshot that cannot be one: no file of etcd, or no object in the storage of the bucket."""
+    backup = settings.backup
     key, source = "backup.restoreFrom", backup.restore_from or ""
     if found := list(_home_problems(key, source)):
         yield from found
@@ -149,6 +125,13 @@ def _snapshot_problems(backup: BackupSettings) -> Iterator[Problem]:
             fix = "name the private key's file in backup.ageKeyFile"
         if reason != ENCRYPTED or not backup.age_key_file:
             yield Problem(key, show(source), reason, fix)
+
+
+def file_problems(settings: Settings) -> Iterator[Problem]:
+    secrets = settings.backup.secrets_file
+    yield from _file_problems("backup.secretsFile", secrets, "oxide secrets", secrets_problem)
+    age_key = settings.backup.age_key_file
+    yield from _file_problems("backup.ageKeyFile", age_key, "age-keygen", key_file_problem)
 
 
 def _file_problems(

@@ -11,7 +11,7 @@ from oxide_components.facts.kubernetes_labels import qualified_name_problem
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, is_dns_name, server_name
 
 from .schema import Settings
-from .unread import check, known
+from .unread import known
 
 PUBLIC: Final = "public"
 NO_LOAD_BALANCER: Final = "none"
@@ -24,25 +24,14 @@ _NAT_GATEWAY: Final = "network.natGateway"
 _NAME: Final = "{name}"
 
 
-def exposure_problems(settings: Settings) -> Iterator[Problem]:
-    """What opens too much, nodes that reach nothing, and settings about public addresses that no node has."""
-    yield from _load_balancer_problems(settings)
-    yield from _nat_problems(settings)
-    yield from _rdns_problems(settings)
-    yield from _needless_settings(settings)
-    yield from _metadata_problems(settings)
-
-
-@check
-def _load_balancer_problems(settings: Settings) -> Iterator[Problem]:
+def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
     if settings.api.load_balancer == PUBLIC and not settings.api.allow_public:
         reason = "lets everybody reach the Kubernetes API, because no Hetzner firewall covers a load balancer"
         fix = "set api.allowPublic to true, or use private"
         yield Problem("api.loadBalancer", PUBLIC, reason, fix, ("api.loadBalancer", "private"))
 
 
-@check
-def _needless_settings(settings: Settings) -> Iterator[Problem]:
+def needless_setting_problems(settings: Settings) -> Iterator[Problem]:
     """Settings that mean nothing without public addresses that the cluster does not have."""
     firewall, network = settings.firewall, settings.network
     # The project file hands defaults over as if they were set.
@@ -69,8 +58,7 @@ def _needless_settings(settings: Settings) -> Iterator[Problem]:
         yield Problem(key, str(value), reason, f"remove it, or set {_PUBLIC_NODES} to all")
 
 
-@check
-def _nat_problems(settings: Settings) -> Iterator[Problem]:
+def nat_problems(settings: Settings) -> Iterator[Problem]:
     network, address = settings.network, settings.network.nat_gateway
     if address is None:
         # An existing network may have a route of its own, which Hetzner is asked for.
@@ -108,8 +96,7 @@ def _nat_problems(settings: Settings) -> Iterator[Problem]:
             yield Problem(_NAT_GATEWAY, str(address), reason, fix, level=WARNING)
 
 
-@check
-def _rdns_problems(settings: Settings) -> Iterator[Problem]:
+def rdns_problems(settings: Settings) -> Iterator[Problem]:
     template, path = settings.network.rdns or "", "network.rdns"
     cluster = known(lambda: settings.cluster_name, "cluster")
     example = template.replace(_NAME, server_name(cluster, CONTROL_PLANE_POOL, 1))
@@ -121,8 +108,7 @@ def _rdns_problems(settings: Settings) -> Iterator[Problem]:
         yield Problem(path, show(template), f"makes no DNS name ({example})", fix)
 
 
-@check
-def _metadata_problems(settings: Settings) -> Iterator[Problem]:
+def metadata_problems(settings: Settings) -> Iterator[Problem]:
     """Names that Kubernetes does not know, and entries that unfold into too many rules."""
     exceptions = settings.firewall.metadata_access
     for index, access in enumerate(exceptions):

@@ -180,7 +180,6 @@ def too_many(role: Role, rules: Sequence[Rule], setting: str = _KEY) -> Iterator
         yield Problem(setting, f"{effective} effective rules", reason, fix)
 
 
-@check
 def admin_problems(settings: Settings) -> Iterator[Problem]:
     if settings.admin_cidrs is not None:
         yield from admin_cidr_problems(
@@ -191,7 +190,6 @@ def admin_problems(settings: Settings) -> Iterator[Problem]:
         )
 
 
-@check
 def opening_problems(settings: Settings) -> Iterator[Problem]:
     rules, ports = settings.firewall.rules, settings.firewall.worker_ports
     yield from rule_problems(rules)

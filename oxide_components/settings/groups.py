@@ -11,7 +11,6 @@ from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 
 from .schema import Settings, WorkerPoolConfig
-from .unread import check
 
 
 class Group(NamedTuple):
@@ -56,7 +55,6 @@ def server_names(settings: Settings) -> frozenset[str]:
     return frozenset().union(*(group.names for group in groups(settings)))
 
 
-@check
 def size_problems(settings: Settings) -> Iterator[Problem]:
     key = "workerPools" if settings.worker_pools else "workers"
     sizes = [settings.control_planes, *(pool.size for pool in settings.pools)]
@@ -70,7 +68,6 @@ def size_problems(settings: Settings) -> Iterator[Problem]:
         yield Problem(key, f"{placement_groups} placement groups", reason, "use fewer pools")
 
 
-@check
 def generation_problems(settings: Settings) -> Iterator[Problem]:
     names = {pool.name for pool in settings.pools}
     for entry, pool, *_ in groups(settings):
@@ -83,7 +80,6 @@ def generation_problems(settings: Settings) -> Iterator[Problem]:
             yield Problem(key, str(pool.generation), reason, fix)
 
 
-@check
 def long_name_problems(settings: Settings) -> Iterator[Problem]:
     cluster = settings.cluster_name
     for entry, pool, names, _ in groups(settings):
@@ -98,7 +94,6 @@ def long_name_problems(settings: Settings) -> Iterator[Problem]:
             return
 
 
-@check
 def node_name_problems(settings: Settings) -> Iterator[Problem]:
     """Names that are no nodes of the cluster."""
     nodes = sorted(server_names(settings))
@@ -115,7 +110,6 @@ def node_name_problems(settings: Settings) -> Iterator[Problem]:
                 yield Problem(f"{key}[{index}]", show(name), f"is no {noun} of this cluster", fix)
 
 
-@check
 def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> Iterator[Problem]:
     """
     Locations that are none, or not in the cluster's network zone.
@@ -149,7 +143,6 @@ def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> 
             yield Problem(path, location, reason, fix)
 
 
-@check
 def quorum_warning(settings: Settings) -> Iterator[Problem]:
     """One of several locations that holds the quorum."""
     own, count = settings.control_plane_locations, settings.control_planes

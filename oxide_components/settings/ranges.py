@@ -16,7 +16,7 @@ from oxide_components.facts.addressing import (
 )
 
 from .schema import Settings
-from .unread import check, known
+from .unread import known
 
 LARGEST_SERVICE_PREFIX: Final = 12
 """kube-apiserver refuses a larger service range."""
@@ -156,7 +156,6 @@ def _node_mask_problems(plan: AddressPlan, nodes: int) -> Iterator[Problem]:
         yield Problem("podCidr", str(plan.pods), reason, fix)
 
 
-@check
 def address_problems(settings: Settings) -> Iterator[Problem]:
     plan = settings.address_plan
     # Ranges are checked for an empty cluster where its size cannot be read.

@@ -1,66 +1,85 @@
-"""All checks of the settings of a stack, alone and against each other."""
+"""All checks of a stack's settings. Each is a function in the module of its subject that yields problems."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 
 from oxide_components.errors import Problem
 from oxide_components.facts.image_factory import schematic_id, schematic_of
 
-from . import firewall, groups, ranges, talos, version_skew
-from .addons import addon_problems, placement_problems
-from .backup import backup_problems
+from . import addons, backup, exposure, firewall, groups, ranges, talos, version_skew, worker_pools
 from .catalogue import Catalogue
 from .catalogue_checks import catalogue_problems
 from .etcd_snapshots import snapshot_source
-from .exposure import exposure_problems
 from .schema import BackupSettings, Settings, TalosSettings
 from .unread import check, known
-from .worker_pools import pool_problems
 
 
 def problems(
     settings: Settings, catalogue: Catalogue | None, *, is_secret: bool
 ) -> Iterator[Problem]:
     """
-    What is wrong with the settings, and what deserves attention.
+    What is wrong with the settings, and what deserves attention. A check ends where it needs a value that could not be read.
 
     Args:
         catalogue: What Hetzner has; None where it could not be asked.
         is_secret: Whether the stack stores the settings of backups encrypted, or a program has them.
     """
-    yield from _parity_problems(settings)
-    yield from pool_problems(settings)
-    yield from groups.location_problems(settings, catalogue.locations if catalogue else None)
-    yield from groups.quorum_warning(settings)
-    yield from ranges.address_problems(settings)
-    yield from version_skew.version_problems(settings)
-    yield from talos.extension_problems(settings)
-    yield from talos.image_problems(settings)
-    yield from firewall.admin_problems(settings)
-    yield from firewall.opening_problems(settings)
-    yield from exposure_problems(settings)
-    yield from addon_problems(settings)
-    yield from talos.patch_problems(settings)
-    yield from placement_problems(settings)
-    yield from groups.long_name_problems(settings)
-    yield from groups.size_problems(settings)
-    yield from talos.pod_problems(settings)
-    yield from groups.generation_problems(settings)
-    yield from talos.user_data_problems(settings)
-    yield from groups.node_name_problems(settings)
-    yield from backup_problems(settings, is_secret=is_secret)
+    checks: list[Callable[[Settings], Iterator[Problem]]] = [
+        lambda settings: parity_problems("controlPlanes", settings.control_planes),
+        worker_pools.pool_problems,
+        partial(groups.location_problems, offered=catalogue.locations if catalogue else None),
+        groups.quorum_warning,
+        ranges.address_problems,
+        version_skew.version_problems,
+        talos.extension_problems,
+        talos.image_problems,
+        firewall.admin_problems,
+        firewall.opening_problems,
+        exposure.load_balancer_problems,
+        exposure.nat_problems,
+        exposure.rdns_problems,
+        exposure.needless_setting_problems,
+        exposure.metadata_problems,
+        addons.addon_problems,
+        addons.storage_class_problems,
+        addons.node_address_problems,
+        addons.cloud_controller_problems,
+        talos.patch_problems,
+        addons.placement_problems,
+        groups.long_name_problems,
+        groups.size_problems,
+        talos.pod_problems,
+        groups.generation_problems,
+        talos.user_data_problems,
+        groups.node_name_problems,
+        backup.directory_problems,
+        partial(backup.bucket_problems, is_secret=is_secret),
+        backup.schedule_problems,
+        backup.snapshot_problems,
+        backup.file_problems,
+    ]
+    for one in checks:
+        yield from check(one)(settings)
     if catalogue:
         yield from catalogue_problems(settings, catalogue)
+
+
+def parity_problems(path: str, count: int) -> Iterator[Problem]:
+    """A number of control planes that is even."""
+    if count % 2 == 0:
+        reason = "is even, which tolerates no more failures than one less"
+        yield Problem(path, str(count), reason, f"use {count - 1} or {count + 1}")
 
 
 def with_defaults(settings: Settings) -> Settings:
     """The settings as they are read, with what follows from others where the stack says nothing."""
 
-    def talos() -> TalosSettings:
+    def with_schematic() -> TalosSettings:
         own = settings.talos
         id_ = known(lambda: own.schematic_id or schematic_id(schematic_of(own.extensions)))
         return own.but(schematic_id=id_)
 
-    def backup() -> BackupSettings:
+    def with_source() -> BackupSettings:
         own = settings.backup
         source = known(lambda: own.restore_from and snapshot_source(own.restore_from, own.bucket))
         return own.but(restore_from=source)
@@ -69,18 +88,6 @@ def with_defaults(settings: Settings) -> Settings:
         control_plane_locations=known(
             lambda: settings.control_plane_locations or (settings.location,)
         ),
-        talos=known(talos),
-        backup=known(backup),
+        talos=known(with_schematic),
+        backup=known(with_source),
     )
-
-
-@check
-def _parity_problems(settings: Settings) -> Iterator[Problem]:
-    yield from parity_problems("controlPlanes", settings.control_planes)
-
-
-def parity_problems(path: str, count: int) -> Iterator[Problem]:
-    """A number of control planes that is even."""
-    if count % 2 == 0:
-        reason = "is even, which tolerates no more failures than one less"
-        yield Problem(path, str(count), reason, f"use {count - 1} or {count + 1}")

@@ -12,14 +12,13 @@ from oxide_components.facts.image_factory import schematic_id, schematic_of
 
 from .machine_config_patches import max_pods, user_patch_problems
 from .schema import Settings
-from .unread import UNREAD, UnreadError, check
+from .unread import UNREAD, UnreadError
 
 _CONTROL_PLANE: Final = 14 * 1024, 10 * 1024
 _WORKER: Final = 6 * 1024, 4 * 1024
 """Upper estimates of the bytes of the configs that Oxide makes without any patch of the user: as they are, and packed."""
 
 
-@check
 def pod_problems(settings: Settings) -> Iterator[Problem]:
     """Patches that let a kubelet run more pods than its node has addresses for, and the same without any."""
     mask, addresses = settings.network.node_cidr_mask_size, settings.address_plan.pods_per_node
@@ -41,7 +40,6 @@ def pod_problems(settings: Settings) -> Iterator[Problem]:
         yield Problem("network.nodeCidrMaskSize", str(mask), reason, fix, level=WARNING)
 
 
-@check
 def user_data_problems(settings: Settings) -> Iterator[Problem]:
     patches = settings.talos.patches
     workers = patches.all, patches.workers
@@ -89,7 +87,6 @@ def patches(settings: Settings) -> dict[str, Sequence[str]]:
     return {path: texts for path, texts in found.items() if texts is not UNREAD}
 
 
-@check
 def patch_problems(settings: Settings) -> Iterator[Problem]:
     for path, texts in patches(settings).items():
         is_for_workers = path != "talos.patches.controlPlanes"
@@ -97,7 +94,6 @@ def patch_problems(settings: Settings) -> Iterator[Problem]:
         yield from user_patch_problems(path, texts, cluster, worker=is_for_workers)
 
 
-@check
 def extension_problems(settings: Settings) -> Iterator[Problem]:
     talos, extensions = settings.talos, list(settings.talos.extensions)
     if extensions and talos.image:
@@ -110,7 +106,6 @@ def extension_problems(settings: Settings) -> Iterator[Problem]:
         yield Problem("talos.extensions", show(extensions), reason, fix)
 
 
-@check
 def image_problems(settings: Settings) -> Iterator[Problem]:
     if settings.talos.image_id is not None and len(settings.architectures) > 1:
         reason = "is one image and the server types need both x86 and arm"

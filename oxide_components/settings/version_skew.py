@@ -17,7 +17,6 @@ from oxide_components.facts.versions import (
 )
 
 from .schema import Settings
-from .unread import check
 
 UNTESTED: Final = "rollout.untestedVersions"
 """Setting that lets versions be one minor newer than the tables here."""
@@ -111,7 +110,6 @@ def _cilium_fix(talos: Version | None, kubernetes: Minor) -> str:
     return f"set cilium.version to a release of {_listed(fitting)}"
 
 
-@check
 def version_problems(settings: Settings) -> Iterator[Problem]:
     """Versions that do not fit together. The identity fills in those that are not set, and checks them all."""
     yield from skew_problems(

@@ -48,7 +48,6 @@ def _patch_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
     yield from user_patch_problems("configPatches", pool.config_patches, "")
 
 
-@check
 def pool_problems(settings: Settings) -> Iterator[Problem]:
     """What Hetzner or Kubernetes would refuse of a pool, names that are taken, and what the autoscaler needs."""
     taken, scaled = {DEFAULT_WORKER_POOL}, []
