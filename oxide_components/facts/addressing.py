@@ -10,8 +10,6 @@ FIRST_CONTROL_PLANE_OFFSET: Final = 11
 KUBELET_MAX_PODS: Final = 110
 """Pods that a kubelet runs unless it is configured otherwise."""
 
-CONTROL_SUBNET: Final = "network.controlPlaneSubnet"
-WORKER_SUBNET: Final = "network.workerSubnet"
 RFC1918: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 
 
@@ -62,17 +60,15 @@ class AddressPlan:
     @property
     def subnets(self) -> dict[str, IPv4Network]:
         """Those of the nodes by their settings."""
-        return {CONTROL_SUBNET: self.control_subnet, WORKER_SUBNET: self.worker_subnet}
+        return {
+            "network.controlPlaneSubnet": self.control_subnet,
+            "network.workerSubnet": self.worker_subnet,
+        }
 
     @property
     def cluster_ranges(self) -> dict[str, IPv4Network]:
         """Those that Kubernetes gives out by their settings."""
         return {"podCidr": self.pods, "serviceCidr": self.services}
-
-    @property
-    def ranges(self) -> dict[str, IPv4Network]:
-        """All of them by their settings."""
-        return {"network.cidr": self.network, **self.subnets, **self.cluster_ranges}
 
     @property
     def gateway(self) -> IPv4Address:
@@ -105,12 +101,7 @@ class AddressPlan:
     def pods_per_node(self) -> int:
         return max(0, (1 << (32 - self.node_cidr_mask_size)) - 2)
 
-    def control_plane_address(self, index: int) -> IPv4Address:
-        """Fixed private address of control plane `index`, counted from 1: .11, .12 and so on."""
-        if index < 1:
-            raise ValueError(f"control planes count from 1, got {index}")
-        return self.control_subnet.network_address + (FIRST_CONTROL_PLANE_OFFSET + index - 1)
-
     def control_plane_addresses(self, count: int) -> tuple[IPv4Address, ...]:
-        """Fixed private addresses of the first `count` control planes."""
-        return tuple(self.control_plane_address(index) for index in range(1, count + 1))
+        """Fixed private addresses of the first `count` control planes: .11, .12 and so on."""
+        first = self.control_subnet.network_address + FIRST_CONTROL_PLANE_OFFSET
+        return tuple(first + index for index in range(count))

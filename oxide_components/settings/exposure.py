@@ -1,6 +1,7 @@
-"""Who reaches what in a stack's configuration: administrators, everybody, nodes without public addresses, and pods."""
+"""Who reaches what beside the firewalls: the API's load balancer, nodes without public addresses, and pods."""
 
 from collections.abc import Iterator
+from functools import partial
 from ipaddress import IPv4Address
 from math import prod
 from typing import Final
@@ -19,10 +20,6 @@ NO_LOAD_BALANCER: Final = "none"
 MAX_METADATA_RULES: Final = 32
 """Rules into which exceptions may unfold; more is a sign of exceptions that should be a namespace."""
 
-_PUBLIC_NODES: Final = "network.publicNodes"
-_NAT_GATEWAY: Final = "network.natGateway"
-_NAME: Final = "{name}"
-
 
 def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
     if settings.api.load_balancer == PUBLIC and not settings.api.allow_public:
@@ -36,76 +33,76 @@ def needless_setting_problems(settings: Settings) -> Iterator[Problem]:
     firewall, network = settings.firewall, settings.network
     # The project file hands defaults over as if they were set.
     own_ports = firewall.worker_ports != DEFAULT_WORKER_INGRESS_PORTS
-    meant: dict[str, object] = {}
+    needless: dict[str, str] = {}
     if not network.public_control_planes:
-        meant = {
+        is_set = {
             "adminCidrs": settings.admin_cidrs is not None,
             "firewall.rules": firewall.rules,
             "firewall.workerPorts": own_ports,
             "network.rdns": network.rdns,
         }
-        meant = {key: "a value" for key, value in meant.items() if value}
+        needless = {key: "a value" for key in is_set if is_set[key]}
     elif not network.public_workers:
         for index, extra in enumerate(firewall.rules):
             if extra.role == "worker":
-                meant[f"firewall.rules[{index}]"] = "role worker"
+                needless[f"firewall.rules[{index}]"] = "role worker"
         # Without workers the control planes open them.
         if settings.worker_count and firewall.worker_ports and own_ports:
-            meant["firewall.workerPorts"] = ", ".join(map(str, firewall.worker_ports))
+            needless["firewall.workerPorts"] = ", ".join(map(str, firewall.worker_ports))
     nobody = "no worker" if network.public_control_planes else "no node"
-    for key, value in meant.items():
-        reason = f"is set although {_PUBLIC_NODES} is {network.public_nodes}: it is about public addresses, and {nobody} has one"
-        yield Problem(key, str(value), reason, f"remove it, or set {_PUBLIC_NODES} to all")
+    reason = f"is set although network.publicNodes is {network.public_nodes}: it is about public addresses, and {nobody} has one"
+    for key, value in needless.items():
+        yield Problem(key, value, reason, "remove it, or set network.publicNodes to all")
 
 
 def nat_problems(settings: Settings) -> Iterator[Problem]:
-    network, address = settings.network, settings.network.nat_gateway
-    if address is None:
-        # An existing network may have a route of its own, which Hetzner is asked for.
-        if settings.private_nodes and network.id is None:
-            reason = "leaves nodes without a way to the internet, from which they pull their images"
-            fix = f"set {_NAT_GATEWAY} to the private address of a NAT gateway, or network.id to a network that has a default route"
-            yield Problem(_PUBLIC_NODES, network.public_nodes, reason, fix)
-        return
-    plan = settings.address_plan
-    ranges = plan.ranges
-    taken: dict[IPv4Address, str] = {}
-    for key in ("network.cidr", "network.controlPlaneSubnet"):
-        taken[ranges[key].network_address] = f"the first address of {key}"
-        taken[ranges[key].broadcast_address] = f"the last address of {key}"
-    taken[plan.gateway] = "the gateway of the network itself"
-    taken[plan.load_balancer_address] = "the address of the API's load balancer"
-    for own in plan.control_plane_addresses(settings.control_planes):
-        taken[own] = "the address of a control plane"
+    network = settings.network
+    if network.nat_gateway is not None:
+        yield from _gateway_problems(network.nat_gateway, settings)
+    # An existing network may have a route of its own, which Hetzner is asked for.
+    elif settings.private_nodes and network.id is None:
+        reason = "leaves nodes without a way to the internet, from which they pull their images"
+        fix = "set network.natGateway to the private address of a NAT gateway, or network.id to a network that has a default route"
+        yield Problem("network.publicNodes", network.public_nodes, reason, fix)
+
+
+def _gateway_problems(address: IPv4Address, settings: Settings) -> Iterator[Problem]:
+    plan, problem = settings.address_plan, partial(Problem, "network.natGateway", str(address))
+    control_planes = plan.control_plane_addresses(settings.control_planes)
+    taken = {
+        plan.network[0]: "the first address of network.cidr",
+        plan.network[-1]: "the last address of network.cidr",
+        plan.control_subnet[0]: "the first address of network.controlPlaneSubnet",
+        plan.control_subnet[-1]: "the last address of network.controlPlaneSubnet",
+        plan.gateway: "the gateway of the network itself",
+        plan.load_balancer_address: "the address of the API's load balancer",
+        **dict.fromkeys(control_planes, "the address of a control plane"),
+    }
     if address not in plan.network:
-        reason = f"is not in network.cidr {plan.network}"
         fix = "give the address that the NAT gateway has in the cluster's network"
-        yield Problem(_NAT_GATEWAY, str(address), reason, fix)
+        yield problem(f"is not in network.cidr {plan.network}", fix)
     elif address in taken:
-        fix = "give the NAT gateway an address of its own"
-        yield Problem(_NAT_GATEWAY, str(address), f"is {taken[address]}", fix)
+        yield problem(f"is {taken[address]}", "give the NAT gateway an address of its own")
     # The ranges of a running cluster are fixed, and it needs its gateway while that one moves.
-    for key, danger in (
-        ("network.workerSubnet", "Hetzner may give it to a worker"),
-        ("podCidr", "it may become a pod's"),
-        ("serviceCidr", "it may become a service's"),
+    for key, cidr, danger in (
+        ("network.workerSubnet", plan.worker_subnet, "Hetzner may give it to a worker"),
+        ("podCidr", plan.pods, "it may become a pod's"),
+        ("serviceCidr", plan.services, "it may become a service's"),
     ):
-        if address in ranges[key]:
-            reason = f"is in {key} {ranges[key]}, where {danger}"
+        if address in cidr:
             fix = "put the NAT gateway into a subnet of its own"
-            yield Problem(_NAT_GATEWAY, str(address), reason, fix, level=WARNING)
+            yield problem(f"is in {key} {cidr}, where {danger}", fix, level=WARNING)
 
 
 def rdns_problems(settings: Settings) -> Iterator[Problem]:
-    template, path = settings.network.rdns or "", "network.rdns"
+    template, fix = settings.network.rdns or "", "write one like {name}.example.com"
     cluster = known(lambda: settings.cluster_name, "cluster")
-    example = template.replace(_NAME, server_name(cluster, CONTROL_PLANE_POOL, 1))
-    if template and _NAME not in template:
-        fix = "write one like {name}.example.com"
-        yield Problem(path, show(template), "gives all nodes the same name", fix)
+    example = template.replace("{name}", server_name(cluster, CONTROL_PLANE_POOL, 1))
+    if template and "{name}" not in template:
+        yield Problem("network.rdns", show(template), "gives all nodes the same name", fix)
     elif template and not is_dns_name(example):
-        fix = "write one like {name}.example.com; {name} is the server's name"
-        yield Problem(path, show(template), f"makes no DNS name ({example})", fix)
+        fix += "; {name} is the server's name"
+        yield Problem("network.rdns", show(template), f"makes no DNS name ({example})", fix)
 
 
 def metadata_problems(settings: Settings) -> Iterator[Problem]:
@@ -118,8 +115,7 @@ def metadata_problems(settings: Settings) -> Iterator[Problem]:
             yield Problem(f"{path}.namespace", "null", "is missing", fix)
         for key in access.labels:
             if reason := qualified_name_problem(key):
-                setting = inside(f"{path}.labels", key)
-                yield Problem(setting, show(key), reason, "correct the label")
+                yield Problem(inside(f"{path}.labels", key), show(key), reason, "correct the label")
     if prod(1 + len(access.labels) for access in exceptions) > MAX_METADATA_RULES:
         reason = f"unfold into more than {MAX_METADATA_RULES} policy rules"
         fix = "use fewer labels per entry, or namespaces alone"

@@ -1,28 +1,15 @@
 """Whether the ranges of a cluster fit together, and have room for its nodes."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 from itertools import combinations
 from typing import Final
 
 from oxide_components.errors import WARNING, Problem
-from oxide_components.facts.addressing import (
-    CONTROL_SUBNET,
-    FIRST_CONTROL_PLANE_OFFSET,
-    RFC1918,
-    WORKER_SUBNET,
-    AddressPlan,
-)
+from oxide_components.facts.addressing import FIRST_CONTROL_PLANE_OFFSET, RFC1918, AddressPlan
 
 from .schema import Settings
 from .unread import known
-
-LARGEST_SERVICE_PREFIX: Final = 12
-"""kube-apiserver refuses a larger service range."""
-
-CLUSTER_DNS_OFFSET: Final = 10
-"""Talos gives the cluster's DNS service the tenth address of the service range."""
 
 MAX_NODE_MASK_DIFFERENCE: Final = 16
 """kube-controller-manager refuses a node mask more than 16 bits longer than the pod range's prefix."""
@@ -32,55 +19,72 @@ LONGEST_NODE_MASK: Final = 28
 PUBLIC_GATEWAY: Final = IPv4Address("172.31.1.1")
 """Gateway of every public interface at Hetzner, and the way to the metadata service."""
 
-_HOLDS_GATEWAY: Final = (
-    f"contains {PUBLIC_GATEWAY}, the gateway of Hetzner's public interfaces",
-    "choose a range without it",
-)
-
-_SMALLEST_NETWORK_PREFIX: Final = 24
-_SMALLEST_SUBNET_PREFIX: Final = 30
 _CLUSTER_RANGES: Final = (*RFC1918, IPv4Network("100.64.0.0/10"), IPv4Network("198.18.0.0/15"))
 
 
+def address_problems(settings: Settings) -> Iterator[Problem]:
+    plan = settings.address_plan
+    # Ranges are checked for an empty cluster where its size cannot be read.
+    planes, workers = known(lambda: (settings.control_planes, settings.most_workers), (0, 0))
+    yield from range_problems(plan, control_planes=planes, workers=workers)
+    yield from range_warnings(plan, nodes=planes + workers)
+
+
 def range_problems(plan: AddressPlan, *, control_planes: int, workers: int) -> list[Problem]:
-    """Everything that keeps the ranges from working for that many nodes, in the settings' order."""
+    """Everything that keeps the ranges from working for that many nodes."""
     return [
-        *_network_problems(plan),
+        *_ownership_problems(plan),
+        *_size_problems(plan),
         *_subnet_problems(plan, control_planes, workers),
-        *_cluster_range_problems(plan),
         *_overlap_problems(plan),
         *_node_mask_problems(plan, control_planes + workers),
     ]
 
 
-def range_warnings(plan: AddressPlan, *, control_planes: int, workers: int) -> list[Problem]:
+def range_warnings(plan: AddressPlan, *, nodes: int) -> Iterator[Problem]:
     """What works today and is worth knowing before it cannot be changed any more."""
-    found = []
-    nodes, capacity = control_planes + workers, plan.pod_node_capacity
-    if nodes <= capacity <= 2 * nodes:
-        reason = f"has room for {capacity} nodes at /{plan.node_cidr_mask_size} each and {nodes} are planned"
+    if nodes <= plan.pod_node_capacity <= 2 * nodes:
+        reason = f"has room for {plan.pod_node_capacity} nodes at /{plan.node_cidr_mask_size} each and {nodes} are planned"
         fix = "it cannot change later, so choose a larger range now if the cluster will grow"
-        found.append(Problem("podCidr", str(plan.pods), reason, fix))
+        yield Problem("podCidr", str(plan.pods), reason, fix, level=WARNING)
     if plan.worker_subnet < plan.control_subnet:
         reason = (
             f"lies before network.controlPlaneSubnet {plan.control_subnet}, so attachments that name no subnet "
             "may take a control plane's fixed address"
         )
         fix = "put the worker subnet after the control subnet"
-        found.append(Problem(WORKER_SUBNET, str(plan.worker_subnet), reason, fix))
-    return found
+        yield Problem("network.workerSubnet", str(plan.worker_subnet), reason, fix, level=WARNING)
 
 
-def _network_problems(plan: AddressPlan) -> Iterator[Problem]:
-    key, cidr = "network.cidr", str(plan.network)
+def _ownership_problems(plan: AddressPlan) -> Iterator[Problem]:
+    """Ranges with addresses that belong to others."""
     if not any(map(plan.network.subnet_of, RFC1918)):
         fix = "choose one inside 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16"
-        yield Problem(key, cidr, "is not a private range of RFC 1918", fix)
-    elif plan.network.prefixlen > _SMALLEST_NETWORK_PREFIX:
-        reason = f"is smaller than /{_SMALLEST_NETWORK_PREFIX}, Hetzner's minimum"
-        yield Problem(key, cidr, reason, "use a larger range such as 10.0.0.0/21")
-    if PUBLIC_GATEWAY in plan.network:
-        yield Problem(key, cidr, *_HOLDS_GATEWAY)
+        yield Problem("network.cidr", str(plan.network), "is not a private range of RFC 1918", fix)
+    for key, cidr in plan.cluster_ranges.items():
+        if not any(map(cidr.subnet_of, _CLUSTER_RANGES)):
+            reason = "is not a private range, so the cluster could not reach the real owners of its addresses"
+            fix = "choose one inside 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 or 100.64.0.0/10"
+            yield Problem(key, str(cidr), reason, fix)
+    for key, cidr in {"network.cidr": plan.network, **plan.cluster_ranges}.items():
+        if PUBLIC_GATEWAY in cidr:
+            reason = f"contains {PUBLIC_GATEWAY}, the gateway of Hetzner's public interfaces"
+            yield Problem(key, str(cidr), reason, "choose a range without it")
+
+
+def _size_problems(plan: AddressPlan) -> Iterator[Problem]:
+    if plan.network.prefixlen > 24:
+        reason = "is smaller than /24, Hetzner's minimum"
+        fix = "use a larger range such as 10.0.0.0/21"
+        yield Problem("network.cidr", str(plan.network), reason, fix)
+    if plan.services.prefixlen < 12:
+        reason = "is larger than /12, which kube-apiserver refuses"
+        fix = "use a /12 or smaller, such as 10.0.8.0/21"
+        yield Problem("serviceCidr", str(plan.services), reason, fix)
+    if plan.services.prefixlen > 28:
+        reason = "is too small for the cluster's DNS service, which takes its tenth address"
+        fix = "use a /28 or larger, such as 10.0.8.0/21"
+        yield Problem("serviceCidr", str(plan.services), reason, fix)
 
 
 def _subnet_problems(plan: AddressPlan, control_planes: int, workers: int) -> Iterator[Problem]:
@@ -88,38 +92,18 @@ def _subnet_problems(plan: AddressPlan, control_planes: int, workers: int) -> It
         if not subnet.subnet_of(plan.network):
             reason = f"is not inside network.cidr {plan.network}"
             yield Problem(key, str(subnet), reason, "choose a part of the network")
-        if subnet.prefixlen > _SMALLEST_SUBNET_PREFIX:
-            reason = f"is smaller than /{_SMALLEST_SUBNET_PREFIX}, Hetzner's minimum"
-            yield Problem(key, str(subnet), reason, "use a /24")
+        if subnet.prefixlen > 30:
+            yield Problem(key, str(subnet), "is smaller than /30, Hetzner's minimum", "use a /24")
     if control_planes > plan.control_plane_capacity:
         reason = (
             f"has room for {plan.control_plane_capacity} control planes from its address "
             f".{FIRST_CONTROL_PLANE_OFFSET} on and {control_planes} are wanted"
         )
-        yield Problem(CONTROL_SUBNET, str(plan.control_subnet), reason, "use a /24")
+        yield Problem("network.controlPlaneSubnet", str(plan.control_subnet), reason, "use a /24")
     if workers > plan.worker_capacity:
         reason = f"has {plan.worker_capacity} addresses and {workers} workers are wanted"
         fix = "use a larger subnet or fewer workers"
-        yield Problem(WORKER_SUBNET, str(plan.worker_subnet), reason, fix)
-
-
-def _cluster_range_problems(plan: AddressPlan) -> Iterator[Problem]:
-    for key, cidr in plan.cluster_ranges.items():
-        if not any(map(cidr.subnet_of, _CLUSTER_RANGES)):
-            reason = "is not a private range, so the cluster could not reach the real owners of its addresses"
-            fix = "choose one inside 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 or 100.64.0.0/10"
-            yield Problem(key, str(cidr), reason, fix)
-        if PUBLIC_GATEWAY in cidr:
-            yield Problem(key, str(cidr), *_HOLDS_GATEWAY)
-    key, cidr = "serviceCidr", plan.services
-    if cidr.prefixlen < LARGEST_SERVICE_PREFIX:
-        reason = f"is larger than /{LARGEST_SERVICE_PREFIX}, which kube-apiserver refuses"
-        fix = "use a /12 or smaller, such as 10.0.8.0/21"
-        yield Problem(key, str(cidr), reason, fix)
-    if cidr.num_addresses <= CLUSTER_DNS_OFFSET + 1:
-        reason = "is too small for the cluster's DNS service, which takes its tenth address"
-        fix = "use a /28 or larger, such as 10.0.8.0/21"
-        yield Problem(key, str(cidr), reason, fix)
+        yield Problem("network.workerSubnet", str(plan.worker_subnet), reason, fix)
 
 
 def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
@@ -134,9 +118,8 @@ def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
     for group in groups:
         for (first, first_cidr), (second, second_cidr) in combinations(group.items(), 2):
             if first_cidr.overlaps(second_cidr):
-                reason = f"overlaps {first} {first_cidr}"
                 fix = "choose ranges that share no address"
-                yield Problem(second, str(second_cidr), reason, fix)
+                yield Problem(second, str(second_cidr), f"overlaps {first} {first_cidr}", fix)
 
 
 def _node_mask_problems(plan: AddressPlan, nodes: int) -> Iterator[Problem]:
@@ -148,20 +131,7 @@ def _node_mask_problems(plan: AddressPlan, nodes: int) -> Iterator[Problem]:
         if prefix > longest:
             fix = f"use a podCidr of /{LONGEST_NODE_MASK} or larger"
         yield Problem("network.nodeCidrMaskSize", str(mask), reason, fix)
-    elif nodes > plan.pod_node_capacity:
-        reason = (
-            f"has room for {plan.pod_node_capacity} nodes at /{mask} each and {nodes} are wanted"
-        )
+    elif nodes > (room := plan.pod_node_capacity):
+        reason = f"has room for {room} nodes at /{mask} each and {nodes} are wanted"
         fix = "choose a larger podCidr before the cluster is created, or fewer nodes"
         yield Problem("podCidr", str(plan.pods), reason, fix)
-
-
-def address_problems(settings: Settings) -> Iterator[Problem]:
-    plan = settings.address_plan
-    # Ranges are checked for an empty cluster where its size cannot be read.
-    control_planes, workers = known(
-        lambda: (settings.control_planes, settings.most_workers), (0, 0)
-    )
-    yield from range_problems(plan, control_planes=control_planes, workers=workers)
-    for warning in range_warnings(plan, control_planes=control_planes, workers=workers):
-        yield replace(warning, level=WARNING)

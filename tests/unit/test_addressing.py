@@ -89,17 +89,11 @@ def test_pod_room_is_warned_of_from_half_and_refused_beyond(
 ) -> None:
     default = plan()
     assert len(range_problems(default, control_planes=3, workers=workers)) == problems
-    assert len(range_warnings(default, control_planes=3, workers=workers)) == warnings
+    assert len(list(range_warnings(default, nodes=3 + workers))) == warnings
 
 
 def test_the_gateway_takes_an_address_from_the_subnet_it_falls_into() -> None:
     assert plan(control_subnet="10.0.1.0/24", worker_subnet="10.0.0.0/24").worker_capacity == 253
-
-
-@pytest.mark.parametrize("index", [0, -1])
-def test_control_planes_count_from_one(index: int) -> None:
-    with pytest.raises(ValueError, match="count from 1"):
-        plan().control_plane_address(index)
 
 
 @given(possible_plans(), st.integers(1, 9), st.integers(0, 91))
@@ -164,7 +158,5 @@ def test_control_plane_addresses_follow_each_other(subnet: IPv4Network, count: i
 
 @given(plans())
 def test_problems_and_warnings_are_complete_sentences(plan: AddressPlan) -> None:
-    found = range_problems(plan, control_planes=3, workers=10) + range_warnings(
-        plan, control_planes=3, workers=10
-    )
+    found = [*range_problems(plan, control_planes=3, workers=10), *range_warnings(plan, nodes=13)]
     assert all(p.setting and p.value and p.reason and p.fix for p in found)
