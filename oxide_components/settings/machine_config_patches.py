@@ -7,7 +7,7 @@ warning; what is new of it, the node's own resource refuses.
 import difflib
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
@@ -25,26 +25,23 @@ _DELETE: Final = {"$patch": "delete"}
 _SECTIONS: Final = ("version", "debug", "persist", "machine", "cluster")
 
 _FROM_VERSION: Final = ("follows from the version", "use kubernetesVersion")
-_FROM_MASK_SIZE: Final = (
-    "is set from network.nodeCidrMaskSize",
-    "use network.nodeCidrMaskSize",
-)
+
+_SET_FROM: Final = {
+    "cluster.network.podSubnets": "podCidr",
+    "cluster.network.serviceSubnets": "serviceCidr",
+    "cluster.clusterName": "clusterName",
+    "cluster.controllerManager.extraArgs.node-cidr-mask-size": "network.nodeCidrMaskSize",
+    "cluster.controllerManager.extraArgs.node-cidr-mask-size-ipv4": "network.nodeCidrMaskSize",
+    "cluster.etcd.advertisedSubnets": "network.controlPlaneSubnet",
+}
 
 OWNED_PATHS: Final = {
+    **{path: (f"is set from {key}", f"use {key}") for path, key in _SET_FROM.items()},
     "cluster.network.cni": ("is fixed to none, because Cilium is the network", "use cilium.values"),
-    "cluster.network.podSubnets": ("is set from podCidr", "use podCidr"),
-    "cluster.network.serviceSubnets": ("is set from serviceCidr", "use serviceCidr"),
     "cluster.proxy": ("is off, because Cilium replaces kube-proxy", "remove it"),
     "cluster.controlPlane": (
         "is fixed, because tokens and certificates hang on the cluster's endpoint",
         "use apiHostname to name the API for people",
-    ),
-    "cluster.clusterName": ("is set from clusterName", "use clusterName"),
-    "cluster.controllerManager.extraArgs.node-cidr-mask-size": _FROM_MASK_SIZE,
-    "cluster.controllerManager.extraArgs.node-cidr-mask-size-ipv4": _FROM_MASK_SIZE,
-    "cluster.etcd.advertisedSubnets": (
-        "is set from network.controlPlaneSubnet",
-        "use network.controlPlaneSubnet",
     ),
     "machine.kubelet.nodeIP": (
         "is set from the subnets, because the firewall drops node traffic elsewhere",
@@ -88,7 +85,6 @@ SECRET_PATHS: Final = (
 """Paths that hold the cluster's secrets."""
 
 _MAX_PODS: Final = ("machine.kubelet.extraArgs.max-pods", "machine.kubelet.extraConfig.maxPods")
-_FORWARD: Final = "machine.features.hostDNS.forwardKubeDNSToHost"
 
 _NEWER_KINDS: Final = """
     BGPInstanceConfig CRIBaseRuntimeSpecConfig CRICustomizationConfig ContainerConfig DiscoveryIdentityConfig DiscoveryServiceConfig
@@ -134,7 +130,7 @@ _INEFFECTIVE: Final = {
     "machine.kubelet.skipNodeRegistration": (False, _KEEPS_OUT, "remove it"),
     "machine.kubelet.extraArgs.register-node": ("true", _KEEPS_OUT, "remove it"),
 }
-"""Paths of the main document: the value that every node has, what is wrong with others, and the way out."""
+"""Paths of the main document: the value that every node has, what is wrong with others, and the fix."""
 
 # Talos writes all labels, annotations and taints of a node at once. On a worker it does so as the kubelet, and the NodeRestriction
 # admission plugin refuses all of them for one that kubelets may not set: the node then lacks even the label of its pool.
@@ -142,10 +138,10 @@ _WRITTEN_BY_TALOS: Final = {
     None: ("machine.nodeLabels", "machine.nodeTaints"),
     "KubeNodeConfig": ("labels", "taints"),
 }
-"""Places of labels and of taints by the kind of a document."""
+"""Paths of labels and of taints by the kind of a document."""
 
 _OF_THE_KUBELET: Final = {None: "machine.kubelet.extraArgs", "KubeletConfig": "extraArgs"}
-"""Place of the arguments with which a kubelet registers by the kind of a document."""
+"""Path of the arguments with which a kubelet registers by the kind of a document."""
 
 
 def user_patch_problems(
@@ -158,17 +154,14 @@ def user_patch_problems(
             command = f"`pulumi config set --path '{entry}' < {shlex.quote(patch[1:])}`"
             fix = f"put the patch itself there: {command}"
             yield Problem(entry, show(patch), "names a file, and files are not read", fix)
-            continue
-        refused = patch_problems(patch, cluster_name)
-        if not refused:
+        elif refused := patch_problems(patch, cluster_name):
+            for found in refused:
+                yield replace(found, setting=f"{entry} {found.setting}".rstrip())
+        else:
             for document in documents(patch):
                 yield from split_keys(entry, document)
-        for problem in refused or ineffective_patch(patch, worker=worker):
-            yield replace(
-                problem,
-                setting=f"{entry} {problem.setting}".rstrip(),
-                level="refused" if refused else ONLY_NEW,
-            )
+            for found in ineffective_patch(patch, worker=worker):
+                yield replace(found, setting=f"{entry} {found.setting}".rstrip(), level=ONLY_NEW)
 
 
 def documents(patch: str) -> list[Mapping[str, Any]]:
@@ -191,8 +184,7 @@ def patch_problems(patch: str, cluster_name: str) -> list[Problem]:
 def max_pods(patch: str) -> Iterator[tuple[str, int]]:
     """Paths and values with which a patch says how many pods a kubelet may run."""
     for document in documents(patch):
-        for path in _MAX_PODS:
-            _, value = _look_up(document, path)
+        for path, value in _touched(document, _MAX_PODS):
             if re.fullmatch("[0-9]{1,9}", str(value)):
                 yield path, int(value)
 
@@ -234,17 +226,14 @@ def _main_document_problems(document: Mapping[str, Any]) -> Iterator[Problem]:
         nearest = difflib.get_close_matches(str(key), _SECTIONS, n=1)
         fix = f"did you mean {nearest[0]}?" if nearest else "patch machine or cluster"
         yield Problem(str(key), "the key", "is no section of a machine config", fix)
-    for path, (reason, fix) in OWNED_PATHS.items():
-        found, value = _look_up(document, path)
-        if found:
-            yield Problem(path, show(value), reason, fix)
-    for path in SECRET_PATHS:
-        if _look_up(document, path)[0]:
-            reason = "is one of the cluster's secrets, which are made once and kept"
-            yield Problem(path, SECRET_TEXT, reason)
-    found, value = _look_up(document, _FORWARD)
-    if found and value is not False:
-        yield Problem(_FORWARD, show(value), "breaks CoreDNS behind Cilium's masquerading")
+    for path, value in _touched(document, OWNED_PATHS):
+        yield Problem(path, show(value), *OWNED_PATHS[path])
+    for path, _ in _touched(document, SECRET_PATHS):
+        reason = "is one of the cluster's secrets, which are made once and kept"
+        yield Problem(path, SECRET_TEXT, reason)
+    for path, value in _touched(document, ["machine.features.hostDNS.forwardKubeDNSToHost"]):
+        if value is not False:
+            yield Problem(path, show(value), "breaks CoreDNS behind Cilium's masquerading")
 
 
 def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:
@@ -261,10 +250,10 @@ def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:
 def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Problem]:
     """The same of one document of a node's whole machine config."""
     kind = document.get("kind")
-    for path, (usual, reason, fix) in _INEFFECTIVE.items() if kind is None else ():
-        found, value = _look_up(document, path)
+    for path, value in _touched(document, _INEFFECTIVE if kind is None else ()):
+        usual, reason, fix = _INEFFECTIVE[path]
         # A kubelet's arguments are texts: "true" and true are one value.
-        if found and value not in (None, _DELETE) and as_text(value) != as_text(usual):
+        if value not in (None, _DELETE) and as_text(value) != as_text(usual):
             yield Problem(path, show(value), reason, fix)
     if worker and kind in _WRITTEN_BY_TALOS:
         labels, taints = _WRITTEN_BY_TALOS[kind]
@@ -273,16 +262,18 @@ def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Proble
         for key, value in _entries(document, taints):
             fix = "use the taints of workerPools, or talos.patches.controlPlanes"
             yield Problem(f"{taints}[{key}]", show(value), _COSTS_LABELS, fix)
-    if kind in _OF_THE_KUBELET:
-        section = _OF_THE_KUBELET[kind]
-        arguments = _at(document, section)
-        for entry in syntax.argument_entries(arguments.get("node-labels")):
-            key, _, value = entry.partition("=")
-            yield from _label_problem(f"{section}.node-labels", key, value)
-        for key, _, effect in syntax.argument_taints(arguments.get("register-with-taints")):
-            if problem := syntax.qualified_name_problem(key) or syntax.taint_effect_problem(effect):
-                path = f"{section}.register-with-taints[{key}]"
-                yield Problem(path, show(effect), problem, "write KEY=VALUE:NoSchedule")
+    if section := _OF_THE_KUBELET.get(kind):
+        yield from _registration_problems(section, _at(document, section))
+
+
+def _registration_problems(section: str, arguments: Mapping[str, Any]) -> Iterator[Problem]:
+    for entry in syntax.argument_entries(arguments.get("node-labels")):
+        key, _, value = entry.partition("=")
+        yield from _label_problem(f"{section}.node-labels", key, value)
+    for key, _, effect in syntax.argument_taints(arguments.get("register-with-taints")):
+        if problem := syntax.qualified_name_problem(key) or syntax.taint_effect_problem(effect):
+            path = f"{section}.register-with-taints[{key}]"
+            yield Problem(path, show(effect), problem, "write KEY=VALUE:NoSchedule")
 
 
 def _label_problem(section: str, key: str, value: object) -> Iterator[Problem]:
@@ -290,22 +281,23 @@ def _label_problem(section: str, key: str, value: object) -> Iterator[Problem]:
         yield Problem(f"{section}[{key}]", show(value), problem, syntax.RESERVED_WAY_OUT)
 
 
-def _look_up(document: Mapping[str, Any], path: str) -> tuple[bool, Any]:
-    """Whether a patch touches a path, also by deleting something above it, and with what."""
-    value: Any = document
-    for part in path.split("."):
-        if not isinstance(value, Mapping):
-            return False, None
-        if value.get("$patch") == "delete":
-            return True, _DELETE
-        if part not in value:
-            return False, None
-        value = value[part]
-    return True, value
+def _touched(document: Mapping[str, Any], paths: Iterable[str]) -> Iterator[tuple[str, Any]]:
+    """Those of some paths that a patch touches, also by deleting something above them, and with what."""
+    for path in paths:
+        value: Any = document
+        for part in path.split("."):
+            if isinstance(value, Mapping) and value.get("$patch") == "delete":
+                yield path, _DELETE
+                break
+            if not isinstance(value, Mapping) or part not in value:
+                break
+            value = value[part]
+        else:
+            yield path, value
 
 
 def _at(document: Mapping[str, Any], path: str) -> Mapping[str, Any]:
-    value = _look_up(document, path)[1]
+    value = dict(_touched(document, [path])).get(path)
     return value if isinstance(value, Mapping) else {}
 
 
