@@ -67,13 +67,7 @@ _APIS: Final = {
 def rules_for(
     role: str, admin_cidrs: Sequence[str], ports: Iterable[int] = (), extra: Iterable[Rule] = ()
 ) -> list[Rule]:
-    """
-    The rules for nodes of a role, controlPlane or worker: their APIs for administrators first.
-
-    Args:
-        ports: TCP ports that are open to everybody.
-        extra: The user's own rules.
-    """
+    """The rules of role controlPlane or worker: its APIs for administrators, TCP `ports` for everybody, then the user's `extra`."""
     rules = [
         Rule("in", "tcp", str(port), normalise(admin_cidrs), f"{name} for administrators")
         for port, name in _APIS[role].items()

@@ -10,6 +10,7 @@ Architecture = Literal["x86", "arm"]
 MAX_SERVERS_PER_NETWORK: Final = 100
 MAX_SOURCES_PER_RULE: Final = 100
 MAX_RULES_PER_FIREWALL: Final = 50
+MAX_RULE_DESCRIPTION: Final = 255
 
 MAX_PLACEMENT_GROUPS: Final = 50
 """Placement groups of one project; each holds ten servers."""

@@ -22,7 +22,6 @@ _OWNED_LABELS: Final = (
 )
 _KUBELET_LABELS: Final = (
     "beta.kubernetes.io/instance-type",
-    "node.kubernetes.io/instance-type",
     "failure-domain.beta.kubernetes.io/region",
     "failure-domain.beta.kubernetes.io/zone",
     "topology.kubernetes.io/region",

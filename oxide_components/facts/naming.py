@@ -39,8 +39,6 @@ LABEL_NETWORK: Final = "network"
 """On volumes: id of the network of the cluster that made them, because a later cluster may have the same name."""
 LABEL_STACK: Final = "stack"
 """On servers: the stack that made them, because pools of other programs carry the name of the same cluster."""
-LABEL_MANAGED_BY: Final = "managed-by"
-MANAGED_BY: Final = "oxide"
 
 SERVERS_PER_PLACEMENT_GROUP: Final = 10
 """Hetzner's limit for a placement group of type spread."""
@@ -140,7 +138,7 @@ def group_index(index: int) -> int:
 
 def group_count(servers: int) -> int:
     """How many placement groups a pool of that many servers needs."""
-    return group_index(servers) if servers > 0 else 0
+    return group_index(servers)
 
 
 def placement_group_name(cluster: str, pool: str, group: int, generation: int = 1) -> str:
@@ -163,7 +161,7 @@ def labels(
     """
     found = {
         LABEL_CLUSTER: cluster,
-        LABEL_MANAGED_BY: MANAGED_BY,
+        "managed-by": "oxide",
         LABEL_ROLE: role,
         LABEL_POOL: pool,
         LABEL_INDEX: None if index is None else str(index),

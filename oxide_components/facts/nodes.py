@@ -28,7 +28,7 @@ class PlannedNode:
     """control-plane or worker."""
     pool: str
     index: int
-    """Place in the pool, from 1; the highest leaves first."""
+    """Number in the pool, from 1; the highest leaves first."""
     location: str = ""
     """Hetzner location. Plain, a change is refused in the preview, because servers cannot move."""
     private_address: str = ""

@@ -1,6 +1,7 @@
 """Versions of Talos, Kubernetes, Cilium and the add-ons, and the tables of what runs with what."""
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import date
 from typing import Final, Self
@@ -197,6 +198,6 @@ def gateway_api_of(cilium: str) -> str:
     return CILIUM_GATEWAY_API.get(version_of(cilium).series, newest)
 
 
-def span_text(minors: tuple[Minor, ...]) -> str:
+def span_text(minors: Sequence[Minor]) -> str:
     """First and last of some minors, as people write them."""
     return f"{minors[0]} to {minors[-1]}"

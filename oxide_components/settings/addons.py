@@ -23,51 +23,43 @@ POD_ROUTES: Final = "HCLOUD_NETWORK_ROUTES_ENABLED"
 _REPOSITORY: Final = re.compile(r"https?://[^\s/]+\S*")
 _PINNED_URL: Final = re.compile(r"https?://[^\s/#]+[^\s#]*#sha256=[0-9a-f]{64}")
 _CONTROLLER: Final = ("addons.cloudController", "true")
-_SETTING: Final = "allowSchedulingOnControlPlanes"
-_WAY_OUT: Final = f"set workers to 1 or more, or leave a pool without NoSchedule and NoExecute, or patch cluster.{_SETTING}"
+_SCHEDULING: Final = "cluster.allowSchedulingOnControlPlanes"
+_WAY_OUT: Final = f"set workers to 1 or more, or leave a pool without NoSchedule and NoExecute, or patch {_SCHEDULING}"
 
 
 def addon_problems(settings: Settings) -> Iterator[Problem]:
     """Charts that cannot be found, and values that undo what Oxide does."""
     yield from _cilium_problems(settings)
     for addon in settings_of(Addons):
-        yield from _problems_of_addon(settings, addon.name, f"addons.{addon.key}")
+        if isinstance(chart := settings.addons.given(addon.name), Chart):
+            yield from _source_problems(f"addons.{addon.key}", chart)
+            yield from _value_problems(f"addons.{addon.key}.values", chart)
 
 
 @check
 def _cilium_problems(settings: Settings) -> Iterator[Problem]:
     cilium = settings.cilium
-    yield from _chart_problems("cilium", cilium)
+    yield from _source_problems("cilium", cilium)
+    yield from _value_problems("cilium.values", cilium)
     yield from _manifest_problems(cilium.gateway_api_manifest or "")
     for found in contradictions(cilium.values, cilium):
         yield replace(found, setting=f"cilium.values.{found.setting}")
 
 
 @check
-def _problems_of_addon(settings: Settings, name: str, path: str) -> Iterator[Problem]:
-    if chart := getattr(settings.addons, name):
-        yield from _chart_problems(path, chart)
-
-
-def _chart_problems(path: str, chart: Chart) -> Iterator[Problem]:
-    yield from _source_problems(path, chart)
-    yield from _value_problems(f"{path}.values", chart)
-
-
-@check
 def _value_problems(path: str, chart: Chart) -> Iterator[Problem]:
-    weak = user_weaknesses(type(chart)().chart, chart.values)
-    found = [replace(one, setting=f"{path}.{one.setting}") for one in weak]
-    for problem in (*split_keys(path, chart.values), *found):
-        yield replace(problem, level=ONLY_NEW)
+    for found in split_keys(path, chart.values):
+        yield replace(found, level=ONLY_NEW)
+    for found in user_weaknesses(type(chart).chart, chart.values):
+        yield replace(found, setting=f"{path}.{found.setting}", level=ONLY_NEW)
 
 
 @check
 def _source_problems(path: str, chart: Chart) -> Iterator[Problem]:
-    """What is wrong with a chart and a repository that name no place, or two; `path` is that of both."""
+    """What is wrong with a chart and a repository that name no source, or two; `path` is that of both."""
     name, repository = chart.chart, chart.repository
     if "://" in name and not name.startswith("oci://"):
-        fix = f"use a chart name with {path}.repository, a path such as ./charts/{type(chart)().chart}, or oci://..."
+        fix = f"use a chart name with {path}.repository, a path such as ./charts/{type(chart).chart}, or oci://..."
         yield Problem(f"{path}.chart", show(name), "is not a chart reference", fix)
     elif "/" in name and repository:
         reason = f"is set although {path}.chart {name} names the chart's place already"
@@ -103,15 +95,13 @@ def node_address_problems(settings: Settings) -> Iterator[Problem]:
     network = settings.network
     # Talos excludes control planes from load balancers, unless they are the only nodes.
     public = network.public_workers if settings.worker_count else network.public_control_planes
-    key, would = "cilium.nodeIpam", "would give services private addresses, because"
+    key, harm = "cilium.nodeIpam", "would give services private addresses"
     if settings.cilium.node_ipam and not public:
-        reason = (
-            f"{would} network.publicNodes is {network.public_nodes} and no node has an ExternalIP"
-        )
+        reason = f"{harm}, because network.publicNodes is {network.public_nodes} and no node has an ExternalIP"
         fix = "remove it and use services of type LoadBalancer (addons.cloudController), or set network.publicNodes to all in a new cluster"
         yield Problem(key, "true", reason, fix)
     elif settings.cilium.node_ipam and settings.addons.cloud_controller is None:
-        reason = f"{would} only the cloud controller sets a node's ExternalIP"
+        reason = f"{harm}, because only the cloud controller sets a node's ExternalIP"
         fix = "set addons.cloudController to true, or remove it"
         yield Problem(key, "true", reason, fix, _CONTROLLER)
 
@@ -138,8 +128,7 @@ def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
 def _are_open(settings: Settings, *, default: bool) -> bool:
     """Whether control planes take ordinary pods, of which the last patch decides that says something."""
     patches = (*settings.talos.patches.all, *settings.talos.patches.control_planes)
-    found = [document for patch in patches for document in documents(patch)]
-    said = [value_at(one, f"cluster.{_SETTING}") for one in found]
+    said = [value_at(one, _SCHEDULING) for patch in patches for one in documents(patch)]
     return next((value for value in reversed(said) if isinstance(value, bool)), default)
 
 
@@ -156,7 +145,7 @@ def placement_problems(settings: Settings) -> Iterator[Problem]:
     elif settings.most_workers:
         return
     else:
-        why = f"a patch sets cluster.{_SETTING} to false"
+        why = f"a patch sets {_SCHEDULING} to false"
         reason = f"leaves no node for ordinary pods, because {why}"
         yield Problem("workers", "0", reason, _WAY_OUT, level=WARNING)
     reason = f"would wait for pods that no node takes: {'all workers have taints, and ' if pools else ''}{why}"

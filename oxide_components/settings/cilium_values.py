@@ -1,7 +1,5 @@
 """What Cilium is told: Helm values that fit Talos at Hetzner, with the user's over them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -138,9 +136,8 @@ def merge(base: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, Any]:
     for key, value in over.items():
         below = merged.get(key)
         if isinstance(below, Mapping) and isinstance(value, Mapping):
-            merged[key] = merge(below, value)
-        else:
-            merged[key] = value
+            value = merge(below, value)
+        merged[key] = value
     return merged
 
 

@@ -5,7 +5,7 @@ import os
 import re
 from contextlib import suppress
 from struct import Struct
-from typing import Final, TypedDict
+from typing import BinaryIO, Final, TypedDict
 from urllib.parse import unquote, urlsplit
 
 from .schema import SnapshotBucket
@@ -20,15 +20,11 @@ LATEST: Final = "latest"
 _HETZNER: Final = re.compile(r"([a-z0-9]+)\.your-objectstorage\.com")
 """Hosts of Hetzner's Object Storage, https://docs.hetzner.com/storage/object-storage/overview: they begin with the region."""
 
-_OTHER_REGION: Final = "us-east-1"
-"""Region that storage without regions expects in signatures."""
 
 _MAGIC = b"\xed\xda\x0c\xed"
 _HEAD = Struct("<16x4s4xI28xQ")
 """Begins both first pages of a data file: bbolt's mark, the size of a page and the number of pages (`meta` in https://github.com/etcd-io/bbolt)."""
 
-_AGE = b"age-encryption.org/"
-"""Begins what age has encrypted."""
 
 ENCRYPTED: Final = "is encrypted"
 """What is wrong with a snapshot that has yet to be decrypted."""
@@ -38,8 +34,6 @@ _CHECKSUM = 32
 
 _SECTOR = 512
 """A data file is a multiple of this, as etcdutl takes it to tell whether a checksum follows."""
-
-_CHUNK = 1 << 20
 
 
 class Bucket(TypedDict):
@@ -66,7 +60,8 @@ def bucket_of(settings: SnapshotBucket | None, cluster_name: str = "") -> Bucket
     return Bucket(
         endpoint=settings.endpoint,
         name=settings.bucket,
-        region=settings.region or (hetzner[1] if hetzner else _OTHER_REGION),
+        # Storage without regions expects us-east-1 in signatures.
+        region=settings.region or (hetzner[1] if hetzner else "us-east-1"),
         prefix=settings.prefix.strip("/") or cluster_name,
         access_key=settings.access_key,
         secret_key=settings.secret_key,
@@ -102,28 +97,30 @@ def snapshot_problem(path: str) -> str:
     if os.path.exists(path) and not os.path.isfile(path):
         return "is no file"
     try:
-        size = os.path.getsize(path)
         with open(path, "rb") as file:
-            if not size:
-                return "is an empty file"
-            head = file.read(_HEAD.size).ljust(_HEAD.size, b"\0")
-            if head.startswith(_AGE):
-                return ENCRYPTED
-            mark, page, pages = _HEAD.unpack(head)
-            if mark != _MAGIC:
-                return "is no snapshot of etcd"
-            if size % _SECTOR == 0:
-                file.seek(page)
-                # The older of both may tell of fewer pages.
-                second = _HEAD.unpack(file.read(_HEAD.size).ljust(_HEAD.size, b"\0"))
-                return "" if size >= page * max(pages, second[2]) else "is cut off"
-            if size % _SECTOR != _CHECKSUM:
-                return "is cut off"
-            file.seek(0)
-            digest = hashlib.sha256()
-            for left in range(size - _CHECKSUM, 0, -_CHUNK):
-                digest.update(file.read(min(left, _CHUNK)))
-            return "" if file.read() == digest.digest() else "is damaged: its checksum differs"
+            size = os.path.getsize(path)
+            return _damage(file, size) if size else "is an empty file"
     except (OSError, ValueError) as error:
-        text = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+        text = getattr(error, "strerror", None) or str(error)
         return f"cannot be read: {text.lower()}"
+
+
+def _damage(file: BinaryIO, size: int) -> str:
+    head = file.read(_HEAD.size).ljust(_HEAD.size, b"\0")
+    if head.startswith(b"age-encryption.org/"):
+        return ENCRYPTED
+    mark, page, pages = _HEAD.unpack(head)
+    if mark != _MAGIC:
+        return "is no snapshot of etcd"
+    if size % _SECTOR == 0:
+        file.seek(page)
+        # The older of both may tell of fewer pages.
+        second = _HEAD.unpack(file.read(_HEAD.size).ljust(_HEAD.size, b"\0"))
+        return "" if size >= page * max(pages, second[2]) else "is cut off"
+    if size % _SECTOR != _CHECKSUM:
+        return "is cut off"
+    file.seek(0)
+    digest, chunk = hashlib.sha256(), 1 << 20
+    for left in range(size - _CHECKSUM, 0, -chunk):
+        digest.update(file.read(min(left, chunk)))
+    return "" if file.read() == digest.digest() else "is damaged: its checksum differs"

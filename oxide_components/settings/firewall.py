@@ -14,14 +14,33 @@ from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from .schema import ExtraRule, Role, Settings
 from .unread import UnreadError, check
 
-MAX_DESCRIPTION_LENGTH: Final = 255
-"""Characters that Hetzner takes."""
-
-FIREWALLS: Final[tuple[Role, ...]] = ("worker", "controlPlane")
-"""Roles whose nodes have a firewall of their own."""
-
 _KEY: Final = "firewall.rules"
 _PRIVATE: Final = (*RFC1918, IPv4Network("100.64.0.0/10"))
+
+
+def admin_problems(settings: Settings) -> Iterator[Problem]:
+    if settings.admin_cidrs is not None:
+        yield from admin_cidr_problems(
+            settings.admin_cidrs,
+            # What cannot be read may allow it.
+            allow_public=bool(settings.api.given("allow_public")),
+            public_nodes=settings.network.public_control_planes,
+        )
+
+
+def opening_problems(settings: Settings) -> Iterator[Problem]:
+    rules, ports = settings.firewall.rules, settings.firewall.worker_ports
+    yield from rule_problems(rules)
+    admins: tuple[str, ...] = ()
+    # Ranges with host bits are told already.
+    with suppress(UnreadError, ValueError):
+        admins = normalise(settings.admin_cidrs or ())
+    opened = {f"firewall.workerPorts[{index}]": port for index, port in enumerate(ports)}
+    allow_public = bool(settings.api.given("allow_public"))
+    yield from firewall_problems("worker", admins, opened, rules, allow_public=allow_public)
+    # Without workers the control planes serve what workers would.
+    opened = {} if settings.worker_count else opened
+    yield from firewall_problems("controlPlane", admins, opened, rules, allow_public=allow_public)
 
 
 def admin_cidr_problems(
@@ -67,11 +86,9 @@ def _range_problems(setting: str, cidrs: Sequence[object]) -> Iterator[Problem]:
         if single.network_address != loose.network_address:
             fix = f"write {loose} for the range or {single} for the address"
             yield Problem(path, text, "has host bits set", fix)
-    most = hetzner_limits.MAX_SOURCES_PER_RULE
-    if len(set(cidrs)) > most:
+    if len(set(cidrs)) > (most := hetzner_limits.MAX_SOURCES_PER_RULE):
         reason = f"is more than the {most} that a Hetzner rule takes"
-        fix = "join them into larger ranges"
-        yield Problem(setting, f"{len(set(cidrs))} ranges", reason, fix)
+        yield Problem(setting, f"{len(set(cidrs))} ranges", reason, "join them into larger ranges")
 
 
 @check
@@ -87,8 +104,8 @@ def rule_problems(rules: Sequence[ExtraRule]) -> Iterator[Problem]:
 
 @check
 def _entry_problems(path: str, extra: ExtraRule) -> Iterator[Problem]:
-    if len(extra.description) > MAX_DESCRIPTION_LENGTH:
-        reason = f"is longer than {MAX_DESCRIPTION_LENGTH} characters"
+    if len(extra.description) > (most := hetzner_limits.MAX_RULE_DESCRIPTION):
+        reason = f"is longer than {most} characters"
         yield Problem(f"{path}.description", show(extra.description), reason, "shorten it")
     peers = {"sourceCidrs": extra.source_cidrs, "destinationCidrs": extra.destination_cidrs}
     wanted = "sourceCidrs" if extra.direction == "in" else "destinationCidrs"
@@ -110,7 +127,6 @@ def _entry_problems(path: str, extra: ExtraRule) -> Iterator[Problem]:
         yield Problem(f"{path}.port", "null", "is missing", fix)
 
 
-@check
 def firewall_problems(
     role: Role,
     admin_cidrs: Sequence[str],
@@ -136,35 +152,34 @@ def firewall_problems(
             if one.is_for(role) and not any(_entry_problems(key, one)):
                 opened[key], reach[key] = one.rule, one.ports
     own = firewall_rules.rules_for(role, admin_cidrs)
-    first_with = {one.traffic: "adminCidrs" for one in own}
-    for key, found in opened.items():
-        if (first := first_with.setdefault(found.traffic, key)) != key:
-            value = found.description or f"{found.protocol} {found.port}".strip()
-            reason = f"admits the same as {first} for the same nodes"
-            yield Problem(key, value, reason, "remove one of them")
+    yield from _duplicates(own, opened)
+    inbound = [key for key, one in opened.items() if (one.direction, one.protocol) == ("in", "tcp")]
     told = set()
     for port, service in firewall_rules.CLUSTER_PORTS.items():
         is_api = port in (TALOS_API_PORT, KUBERNETES_API_PORT)
         is_allowed = is_api and (allow_public or is_public(admin_cidrs))
-        opening = [
-            key
-            for key, one in opened.items()
-            if (one.direction, one.protocol) == ("in", "tcp")
-            and port in reach[key]
-            and (key in ports or not is_allowed)
-        ]
-        sources = [cidr for key in opening for cidr in opened[key].source_ips]
-        is_open = is_public([*sources, *(admin_cidrs if is_api else ())])
-        if opening and is_open and opening[0] not in told:
-            told.add(opening[0])
+        keys = [key for key in inbound if port in reach[key] and (key in ports or not is_allowed)]
+        sources = [cidr for key in keys for cidr in opened[key].source_ips]
+        if keys and keys[0] not in told and is_public([*sources, *(admin_cidrs if is_api else ())]):
+            first = keys[0]
+            told.add(first)
             fix = "leave the port out or name the ranges that need it"
-            if opening[0] in ports:
+            if first in ports:
                 fix = "remove it; adminCidrs decides who reaches the APIs"
             elif is_api:
                 fix = "name the ranges that need it, or set api.allowPublic to true"
             reason = f"opens port {port}, {service}, to everybody"
-            yield Problem(opening[0], opened[opening[0]].port, reason, fix)
+            yield Problem(first, opened[first].port, reason, fix)
     yield from too_many(role, [*own, *opened.values()], _KEY if extra else "firewall.workerPorts")
+
+
+def _duplicates(own: Sequence[Rule], opened: Mapping[str, Rule]) -> Iterator[Problem]:
+    first_with = {one.traffic: "adminCidrs" for one in own}
+    for key, rule in opened.items():
+        if (first := first_with.setdefault(rule.traffic, key)) != key:
+            value = rule.description or f"{rule.protocol} {rule.port}".strip()
+            reason = f"admits the same as {first} for the same nodes"
+            yield Problem(key, value, reason, "remove one of them")
 
 
 def too_many(role: Role, rules: Sequence[Rule], setting: str = _KEY) -> Iterator[Problem]:
@@ -178,29 +193,3 @@ def too_many(role: Role, rules: Sequence[Rule], setting: str = _KEY) -> Iterator
         reason = f"for role {role} are more than the {most} that a Hetzner firewall takes; each rule counts once for each of its ranges, and those of Oxide count too"
         fix = "join ranges, in adminCidrs as well, or make a port range of several rules"
         yield Problem(setting, f"{effective} effective rules", reason, fix)
-
-
-def admin_problems(settings: Settings) -> Iterator[Problem]:
-    if settings.admin_cidrs is not None:
-        yield from admin_cidr_problems(
-            settings.admin_cidrs,
-            # What cannot be read may allow it.
-            allow_public=bool(settings.api.given("allow_public")),
-            public_nodes=settings.network.public_control_planes,
-        )
-
-
-def opening_problems(settings: Settings) -> Iterator[Problem]:
-    rules, ports = settings.firewall.rules, settings.firewall.worker_ports
-    yield from rule_problems(rules)
-    admin_cidrs: tuple[str, ...] = ()
-    # Ranges with host bits are told already.
-    with suppress(UnreadError, ValueError):
-        admin_cidrs = normalise(settings.admin_cidrs or ())
-    opened = {f"firewall.workerPorts[{index}]": port for index, port in enumerate(ports)}
-    for role in FIREWALLS:
-        # Without workers the control planes serve what workers would.
-        own = opened if role == "worker" or not settings.worker_count else {}
-        yield from firewall_problems(
-            role, admin_cidrs, own, rules, allow_public=bool(settings.api.given("allow_public"))
-        )

@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from oxide_components.errors import WARNING, Problem, show
 from oxide_components.facts import hetzner_limits, naming
-from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 
 from .schema import Settings, WorkerPoolConfig
@@ -59,12 +58,12 @@ def size_problems(settings: Settings) -> Iterator[Problem]:
     key = "workerPools" if settings.worker_pools else "workers"
     sizes = [settings.control_planes, *(pool.size for pool in settings.pools)]
     servers = settings.control_planes + settings.most_workers
-    if servers > hetzner_limits.MAX_SERVERS_PER_NETWORK:
-        reason = f"is more than the {hetzner_limits.MAX_SERVERS_PER_NETWORK} that a Hetzner network takes"
+    if servers > (most := hetzner_limits.MAX_SERVERS_PER_NETWORK):
+        reason = f"is more than the {most} that a Hetzner network takes"
         yield Problem(key, f"{servers} servers", reason, "use fewer, larger servers")
     placement_groups = sum(map(naming.group_count, sizes))
-    if placement_groups > hetzner_limits.MAX_PLACEMENT_GROUPS:
-        reason = f"is more than the {hetzner_limits.MAX_PLACEMENT_GROUPS} of a Hetzner project"
+    if placement_groups > (most := hetzner_limits.MAX_PLACEMENT_GROUPS):
+        reason = f"is more than the {most} of a Hetzner project"
         yield Problem(key, f"{placement_groups} placement groups", reason, "use fewer pools")
 
 
@@ -83,7 +82,7 @@ def generation_problems(settings: Settings) -> Iterator[Problem]:
 def long_name_problems(settings: Settings) -> Iterator[Problem]:
     cluster = settings.cluster_name
     for entry, pool, names, _ in groups(settings):
-        first = naming.server_name(cluster, pool.name, 1, pool.generation)
+        first = server_name(cluster, pool.name, 1, pool.generation)
         longest = max(sorted(names), key=len, default=first)
         if pool.autoscale:
             longest = f"{naming.node_group(cluster, pool.name)}-{'f' * naming.AUTOSCALER_SUFFIX}"
@@ -104,19 +103,13 @@ def node_name_problems(settings: Settings) -> Iterator[Problem]:
     ):
         for index, name in enumerate(names):
             if name not in there:
-                fix = "remove it"
-                for nearest in difflib.get_close_matches(name, there, n=1):
-                    fix = f"did you mean {nearest}? If not, remove it"
+                near = difflib.get_close_matches(name, there, n=1)
+                fix = f"did you mean {near[0]}? If not, remove it" if near else "remove it"
                 yield Problem(f"{key}[{index}]", show(name), f"is no {noun} of this cluster", fix)
 
 
 def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> Iterator[Problem]:
-    """
-    Locations that are none, or not in the cluster's network zone.
-
-    Args:
-        offered: Network zone of each location at Hetzner; None where it could not be asked.
-    """
+    """Locations that are none, or not in the cluster's network zone; `offered` are Hetzner's zones by location, if it answered."""
     locations, own = {"location": settings.location}, settings.control_plane_locations
     for index, location in enumerate(own if own != (settings.location,) else ()):
         path = f"controlPlaneLocations[{index}]"
@@ -126,7 +119,7 @@ def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> 
             locations[path] = location
     for index, pool in enumerate(settings.worker_pools):
         locations[f"workerPools[{index}].location"] = pool.location or settings.location
-    zones = ZONES if offered is None else offered
+    zones = hetzner_limits.ZONES if offered is None else offered
     cluster_zone = zones.get(settings.location)
     told: set[str] = set()
     for path, location in locations.items():

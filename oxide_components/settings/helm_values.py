@@ -28,8 +28,8 @@ def _is(*texts: object) -> Callable[[Any], bool]:
     return lambda value: as_text(value) in map(as_text, texts)
 
 
-def _is_not(*texts: object) -> Callable[[Any], bool]:
-    return lambda value: not _is(*texts)(value)
+def _is_not(text: object) -> Callable[[Any], bool]:
+    return lambda value: as_text(value) != as_text(text)
 
 
 _METADATA: Final = "reach Hetzner's metadata service and, in it, the secrets of the machine configs"

@@ -84,10 +84,7 @@ def with_defaults(settings: Settings) -> Settings:
         source = known(lambda: own.restore_from and snapshot_source(own.restore_from, own.bucket))
         return own.but(restore_from=source)
 
+    locations = known(lambda: settings.control_plane_locations or (settings.location,))
     return settings.but(
-        control_plane_locations=known(
-            lambda: settings.control_plane_locations or (settings.location,)
-        ),
-        talos=known(with_schematic),
-        backup=known(with_source),
+        control_plane_locations=locations, talos=known(with_schematic), backup=known(with_source)
     )

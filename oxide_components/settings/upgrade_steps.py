@@ -7,17 +7,7 @@ from typing import Final
 
 from oxide_components.errors import set_command
 from oxide_components.facts import versions
-from oxide_components.facts.versions import (
-    CILIUM_RELEASES,
-    KUBERNETES_ENDS,
-    KUBERNETES_RELEASES,
-    TALOS_RELEASES,
-    Minor,
-    Version,
-    parse,
-    span_text,
-    version_of,
-)
+from oxide_components.facts.versions import TALOS_RELEASES, Minor, Version, parse, version_of
 
 from .version_skew import skew_problems
 
@@ -37,8 +27,8 @@ _Versions = tuple[str, ...]
 _SETTINGS: Final = ("talosVersion", "cilium.version", "kubernetesVersion")
 _RELEASES: Final = (
     [f"v{release}" for release in TALOS_RELEASES.values()],
-    list(CILIUM_RELEASES.values()),
-    list(KUBERNETES_RELEASES.values()),
+    list(versions.CILIUM_RELEASES.values()),
+    list(versions.KUBERNETES_RELEASES.values()),
 )
 _DEFAULTS: Final = (
     versions.DEFAULT_TALOS_VERSION,
@@ -67,7 +57,7 @@ def minor_path(current: Minor, wanted: Minor) -> str:
 
 
 def kubernetes_step_problem(current: str, wanted: str) -> str | None:
-    """Why a live cluster cannot go from one Kubernetes version to another, with the way out; None if it can.
+    """Why a running cluster cannot go from one Kubernetes version to another, with the fix; None if it can.
 
     Kubernetes moves within its minor, to an older patch too, or one minor up, never to an older minor. talosctl has the same rule
     (kubernetes/upgrade/path.go of siderolabs/go-kubernetes).
@@ -93,7 +83,7 @@ def talos_with_etcd(minor: Minor) -> str | None:
 
 
 def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> str | None:
-    """Why live nodes cannot go from one Talos version to another, with the way out; None if they can.
+    """Why existing nodes cannot go from one Talos version to another, with the fix; None if they can.
 
     Talos moves one minor at a time, upwards or back. Its installers would also take hosts two minors older
     (pkg/machinery/compatibility), but Sidero Labs tests and supports one.
@@ -116,7 +106,7 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
 
 
 def order_problem(running: str, talos: str, cilium: str) -> str | None:
-    """Why a live cluster cannot take both Talos and Cilium versions, with the way out; None if it can.
+    """Why a running cluster cannot take both Talos and Cilium versions, with the fix; None if it can.
 
     Both are rolled out before Kubernetes moves, so what is fit for the wanted Kubernetes has to be fit for the running one as well.
     """
@@ -131,9 +121,7 @@ def order_problem(running: str, talos: str, cilium: str) -> str | None:
         # A cluster that runs beyond what Cilium was tested with has been allowed to.
         if name == "Cilium" and here.series == takes[-1].successor:
             continue
-        reason = (
-            f"{name} {version} takes Kubernetes {span_text(takes)}, and the cluster runs {running}"
-        )
+        reason = f"{name} {version} takes Kubernetes {versions.span_text(takes)}, and the cluster runs {running}"
         if here.series > takes[-1]:
             return f"{reason}, which cannot go back; keep a {setting} that takes it"
         return (
@@ -144,7 +132,7 @@ def order_problem(running: str, talos: str, cilium: str) -> str | None:
 
 
 def talosctl_problem(client: str, wanted: str) -> str | None:
-    """Why a talosctl cannot bring nodes to a Talos version, with the way out; None if it can.
+    """Why a talosctl cannot bring nodes to a Talos version, with the fix; None if it can.
 
     Its minor must not be older, because its tables of what is compatible end there. Newer ones know the older minors.
     """
@@ -164,13 +152,12 @@ def talosctl_problem(client: str, wanted: str) -> str | None:
 def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) -> bool:
     """Whether one `pulumi up` brings a cluster from some versions to others."""
     talos, cilium, kubernetes = after
+    wanted = versions.parse_talos(talos), parse(kubernetes), parse(cilium)
     return not (
         talos_step_problem(before[0], talos)
         or kubernetes_step_problem(before[2], kubernetes)
         or order_problem(before[2], talos, cilium)
-        or skew_problems(
-            versions.parse_talos(talos), parse(kubernetes), parse(cilium), untested=untested
-        )
+        or skew_problems(*wanted, untested=untested)
     )
 
 
@@ -196,9 +183,9 @@ def deadline(
 ) -> str | None:
     """When the security fixes of a cluster's Kubernetes end, and the commands of the next step. None as long as that is far away, or not known."""
     here = version_of(kubernetes).series
-    end = KUBERNETES_ENDS.get(here)
+    end = versions.KUBERNETES_ENDS.get(here)
     if end is None:
-        if here > min(KUBERNETES_ENDS):
+        if here > min(versions.KUBERNETES_ENDS):
             return None
         said = "has ended: there are no security fixes any more"
     elif today < end - DEADLINE_NOTICE:
@@ -239,16 +226,13 @@ def newer_versions(
         [old, *(one for one in releases if _numbers(old) < _numbers(one) <= _numbers(newest))]
         for old, releases, newest in zip(here, _RELEASES, _DEFAULTS, strict=True)
     ]
+    fitting = [one for one in product(*choices) if is_accepted(here, one, untested=untested)]
     # The newest Kubernetes counts first.
-    fitting = sorted(product(*choices), key=lambda one: [*map(_numbers, reversed(one))])
-    best = next(
-        (one for one in reversed(fitting) if is_accepted(here, one, untested=untested)), here
-    )
-    found = [
-        f"{key} {new}" for key, old, new in zip(_SETTINGS, here, best, strict=True) if new != old
-    ]
-    if not found:
+    best = max(fitting, key=lambda one: [*map(_numbers, reversed(one))], default=here)
+    if best == here:
         return None
+    changes = zip(_SETTINGS, here, best, strict=True)
+    found = [f"{key} {new}" for key, old, new in changes if new != old]
     return f"newer versions are tested together: {', '.join(found)} (docs/operations.md, Upgrades)"
 
 

@@ -5,16 +5,7 @@ from typing import Final
 
 from oxide_components.errors import Problem
 from oxide_components.facts import versions
-from oxide_components.facts.versions import (
-    CILIUM_KUBERNETES,
-    DEFAULT_CILIUM_VERSION,
-    MINIMUM_TALOS,
-    TALOS_KUBERNETES,
-    Minor,
-    Version,
-    span_text,
-    version_of,
-)
+from oxide_components.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES, Minor, Version
 
 from .schema import Settings
 
@@ -23,7 +14,17 @@ UNTESTED: Final = "rollout.untestedVersions"
 
 _OR_UNTESTED: Final = f", or set {UNTESTED} to true"
 _UPDATE: Final = "update Oxide, or "
-"""Begins the way out for what is newer than the tables."""
+"""Begins the fix for what is newer than the tables."""
+
+
+def version_problems(settings: Settings) -> Iterator[Problem]:
+    """Versions that do not fit together. The identity fills in those that are not set, and checks them all."""
+    yield from skew_problems(
+        versions.parse_talos(settings.talos_version),
+        versions.parse(settings.kubernetes_version),
+        versions.parse(settings.cilium.version),
+        untested=settings.rollout.untested_versions,
+    )
 
 
 def skew_problems(
@@ -48,14 +49,15 @@ def _talos_problems(
 ) -> Iterator[Problem]:
     if talos is None:
         return
-    known = {minor: takes for minor, takes in TALOS_KUBERNETES.items() if minor >= MINIMUM_TALOS}
-    if talos.series < MINIMUM_TALOS:
-        reason = f"is older than Talos {MINIMUM_TALOS}, the first that Oxide can upgrade safely"
+    oldest = versions.MINIMUM_TALOS
+    known = {minor: takes for minor, takes in TALOS_KUBERNETES.items() if minor >= oldest}
+    if talos.series < oldest:
+        reason = f"is older than Talos {oldest}, the first that Oxide can upgrade safely"
         yield Problem("talosVersion", f"v{talos}", reason, f"use a release of {_listed(known)}")
     elif talos.series not in known:
         yield from _unknown("talosVersion", f"v{talos}", talos.series, known, untested=untested)
     elif kubernetes and kubernetes.series not in known[talos.series]:
-        takes = span_text(known[talos.series])
+        takes = versions.span_text(known[talos.series])
         reason = f"does not run on Talos v{talos}, which takes Kubernetes {takes}"
         fix = f"use Kubernetes {takes}"
         if kubernetes.series > max(minor for taken in known.values() for minor in taken):
@@ -76,9 +78,7 @@ def _cilium_problems(
     elif kubernetes and kubernetes.series not in takes:
         is_next = kubernetes.series == takes[-1].successor
         if not (untested and is_next):
-            reason = (
-                f"is tested with Kubernetes {span_text(takes)} and not with {kubernetes.series}"
-            )
+            reason = f"is tested with Kubernetes {versions.span_text(takes)} and not with {kubernetes.series}"
             fix = _cilium_fix(talos, kubernetes.series) + _OR_UNTESTED * is_next
             yield Problem(key, str(cilium), reason, fix)
 
@@ -102,19 +102,9 @@ def _cilium_fix(talos: Version | None, kubernetes: Minor) -> str:
     fitting = [minor for minor, takes in CILIUM_KUBERNETES.items() if kubernetes in takes]
     if not fitting:
         tested = {minor for takes in CILIUM_KUBERNETES.values() for minor in takes}
-        # What Talos does not run either is no way out.
+        # What Talos does not run either is no fix.
         both = sorted(tested & {*TALOS_KUBERNETES.get(talos.series, tested)} if talos else tested)
-        return _UPDATE * (kubernetes > max(tested)) + f"use Kubernetes {span_text(tuple(both))}"
-    if version_of(DEFAULT_CILIUM_VERSION).series in fitting:
-        return f"set cilium.version to {DEFAULT_CILIUM_VERSION}"
+        return _UPDATE * (kubernetes > max(tested)) + f"use Kubernetes {versions.span_text(both)}"
+    if versions.version_of(versions.DEFAULT_CILIUM_VERSION).series in fitting:
+        return f"set cilium.version to {versions.DEFAULT_CILIUM_VERSION}"
     return f"set cilium.version to a release of {_listed(fitting)}"
-
-
-def version_problems(settings: Settings) -> Iterator[Problem]:
-    """Versions that do not fit together. The identity fills in those that are not set, and checks them all."""
-    yield from skew_problems(
-        versions.parse_talos(settings.talos_version),
-        versions.parse(settings.kubernetes_version),
-        versions.parse(settings.cilium.version),
-        untested=settings.rollout.untested_versions,
-    )

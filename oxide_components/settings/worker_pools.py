@@ -13,7 +13,7 @@ from .declaration import from_program
 from .machine_config_patches import user_patch_problems
 from .reader import Reader
 from .schema import Settings, WorkerPoolConfig
-from .unread import check
+from .unread import check, known
 
 
 def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> WorkerPoolConfig:
@@ -31,9 +31,8 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
 
 
 def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterator[Problem]:
-    yield from _name_problems("name", pool, taken=())
-    yield from _pool_problems("", pool)
-    yield from _patch_problems(pool)
+    yield from _pool_problems("", pool, taken=())
+    yield from user_patch_problems("configPatches", known(lambda: pool.config_patches, ()), "")
     if join.get("public", True) is True and join.get("firewall_ids") in (None, [], ()):
         reason = "leaves every port of public servers open to everybody"
         fix = "give the id of a firewall; for servers that are meant to be open, that of one which admits everybody"
@@ -43,19 +42,13 @@ def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterat
         yield Problem("autoscale", "a mapping", "is for the pools of a cluster itself", fix)
 
 
-@check
-def _patch_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
-    yield from user_patch_problems("configPatches", pool.config_patches, "")
-
-
 def pool_problems(settings: Settings) -> Iterator[Problem]:
     """What Hetzner or Kubernetes would refuse of a pool, names that are taken, and what the autoscaler needs."""
     taken, scaled = {DEFAULT_WORKER_POOL}, []
     for index, pool in enumerate(settings.worker_pools):
         path = f"workerPools[{index}]."
-        yield from _name_problems(f"{path}name", pool, taken)
+        yield from _pool_problems(path, pool, taken)
         taken.add(pool.given("name"))
-        yield from _pool_problems(path, pool)
         if pool.given("autoscale"):
             scaled.append(f"{path}autoscale")
     for path in scaled[:1]:
@@ -79,6 +72,14 @@ def _version_problems(settings: Settings, path: str) -> Iterator[Problem]:
         yield Problem("kubernetesVersion", str(version), reason, fix)
 
 
+def _pool_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) -> Iterator[Problem]:
+    """`path` leads to the pool's settings, and `taken` are the names of other pools."""
+    yield from _name_problems(f"{path}name", pool, taken)
+    yield from _size_problems(path, pool)
+    yield from _label_problems(path, pool)
+    yield from _taint_problems(path, pool)
+
+
 @check
 def _name_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) -> Iterator[Problem]:
     name = pool.name
@@ -91,13 +92,6 @@ def _name_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) ->
         if name == DEFAULT_WORKER_POOL:
             fix += "; workers and workerServerType describe this pool"
         yield Problem(path, name, "is already a pool of this cluster", fix)
-
-
-def _pool_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
-    """What is wrong with a pool whatever others there are; `path` leads to its settings."""
-    yield from _size_problems(path, pool)
-    yield from _label_problems(path, pool)
-    yield from _taint_problems(path, pool)
 
 
 @check
@@ -137,9 +131,8 @@ def _taint_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
         if problem := syntax.qualified_name_problem(taint.key):
             yield Problem(f"{setting}.key", show(taint.key), problem, "rename the taint")
         if not taint.effect:
-            yield Problem(
-                f"{setting}.effect", "null", "is missing", "use NoSchedule, or another effect"
-            )
+            fix = "use NoSchedule, or another effect"
+            yield Problem(f"{setting}.effect", "null", "is missing", fix)
         if (taint.key, taint.effect) in seen:
             reason = "has the same key and effect as another taint"
             yield Problem(setting, taint.key, reason, "remove one of them")
