@@ -28,7 +28,7 @@ _KUBELET_LABELS: Final = (
     "topology.kubernetes.io/zone",
 )
 
-RESERVED_WAY_OUT: Final = (
+RESERVED_FIX: Final = (
     "use a label of your own domain, or node.kubernetes.io/...; roles that only `kubectl get nodes` shows can be set with "
     "`kubectl label`"
 )

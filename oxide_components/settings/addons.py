@@ -24,7 +24,7 @@ _REPOSITORY: Final = re.compile(r"https?://[^\s/]+\S*")
 _PINNED_URL: Final = re.compile(r"https?://[^\s/#]+[^\s#]*#sha256=[0-9a-f]{64}")
 _CONTROLLER: Final = ("addons.cloudController", "true")
 _SCHEDULING: Final = "cluster.allowSchedulingOnControlPlanes"
-_WAY_OUT: Final = f"set workers to 1 or more, or leave a pool without NoSchedule and NoExecute, or patch {_SCHEDULING}"
+_ADD_NODES: Final = f"set workers to 1 or more, or leave a pool without NoSchedule and NoExecute, or patch {_SCHEDULING}"
 
 
 def addon_problems(settings: Settings) -> Iterator[Problem]:
@@ -132,7 +132,7 @@ def _are_open(settings: Settings, *, default: bool) -> bool:
     return next((value for value in reversed(said) if isinstance(value, bool)), default)
 
 
-def placement_problems(settings: Settings) -> Iterator[Problem]:
+def scheduling_problems(settings: Settings) -> Iterator[Problem]:
     """Releases whose pods would find no node, because Helm waits for them, and what other pods find."""
     pools = [pool for pool in settings.pools if pool.size]
     if any(pool.takes_any_pod for pool in pools) or _are_open(settings, default=not pools):
@@ -141,21 +141,21 @@ def placement_problems(settings: Settings) -> Iterator[Problem]:
         names = ",".join(pool.name for pool in pools)
         why = "control planes take ordinary pods only where there are no workers"
         reason = f"have taints that keep pods without tolerations off every worker, and {why}"
-        yield Problem("workerPools", show(names), reason, _WAY_OUT, level=WARNING)
+        yield Problem("workerPools", show(names), reason, _ADD_NODES, level=WARNING)
     elif settings.most_workers:
         return
     else:
         why = f"a patch sets {_SCHEDULING} to false"
         reason = f"leaves no node for ordinary pods, because {why}"
-        yield Problem("workers", "0", reason, _WAY_OUT, level=WARNING)
+        yield Problem("workers", "0", reason, _ADD_NODES, level=WARNING)
     reason = f"would wait for pods that no node takes: {'all workers have taints, and ' if pools else ''}{why}"
     hubble, server = settings.cilium.hubble, settings.addons.metrics_server
     parts = [f"hubble.{part}.tolerations" for part in ("relay", "ui") if hubble in (part, "ui")]
     # Pools of other programs may have joined since.
     level: Level = "refused" if pools else ONLY_NEW
     if bare := [path for path in parts if not value_at(settings.cilium.values, path)]:
-        fix = f"{_WAY_OUT}, or set it to metrics, or give {' and '.join(bare)} in cilium.values"
+        fix = f"{_ADD_NODES}, or set it to metrics, or give {' and '.join(bare)} in cilium.values"
         yield Problem("cilium.hubble", hubble, reason, fix, level=level)
     if server and not server.values.get("tolerations"):
-        fix = f"{_WAY_OUT}, or remove it, or give tolerations in addons.metricsServer.values"
+        fix = f"{_ADD_NODES}, or remove it, or give tolerations in addons.metricsServer.values"
         yield Problem("addons.metricsServer", "true", reason, fix, level=level)

@@ -278,7 +278,7 @@ def _registration_problems(section: str, arguments: Mapping[str, Any]) -> Iterat
 
 def _label_problem(section: str, key: str, value: object) -> Iterator[Problem]:
     if problem := syntax.node_label_problem(key):
-        yield Problem(f"{section}[{key}]", show(value), problem, syntax.RESERVED_WAY_OUT)
+        yield Problem(f"{section}[{key}]", show(value), problem, syntax.RESERVED_FIX)
 
 
 def _touched(document: Mapping[str, Any], paths: Iterable[str]) -> Iterator[tuple[str, Any]]:

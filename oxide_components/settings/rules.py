@@ -45,7 +45,7 @@ def problems(
         addons.node_address_problems,
         addons.cloud_controller_problems,
         talos.patch_problems,
-        addons.placement_problems,
+        addons.scheduling_problems,
         groups.long_name_problems,
         groups.size_problems,
         talos.pod_problems,

@@ -118,7 +118,7 @@ def _label_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
         if problem := syntax.qualified_name_problem(key):
             yield Problem(setting, show(key), problem, "rename the label")
         elif problem := syntax.node_label_problem(key):
-            yield Problem(setting, show(value), problem, syntax.RESERVED_WAY_OUT)
+            yield Problem(setting, show(value), problem, syntax.RESERVED_FIX)
         elif key == POOL_NODE_LABEL:
             yield Problem(setting, show(value), "is set from the pool's name")
 
