@@ -5,7 +5,7 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import grpc
 from google.protobuf import any_pb2, empty_pb2
@@ -26,8 +26,6 @@ from .shared_credentials import NOT_RECORDED, SharedCredentials
 THREADS: Final = 64
 """Calls at a time. Each may wait for minutes; the SDK's server has one event loop, which none of them may stop."""
 
-_R = TypeVar("_R")
-
 
 class ComponentInputs(dict[str, Any]):
     """Inputs of a component: secrets and what hangs on resources are outputs."""
@@ -36,6 +34,23 @@ class ComponentInputs(dict[str, Any]):
     """The same without outputs, for what has to be known before the component is made."""
     secret_keys: frozenset[str]
     """Keys of inputs that hold secrets."""
+
+
+def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
+    """Run a method in a thread, with the request's life cycle. Its error reaches the user in one line, and an unfinished change the state."""
+
+    async def answer(self: "Servicer", request: Any, context: Any) -> Any:
+        loop = asyncio.get_running_loop()
+        try:
+            life_cycle = self._life_cycle(request)
+            return await loop.run_in_executor(self._threads, method, self, life_cycle, request)
+        except UnfinishedError as error:
+            details = await asyncio.to_thread(_unfinished, life_cycle, request, error)
+            await context.abort(grpc.StatusCode.UNKNOWN, str(error), details)
+        except Exception as error:
+            await context.abort(grpc.StatusCode.UNKNOWN, _message(error))
+
+    return answer
 
 
 class Servicer(ProviderServicer):
@@ -53,13 +68,7 @@ class Servicer(ProviderServicer):
         components: Provider,
         engine: str,
     ) -> None:
-        """
-        Args:
-            life_cycles: By the type of their resources.
-            configure: Gets the provider's configuration, before anything else is asked.
-            components: Makes components for programs in other languages.
-            engine: Address of the engine.
-        """
+        """`configure` gets the provider's configuration before anything else is asked; `engine` is the engine's address."""
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
         self._configure = configure
@@ -86,77 +95,57 @@ class Servicer(ProviderServicer):
         except Exception as error:
             await context.abort(grpc.StatusCode.UNKNOWN, _message(error))
 
-    async def Check(self, request: Any, context: Any) -> Any:
+    @_in_thread
+    def Check(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         note_program()
+        # Nothing is recorded of a new resource.
+        olds = _typed(life_cycle, request, request.olds) if request.olds.fields else None
+        news = life_cycle.completed(olds, _typed(life_cycle, request, request.news))
+        if life_cycle.shares_credentials:
+            self._credentials.keep(news)
+        failures = [proto.CheckFailure(reason=reason) for reason in life_cycle.check(olds, news)]
+        return proto.CheckResponse(inputs=_recorded(life_cycle, news), failures=failures)
 
-        def check(life_cycle: LifeCycle[P]) -> tuple[P, list[str]]:
-            # Nothing is recorded of a new resource.
-            olds = _typed(life_cycle, request, request.olds) if request.olds.fields else None
-            news = life_cycle.completed(olds, _typed(life_cycle, request, request.news))
-            if life_cycle.shares_credentials:
-                self._credentials.keep(news)
-            return news, list(life_cycle.check(olds, news))
-
-        inputs, reasons = await self._answered(context, request, check)
-        return proto.CheckResponse(
-            inputs=await self._recorded(request, inputs),
-            failures=[proto.CheckFailure(property="", reason=reason) for reason in reasons],
-        )
-
-    async def Diff(self, request: Any, context: Any) -> Any:
-        def diff(life_cycle: LifeCycle[P]) -> bool:
-            return life_cycle.diff(*self._both(life_cycle, request))
-
-        has_changed = await self._answered(context, request, diff)
+    @_in_thread
+    def Diff(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+        has_changed = life_cycle.diff(*self._both(life_cycle, request))
         changes = proto.DiffResponse.DIFF_SOME if has_changed else proto.DiffResponse.DIFF_NONE
         # A detailed difference that names nothing is shown as none.
-        is_told = self._life_cycle(request).tells_changes
-        return proto.DiffResponse(changes=changes, hasDetailedDiff=is_told)
+        return proto.DiffResponse(changes=changes, hasDetailedDiff=life_cycle.tells_changes)
 
-    async def Create(self, request: Any, context: Any) -> Any:
+    @_in_thread
+    def Create(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         if request.preview:
             return proto.CreateResponse(properties=request.properties)
+        news = _typed(life_cycle, request, request.properties)
+        made = life_cycle.create(self._credentials.restored(news))
+        return proto.CreateResponse(id=made.id, properties=_recorded(life_cycle, made))
 
-        def create(life_cycle: LifeCycle[P]) -> P:
-            news = _typed(life_cycle, request, request.properties)
-            return life_cycle.create(self._credentials.restored(news))
+    @_in_thread
+    def Update(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+        change = life_cycle.previewed if request.preview else life_cycle.update
+        changed = change(*self._both(life_cycle, request))
+        return proto.UpdateResponse(properties=_recorded(life_cycle, changed))
 
-        made = await self._answered(context, request, create)
-        return proto.CreateResponse(id=made.id, properties=await self._recorded(request, made))
-
-    async def Update(self, request: Any, context: Any) -> Any:
-        def update(life_cycle: LifeCycle[P]) -> P:
-            change = life_cycle.previewed if request.preview else life_cycle.update
-            return change(*self._both(life_cycle, request))
-
-        made = await self._answered(context, request, update)
-        return proto.UpdateResponse(properties=await self._recorded(request, made))
-
-    async def Delete(self, request: Any, context: Any) -> Any:
-        def delete(life_cycle: LifeCycle[P]) -> None:
-            # Inputs are recorded in every run: credentials that were renewed since the last change are there alone.
-            life_cycle.delete(_typed(life_cycle, request, request.properties, request.old_inputs))
-
-        await self._answered(context, request, delete)
+    @_in_thread
+    def Delete(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+        # Inputs are recorded in every run: credentials that were renewed since the last change are there alone.
+        life_cycle.delete(_typed(life_cycle, request, request.properties, request.old_inputs))
         return empty_pb2.Empty()
 
-    async def Read(self, request: Any, context: Any) -> Any:
+    @_in_thread
+    def Read(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         # Only an import has no properties yet.
         outputs = request.properties or request.inputs
-
-        def read(life_cycle: LifeCycle[P]) -> P:
-            # Inputs are recorded in every run, and so are newer.
-            newer = _typed(life_cycle, request, outputs, request.inputs)
-            self._credentials.find(newer)
-            if life_cycle.reads_inputs:
-                return life_cycle.read(newer)
-            recorded = _typed(life_cycle, request, outputs)
+        # Inputs are recorded in every run, and so are newer.
+        known = _typed(life_cycle, request, outputs, request.inputs)
+        self._credentials.find(known)
+        if not life_cycle.reads_inputs:
+            known = _typed(life_cycle, request, outputs)
             if life_cycle.shares_credentials:
-                recorded = self._credentials.with_credentials(recorded)
-            return life_cycle.read(recorded)
-
-        found = await self._answered(context, request, read)
-        return proto.ReadResponse(id=request.id, properties=await self._recorded(request, found))
+                known = self._credentials.with_credentials(known)
+        found = life_cycle.read(known)
+        return proto.ReadResponse(id=request.id, properties=_recorded(life_cycle, found))
 
     async def Cancel(self, request: Any, context: Any) -> Any:
         interrupt()
@@ -168,10 +157,9 @@ class Servicer(ProviderServicer):
             await ProviderServicer._construct_inputs(inputs, input_dependencies)
         )
         raw = rpc.deserialize_properties(inputs, keep_unknowns=True)
-        given.plain = _without_secrets(raw)
-        given.secret_keys = frozenset(
-            key for key, value in raw.items() if _without_secrets(value) is not value
-        )
+        # The SDK makes a whole input secret where anything inside of it is.
+        given.plain = {key: rpc.unwrap_rpc_secret(value) for key, value in raw.items()}
+        given.secret_keys = frozenset(key for key, value in raw.items() if rpc.is_rpc_secret(value))
         return given
 
     def _life_cycle(self, request: Any) -> LifeCycle[Any]:
@@ -185,50 +173,10 @@ class Servicer(ProviderServicer):
         news = self._credentials.restored(_typed(life_cycle, request, request.news))
         return _typed(life_cycle, request, request.olds), news
 
-    async def _recorded(self, request: Any, properties: Properties) -> Any:
-        """Properties as the engine records them."""
-        values = written(properties)
-        if self._life_cycle(request).shares_credentials:
-            values = {name: value for name, value in values.items() if name not in NOT_RECORDED}
-        return await rpc.serialize_properties(values, {})
-
-    async def _answered(
-        self, context: Any, request: Any, ask: Callable[[LifeCycle[Any]], _R]
-    ) -> _R:
-        """Ask a life cycle in a thread. Its error reaches the user in one line, and an unfinished change the state."""
-        details: tuple[tuple[str, bytes], ...] = ()
-        try:
-            life_cycle = self._life_cycle(request)
-            loop = asyncio.get_running_loop()
-            return await loop.run_in_executor(self._threads, ask, life_cycle)
-        except UnfinishedError as error:
-            text, id_ = str(error), getattr(request, "id", "") or error.recorded.id
-            recorded = await self._recorded(request, error.recorded)
-            details = (("grpc-status-details-bin", _unfinished(text, id_, recorded)),)
-        except Exception as error:
-            text = _message(error)
-        await context.abort(grpc.StatusCode.UNKNOWN, text, details)
-        raise AssertionError("abort raises")
-
 
 def _message(error: Exception) -> str:
     is_for_people = isinstance(error, OxideError | RunError)
     return str(error) if is_for_people else f"{type(error).__name__}: {error}"
-
-
-def _without_secrets(value: Any) -> Any:
-    """A value with its secrets opened; the same object where there are none."""
-    if rpc.is_rpc_secret(value):
-        return _without_secrets(rpc.unwrap_rpc_secret(value))
-    if isinstance(value, dict):
-        opened: Any = {key: _without_secrets(entry) for key, entry in value.items()}
-        changed = any(opened[key] is not entry for key, entry in value.items())
-    elif isinstance(value, list):
-        opened = [_without_secrets(entry) for entry in value]
-        changed = any(new is not old for new, old in zip(opened, value, strict=True))
-    else:
-        return value
-    return opened if changed else value
 
 
 def _typed(life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
@@ -240,10 +188,19 @@ def _typed(life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
     return found
 
 
-def _unfinished(text: str, id_: str, recorded: Any) -> bytes:
+def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
+    """Properties as the engine records them. For threads only, because it runs an event loop."""
+    left_out = NOT_RECORDED if life_cycle.shares_credentials else ()
+    values = {name: value for name, value in written(properties).items() if name not in left_out}
+    return asyncio.run(rpc.serialize_properties(values, {}))
+
+
+def _unfinished(life_cycle: LifeCycle[Any], request: Any, error: UnfinishedError) -> Any:
     """What makes the engine record a resource although its change has failed."""
+    text, id_ = str(error), getattr(request, "id", "") or error.recorded.id
+    recorded = _recorded(life_cycle, error.recorded)
     detail = any_pb2.Any()
     detail.Pack(provider_pb2.ErrorResourceInitFailed(id=id_, properties=recorded, reasons=[text]))
     unknown = grpc.StatusCode.UNKNOWN.value[0]
     status = status_pb2.Status(code=unknown, message=text, details=[detail])
-    return bytes(status.SerializeToString())
+    return (("grpc-status-details-bin", status.SerializeToString()),)
