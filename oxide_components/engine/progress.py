@@ -5,7 +5,7 @@ import json
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 import grpc
@@ -89,55 +89,35 @@ def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> No
         )
 
 
-_FIRST_PAUSE = 0.25
-"""Seconds after the first look at something that is waited for; each further pause is twice as long, up to the usual one."""
-
-
 def wait_until(
     what: str,
     urn: str | None,
     timeout: float,
-    reason_to_wait: Any,
+    reason_to_wait: Callable[[], str | None],
     interval: float = 2,
     hint: Callable[[], str] = lambda: "",
     silence: tuple[type[OxideError], ...] = (),
 ) -> None:
     """
-    Call `reason_to_wait` until it returns None.
+    Call `reason_to_wait` until it returns None, and show each new reason beside the resource. Errors in `silence` are reasons, too.
 
-    Args:
-        what: What is waited for, for the messages.
-        urn: Resource that shows the progress.
-        timeout: Seconds after which it fails with the last reason.
-        reason_to_wait: Returns why it is not there yet, or None.
-        interval: Seconds between two calls; the first ones follow sooner, because much is there almost at once.
-        hint: Returns what else to say when time is up.
-        silence: Errors of `reason_to_wait` that are a reason, too.
-
-    Raises:
-        OxideError: Time is up, or the user has interrupted the run; the text ends with the last reason and the hint.
+    Raises OxideError with the last reason if the user interrupts the run, and with the hint after it if time is up.
     """
-
-    def why() -> str | None:
+    reason = shown = None
+    # The first looks follow each other sooner, because much is there almost at once.
+    for _ in _looks(timeout, interval, first_pause=0.25):
         try:
-            found: str | None = reason_to_wait()
+            reason = reason_to_wait()
         except silence as error:
-            return str(error)
-        return found
-
-    end = time.monotonic() + timeout
-    shown = None
-    pause = _FIRST_PAUSE
-    while (reason := why()) is not None:
-        if is_interrupted():
-            raise OxideError(f"{what}: interrupted while waiting: {reason}")
-        if time.monotonic() >= end:
-            raise OxideError(f"{what}: not within {timeout:.0f} s: {reason}{hint()}")
+            reason = str(error)
+        if reason is None:
+            return
         if reason != shown:
             log_progress(urn, f"{reason}; waiting for {what}")
             shown = reason
-        time.sleep(min(pause, interval))
-        pause *= 2
+    if is_interrupted():
+        raise OxideError(f"{what}: interrupted while waiting: {reason}")
+    raise OxideError(f"{what}: not within {timeout:.0f} s: {reason}{hint()}")
 
 
 def comes_true(
@@ -146,28 +126,27 @@ def comes_true(
     interval: float = 1,
     silence: tuple[type[OxideError], ...] = (),
 ) -> bool:
-    """
-    Whether a condition holds within some seconds.
-
-    Args:
-        interval: Seconds between two looks.
-        silence: Errors of `condition` after which it is looked at again. If the last look ends with one, that is raised.
-
-    Raises:
-        OxideError: The user has interrupted the run.
-    """
-    end = time.monotonic() + seconds
-    while True:
-        silent = None
+    """Whether a condition holds within some seconds. An error in `silence` is raised only by the last look; an interrupt raises OxideError."""
+    silent = None
+    for _ in _looks(seconds, interval, first_pause=interval):
         try:
             if condition():
                 return True
+            silent = None
         except silence as error:
             silent = error
-        if is_interrupted():
-            raise OxideError("interrupted")
-        if time.monotonic() >= end:
-            if silent:
-                raise silent
-            return False
-        time.sleep(interval)
+    if is_interrupted():
+        raise OxideError("interrupted")
+    if silent:
+        raise silent
+    return False
+
+
+def _looks(seconds: float, interval: float, first_pause: float) -> Iterator[None]:
+    """One look at once, and more until time is up or the run is interrupted. The pauses double up to `interval` seconds."""
+    end, pause = time.monotonic() + seconds, first_pause
+    yield
+    while not is_interrupted() and time.monotonic() < end:
+        time.sleep(min(pause, interval))
+        pause *= 2
+        yield
