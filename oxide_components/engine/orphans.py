@@ -8,12 +8,12 @@ import contextlib
 import os
 import re
 import signal
-import socket
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
 from .progress import comes_true
+from .watchdog import is_gone
 
 GRACE = 5.0
 """Seconds that a plugin gets to end by itself."""
@@ -40,22 +40,18 @@ class Plugin:
 def plugins(processes: str) -> list[Plugin]:
     """Provider plugins among lines of id and command: each names its engine's address."""
     return [
-        Plugin(
-            pid=int(found["pid"]),
-            name=found["name"],
-            engine=(found["host"].strip("[]"), int(found["port"])),
-        )
+        Plugin(int(found["pid"]), found["name"], (found["host"].strip("[]"), int(found["port"])))
         for line in processes.splitlines()
         if (found := _PLUGIN.match(line))
     ]
 
 
 def end_orphans() -> list[str]:
-    """End the plugins whose engine is gone and return what they were. A plugin of a living engine is left alone."""
+    """End the plugins whose engine is gone and return what they were. A plugin of a running engine is left alone."""
     orphans = [
         plugin
         for plugin in plugins(processes())
-        if _shares_network(plugin.pid) and _is_gone(plugin.engine)
+        if _shares_network(plugin.pid) and is_gone(plugin.engine)
     ]
     for number in (signal.SIGTERM, signal.SIGKILL):
         for plugin in orphans:
@@ -95,16 +91,6 @@ def _shares_network(pid: int) -> bool:
     except OSError:
         # No /proc, so no containers either; or a process that is not ours to end.
         return not _PROC.is_dir()
-
-
-def _is_gone(engine: tuple[str, int]) -> bool:
-    try:
-        socket.create_connection(engine, timeout=2).close()
-    except ConnectionRefusedError:
-        return True
-    except OSError:
-        return False
-    return False
 
 
 def _runs(pid: int) -> bool:

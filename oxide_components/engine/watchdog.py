@@ -19,17 +19,22 @@ def when_engine_is_gone(function: Callable[[], None]) -> Callable[[], None]:
 def watch_engine(address: str) -> None:
     """End this process once nothing listens at the engine's address any more: a killed engine cannot tell its plugins."""
     host, _, port = address.rpartition(":")
-    threading.Thread(target=_watch, args=(host, int(port)), daemon=True).start()
+    threading.Thread(target=_watch, args=[(host, int(port))], daemon=True).start()
 
 
-def _watch(host: str, port: int) -> None:
-    while True:
+def is_gone(engine: tuple[str, int]) -> bool:
+    """Whether nothing listens at an engine's host and port. One that is slow to answer is not gone."""
+    try:
+        socket.create_connection(engine, timeout=2).close()
+    except OSError as error:
+        return isinstance(error, ConnectionRefusedError)
+    return False
+
+
+def _watch(engine: tuple[str, int]) -> None:
+    time.sleep(1)
+    while not is_gone(engine):
         time.sleep(1)
-        try:
-            socket.create_connection((host, port), timeout=5).close()
-        except ConnectionRefusedError:
-            for end in _endings:
-                end()
-            os._exit(1)
-        except OSError:
-            continue
+    for end in _endings:
+        end()
+    os._exit(1)

@@ -258,8 +258,10 @@ plugin.main()
 
 
 def test_without_its_engine_the_plugin_ends_itself_and_every_talosctl() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as engine:
+        address = f"127.0.0.1:{engine.getsockname()[1]}"
     done = subprocess.run(
-        [sys.executable, "-c", _WITH_TALOSCTL, "127.0.0.1:1"],
+        [sys.executable, "-c", _WITH_TALOSCTL, address],
         capture_output=True,
         text=True,
         timeout=60,
