@@ -84,14 +84,7 @@ def with_run_error(function: Callable[_P, _R]) -> Callable[_P, _R]:
 
 
 def with_explanation(output: "pulumi.Output[_R]", what: str, fix: str) -> "pulumi.Output[_R]":
-    """
-    The same output of a provider's function; its failure reaches the user as one message.
-
-    Args:
-        output: What the function returned.
-        what: What could not be done, as the start of the message.
-        fix: What to do about it.
-    """
+    """The same output of a provider's function; its failure reaches the user as one message: `what: reason; fix`."""
 
     def fail(error: Exception) -> _R:
         # A config that Talos refuses may hold secrets of the user's.

@@ -21,12 +21,7 @@ _guard = threading.Lock()
 
 @contextlib.contextmanager
 def cluster_lock(key: str) -> Iterator[None]:
-    """
-    Keep other processes on this machine away from a cluster; one process may hold it several times.
-
-    Raises:
-        OxideError: Another process does not let go of it, or the user has interrupted the run.
-    """
+    """Keep other processes on this machine away from a cluster; one process may hold it several times."""
     # Its import takes longer than what a preview needs of this module.
     from filelock import FileLock, Timeout
 

@@ -81,13 +81,10 @@ def flattened() -> Any:
 
 def declared(properties: Properties) -> dict[str, Any]:
     """Properties as a program declares them: those with secrets are secret from here on."""
-    secrets = _secrets(cast(Any, type(properties)))
-    return {
-        name: (None if value in (None, "") else pulumi.Output.secret(value))
-        if name in secrets
-        else value
-        for name, value in written(properties).items()
-    }
+    values: dict[str, Any] = written(properties)
+    for name in _secrets(cast(Any, type(properties))):
+        values[name] = None if values[name] in (None, "") else pulumi.Output.secret(values[name])
+    return values
 
 
 def written(value: object) -> Any:
@@ -135,9 +132,13 @@ def _entries(value: Any) -> Iterator[tuple[str, Any]]:
 
 
 @cache
-def _secrets(kind: Any) -> frozenset[str]:
-    hints = get_type_hints(kind, include_extras=True)
-    return frozenset(name for name, hint in hints.items() if SECRET in _notes(hint))
+def _secrets(kind: Any) -> Sequence[str]:
+    """Names of the properties that have the note, also inside of `| None`."""
+    return [
+        name
+        for name, hint in get_type_hints(kind, include_extras=True).items()
+        if any(SECRET in getattr(one, "__metadata__", ()) for one in (hint, *get_args(hint)))
+    ]
 
 
 @cache
@@ -160,10 +161,3 @@ def _typed(hint: Any, value: Any) -> Any:
         return tuple(_typed(inner[0], entry) for entry in value)
     # The engine's numbers are all floats.
     return int(value) if hint is int else value
-
-
-def _notes(hint: Any) -> tuple[Any, ...]:
-    """Notes of an annotation, also inside of `| None`."""
-    return tuple(getattr(hint, "__metadata__", ())) + tuple(
-        note for one in get_args(hint) for note in getattr(one, "__metadata__", ())
-    )

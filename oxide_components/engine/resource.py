@@ -45,7 +45,6 @@ class Resource(pulumi.CustomResource, Generic[P]):
         life_cycle: type[LifeCycle[P]],
         secret_outputs: Sequence[str] = (),
         asked_by: Sequence[str] = (),
-        **options: Any,
     ) -> None:
         """
         Args:
@@ -53,7 +52,7 @@ class Resource(pulumi.CustomResource, Generic[P]):
             asked_by: Beginnings of the names of properties by which the engine asks before it replaces what they come from: it
                 makes them unknown then.
         """
-        super().__init_subclass__(**options)
+        super().__init_subclass__()
         cls.type_token, cls.life_cycle = f"{PACKAGE}:index:{cls.__name__}", life_cycle
         cls._secret_outputs, cls._asked_by = secret_outputs, tuple(asked_by)
 
@@ -77,7 +76,8 @@ class Provider(pulumi.ProviderResource):
     ask neither for a check nor for a comparison, so that nothing would be refused or announced.
     """
 
-    def __init__(self, name: str, opts: pulumi.ResourceOptions | None, *, protected: bool) -> None:
+    def __init__(self, name: str, parent: pulumi.Resource | None, *, protected: bool) -> None:
+        warn_of_missing_plugin()
         hcloud = pulumi.Config("hcloud")
         properties = {
             TOKEN: hcloud.get_secret("token"),
@@ -85,7 +85,9 @@ class Provider(pulumi.ProviderResource):
             FOR_RESOURCES: True,
             PROTECTED: protected or None,
         }
-        super().__init__(PACKAGE, name, properties, opts)
+        # The stand-in that another language has for a parent does not tell whether it is protected.
+        options = pulumi.ResourceOptions(parent=parent, protect=False)
+        super().__init__(PACKAGE, f"{name}-{PACKAGE}", properties, options)
 
 
 _started: dict[str, Provider] = {}
@@ -98,20 +100,13 @@ def start_plugin(name: str, *, protected: bool) -> None:
 
     Otherwise it starts when the program has declared everything, and the program waits for it.
     """
-    _started[name] = _provider(name, None, protected=protected)
+    _started[name] = Provider(name, None, protected=protected)
     # No promise of the SDK's, and nothing depends on it but time.
     with suppress(ImportError):
         from pulumi.runtime.sync_await import _sync_await
 
         # The request goes out once the engine knows the stack.
         _sync_await(asyncio.sleep(0.05))
-
-
-def _provider(name: str, parent: pulumi.Resource | None, *, protected: bool) -> Provider:
-    warn_of_missing_plugin()
-    # The stand-in that another language has for a parent does not tell whether it is protected.
-    options = pulumi.ResourceOptions(parent=parent, protect=False)
-    return Provider(f"{name}-{PACKAGE}", options, protected=protected)
 
 
 def with_own_provider(
@@ -122,7 +117,7 @@ def with_own_provider(
     if parent is not None and parent.get_provider(f"{PACKAGE}:index:Node") is not None:
         return opts
     _wait_in_turn()
-    own = _started.pop(name, None) or _provider(name, parent, protected=protected)
+    own = _started.pop(name, None) or Provider(name, parent, protected=protected)
     # First, so that a provider in the caller's options takes precedence.
     return pulumi.ResourceOptions.merge(pulumi.ResourceOptions(providers=[own]), opts)
 

@@ -7,7 +7,6 @@ resources that the cluster has once.
 """
 
 import threading
-import time
 from dataclasses import replace
 from typing import Final
 
@@ -53,9 +52,7 @@ class SharedCredentials:
 
     def with_credentials(self, node: P) -> P:
         """A node with the credentials that are recorded of its cluster; after `PATIENCE` with as many as there are."""
-        end, cluster = time.monotonic() + PATIENCE, getattr(node, "cluster_name", "")
         with self._change:
-            while CREDENTIALS - self._found.get(cluster, {}).keys():
-                if not self._change.wait(max(0.0, end - time.monotonic())):
-                    break
-            return replace(node, **self._found.get(cluster, {}))
+            found = self._found.setdefault(getattr(node, "cluster_name", ""), {})
+            self._change.wait_for(lambda: found.keys() >= CREDENTIALS, PATIENCE)
+            return replace(node, **found)
