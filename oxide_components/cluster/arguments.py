@@ -9,11 +9,7 @@ from oxide_components.addons.wiring import guarded_addons
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.properties import later, written
 from oxide_components.facts import naming
-from oxide_components.hetzner.firewall import Firewall, FirewallArgs
-from oxide_components.hetzner.images import Images, image_for
-from oxide_components.hetzner.load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
-from oxide_components.hetzner.network import Network, NetworkArgs
-from oxide_components.hetzner.talos_image import TalosImageProps
+from oxide_components.hetzner.images import image_for
 from oxide_components.kubernetes.helm_release import NAMESPACE
 from oxide_components.nodes.cluster_args import ClusterArgs
 from oxide_components.nodes.control_plane import ControlPlane
@@ -25,10 +21,10 @@ from oxide_components.rollout.node import WantedSystem
 from oxide_components.rollout.stored_snapshot import snapshot_file
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
-from oxide_components.settings.exposure import NO_LOAD_BALANCER, PUBLIC
+from oxide_components.settings.exposure import NO_LOAD_BALANCER
 from oxide_components.talos.machine_config import etcd_backup_patch
-from oxide_components.talos.machine_secrets import TalosSecrets
 
+from .foundation import Foundation
 from .identity import ClusterIdentity, ClusterIdentityArgs
 
 
@@ -68,76 +64,14 @@ def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
     return found
 
 
-def firewall(config: ClusterConfig, identity: ClusterIdentity) -> FirewallArgs:
-    """What the firewalls let in."""
-    return FirewallArgs(
-        cluster_name=config.cluster_name,
-        # Known in the preview where the configuration names them.
-        admin_cidrs=config.admin_cidrs or identity.admin_cidrs,
-        allow_public_api=config.api.allow_public,
-        worker_ingress_ports=config.firewall.worker_ports,
-        # Without workers the control planes serve what workers would.
-        control_plane_ingress_ports=() if config.worker_count else config.firewall.worker_ports,
-        extra_rules=config.firewall.rules,
-    )
-
-
-def load_balancers(config: ClusterConfig, network: Network) -> list[ApiLoadBalancerArgs]:
-    """Arguments of the API's load balancer, if there is to be one."""
-    if config.api.load_balancer == NO_LOAD_BALANCER:
-        return []
-    return [
-        ApiLoadBalancerArgs(
-            cluster_name=config.cluster_name,
-            location=config.location,
-            subnet_id=network.control_subnet_id,
-            private_address=str(config.address_plan.load_balancer_address),
-            public=config.api.load_balancer == PUBLIC,
-            type=config.api.load_balancer_type,
-        )
-    ]
-
-
-def network(config: ClusterConfig) -> NetworkArgs:
-    """The network and its subnets."""
-    return NetworkArgs(
-        cluster_name=config.cluster_name,
-        cidr=str(config.network.cidr),
-        control_subnet_cidr=str(config.network.control_plane_subnet),
-        worker_subnet_cidr=str(config.network.worker_subnet),
-        network_zone=config.network_zone,
-        network_id=config.network.id,
-        nat_gateway=str(config.network.nat_gateway) if config.network.nat_gateway else None,
-    )
-
-
-def images(config: ClusterConfig, identity: ClusterIdentity) -> list[TalosImageProps]:
-    """A snapshot for each architecture that the cluster has; none where the user gives an image."""
-    if config.talos.image:
-        return []
-    return [
-        TalosImageProps(
-            cluster_name=config.cluster_name,
-            uid=later(identity.uid),
-            architecture=architecture,
-            talos_version=later(identity.talos_version),
-            schematic_id=config.talos.schematic_id,
-            extensions=config.talos.extensions,
-            location=config.location,
-        )
-        for architecture in config.architectures
-    ]
-
-
-def facts(config: ClusterConfig, identity: ClusterIdentity, secrets: TalosSecrets) -> ClusterArgs:
+def facts(base: Foundation) -> ClusterArgs:
     """What the machine configs of all nodes have in common."""
-    plan = config.address_plan
+    config, identity, plan = base.config, base.identity, base.config.address_plan
+    addresses = plan.control_plane_addresses(config.control_planes)
     return {
         **plan.texts,
         "name": config.cluster_name,
-        "control_plane_addresses": [
-            str(address) for address in plan.control_plane_addresses(config.control_planes)
-        ],
+        "control_plane_addresses": [str(address) for address in addresses],
         "talos_version": identity.talos_version,
         "kubernetes_version": identity.kubernetes_version,
         "config_contract": identity.contract,
@@ -147,7 +81,7 @@ def facts(config: ClusterConfig, identity: ClusterIdentity, secrets: TalosSecret
         "schedulable_control_planes": config.worker_count == 0,
         "external_cloud_provider": config.addons.cloud_controller is not None,
         "kubelet_serving_certificates": config.addons.metrics_server is not None,
-        "machine_secrets": secrets.machine_secrets,
+        "machine_secrets": base.secrets.machine_secrets,
         "uid": identity.uid,
         "config_patches": config.talos.patches.all,
     }
@@ -161,38 +95,27 @@ def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]
     return {(machine_type, texts) for machine_type, texts in found if texts}
 
 
-def join(
-    config: ClusterConfig,
-    facts: ClusterArgs,
-    network: Network,
-    firewalls: Sequence[Firewall],
-    images: pulumi.Input[Images],
-) -> JoinArgs:
+def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
     """What workers need to join."""
     return JoinArgs(
         # To mypy, these facts might have more keys than they declare.
         **facts,  # type: ignore[typeddict-item]
-        location=config.location,
-        subnet_id=network.worker_subnet_id,
-        firewall_ids=[firewall.worker_id for firewall in firewalls],
-        images=images,
-        public=config.network.public_workers,
-        ipv6=config.network.ipv6,
+        location=base.config.location,
+        subnet_id=base.network.worker_subnet_id,
+        firewall_ids=[firewall.worker_id for firewall in base.firewalls],
+        images=base.images,
+        public=base.config.network.public_workers,
+        ipv6=base.config.network.ipv6,
     )
 
 
-def join_of_others(
-    config: ClusterConfig,
-    join: JoinArgs,
-    identity: ClusterIdentity,
-    rollout: Rollout,
-) -> JoinArgs:
-    """The same for pools beside the cluster's own, with what their nodes' lives take."""
-    patches = config.talos.patches
+def join_of_others(base: Foundation, join: JoinArgs, rollout: Rollout) -> JoinArgs:
+    """The same for pools beside the cluster's own, with what they need to change and remove their nodes."""
+    config, patches = base.config, base.config.talos.patches
     return {
         **join,
         "config_patches": pulumi.Output.secret([*patches.all, *patches.workers]),
-        "identity": identity.urn,
+        "identity": base.identity.urn,
         "control_planes": written(rollout.control_planes),
         "kubeconfig": rollout.kubeconfig,
         "talosconfig": rollout.talosconfig,
@@ -204,29 +127,23 @@ def join_of_others(
 
 
 def control_plane(
-    config: ClusterConfig,
-    facts: ClusterArgs,
-    images: pulumi.Input[Images],
-    secrets: TalosSecrets,
-    network: Network,
-    firewalls: Sequence[Firewall],
-    balancers: Sequence[ApiLoadBalancer],
-    pools: Sequence[PlannedPool],
+    base: Foundation, facts: ClusterArgs, pools: Sequence[PlannedPool]
 ) -> ControlPlaneArgs:
     """The control planes, and all workers that are wanted: the roster lets the others leave."""
+    config = base.config
     return ControlPlaneArgs(
         cluster=facts,
         server_type=config.control_plane_server_type,
         location=config.location,
         locations=config.control_plane_locations,
-        image_id=image_for(images, config.control_plane_server_type),
-        subnet_id=network.control_subnet_id,
-        firewall_ids=[firewall.control_plane_id for firewall in firewalls],
+        image_id=image_for(base.images, config.control_plane_server_type),
+        subnet_id=base.network.control_subnet_id,
+        firewall_ids=[firewall.control_plane_id for firewall in base.firewalls],
         public=config.network.public_control_planes,
         ipv6=config.network.ipv6,
         rdns=config.network.rdns,
-        load_balancer=balancers[0].access if balancers else None,
-        client_configuration=secrets.client_configuration,
+        load_balancer=base.balancer.access if base.balancer else None,
+        client_configuration=base.secrets.client_configuration,
         config_patches=[
             *([etcd_backup_patch(NAMESPACE)] if config.backup.schedule else []),
             *config.patches_of(),
@@ -258,10 +175,9 @@ def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
     return "rollout.canary" if waits else ""
 
 
-def rollout(
-    config: ClusterConfig, control_plane: ControlPlane, balancers: Sequence[ApiLoadBalancer]
-) -> Rollout:
+def rollout(base: Foundation, control_plane: ControlPlane) -> Rollout:
     """How changes reach existing nodes."""
+    config = base.config
     return Rollout(
         cluster_name=config.cluster_name,
         control_planes=control_plane.endpoints,
@@ -271,7 +187,7 @@ def rollout(
         max_unavailable=config.rollout.max_unavailable,
         node_timeout=config.rollout.node_timeout,
         skip_nodes=config.rollout.skip_nodes,
-        load_balancer=balancers[0].load_balancer_name if balancers else "",
+        load_balancer=base.balancer.load_balancer_name if base.balancer else "",
         etcd_snapshot_directory=config.backup.directory,
         etcd_snapshot_bucket=bucket_of(config.backup.bucket, config.cluster_name),
     )

@@ -1,4 +1,4 @@
-"""The autoscaled pools of a cluster: the autoscaler that makes their nodes, and the resources that replace old ones."""
+"""The autoscaled pools of a cluster: the autoscaler that creates their nodes, and the resources that replace old ones."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -13,9 +13,7 @@ from oxide_components.addons.objects import options_after
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import fact, waits_for
 from oxide_components.engine.properties import later
-from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
-from oxide_components.hetzner.firewall import Firewall
 from oxide_components.hetzner.image_builder import owned_by
 from oxide_components.hetzner.images import image_for
 from oxide_components.hetzner.server import user_data
@@ -23,43 +21,36 @@ from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.workers import worker_configuration
 from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
 from oxide_components.rollout.inputs import Rollout
-from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema import WorkerPoolConfig
 
-from . import arguments
+from .arguments import held
+from .foundation import Foundation
 
 
 def autoscaled_pools(
-    config: ClusterConfig,
+    base: Foundation,
     join: JoinArgs,
     rollout: Rollout,
-    firewalls: Sequence[Firewall],
     credentials: Credentials | None,
-    identity: pulumi.Resource,
     in_cluster: pulumi.ResourceOptions,
     after: Sequence[pulumi.Resource],
-    scope: Scope,
 ) -> list[pulumi.Resource]:
     """
-    Declare the autoscaler, if a pool needs it, and the nodes that it makes.
+    Declare the autoscaler, if a pool needs it, and the nodes that it creates. Returns what finishes all nodes.
 
-    Args:
-        credentials: What the cluster's controllers have for Hetzner's API; checked to be there.
-        identity: The resource without which there is no cluster any more.
-        after: What finishes the fixed nodes: no kubelet may be newer than the API servers.
-
-    Returns:
-        What finishes all nodes.
+    `after` finishes the fixed nodes: no kubelet may be newer than the API servers.
     """
+    config, scope = base.config, base.scope
+    # The settings refuse autoscaled pools without the controller that has the credentials.
     if not config.autoscaled_pools or credentials is None:
         return list(after)
-    groups = [_node_group(config, pool, join, scope) for pool in config.autoscaled_pools]
-    has_firewall = firewalls and config.network.public_workers
+    groups = [_node_group(base, pool, join) for pool in config.autoscaled_pools]
+    has_firewall = base.firewalls and config.network.public_workers
     running = autoscaler(
         scope.name("autoscaler"),
         config,
         groups,
-        firewall_id=firewalls[0].worker_id if has_firewall else None,
+        firewall_id=base.firewalls[0].worker_id if has_firewall else None,
         credentials=credentials,
         opts=options_after(in_cluster, waits_for(after)),
     )
@@ -70,32 +61,31 @@ def autoscaled_pools(
                 **vars(rollout),
                 pool=group.pool.name,
                 config=later(group.config),
-                held=arguments.held(config, group.pool.name),
+                held=held(config, group.pool.name),
                 option=group.option,
                 expected=cast(ExpectedNode, group.expected),
             ),
             # A whole destroy clears them away after the control planes: see CloudCleanup.
-            scope.options(depends_on=[running], deleted_with=identity),
+            scope.options(depends_on=[running], deleted_with=base.identity),
         )
         for group in groups
     ]
     return [*pools, *after]
 
 
-def _node_group(
-    config: ClusterConfig, pool: WorkerPoolConfig, join: JoinArgs, scope: Scope
-) -> NodeGroup:
+def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> NodeGroup:
     """What the autoscaler is told of a pool."""
+    config = base.config
     group = naming.node_group(config.cluster_name, pool.name)
     as_node = pool.but(
         labels={**pool.labels, naming.NODE_GROUP_LABEL: group},
         config_patches=config.patches_of(pool),
     )
-    machine_config = fact(worker_configuration(join, as_node, "", scope.parent))
+    machine_config = fact(worker_configuration(join, as_node, "", base.scope.parent))
     made_as = f"{pool.server_type} {pool.location} {pool.generation}"
     # A new snapshot replaces the old one long before the autoscaler learns of it, and pods need nodes meanwhile.
     own_image = "" if config.talos.image else owned_by(config.cluster_name, pool.architecture)
-    image = pulumi.Output.from_input(image_for(join["images"], pool.server_type))
+    image = pulumi.Output.from_input(image_for(base.images, pool.server_type))
     return NodeGroup(
         cluster=config.cluster_name,
         pool=pool,

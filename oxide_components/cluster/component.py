@@ -1,6 +1,6 @@
 """The component of a whole cluster: which part gets what, and what waits for what."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -9,29 +9,24 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.addons.cilium import declare_cilium
 from oxide_components.addons.wiring import Addons, cloud_cleanup, destroy_guard
+from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import fact, waits_for
 from oxide_components.engine.progress import fact_text
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
-from oxide_components.errors import ConfigError
 from oxide_components.facts import naming
-from oxide_components.hetzner.firewall import Firewall
-from oxide_components.hetzner.images import Images, given_images
-from oxide_components.hetzner.load_balancer import ApiLoadBalancer
-from oxide_components.hetzner.network import Network
 from oxide_components.hetzner.ownership import labelled
-from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.nodes.control_plane import ControlPlane
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.node_info import NodeInfo, node_table
 from oxide_components.rollout.order import nodes_as_wanted
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.talos.machine_secrets import TalosSecrets, TalosSecretsArgs
 from oxide_components.talos.patch_preview import preview_patches
 
 from . import arguments
 from .admin_address import warn_of_new_address
 from .autoscaling import autoscaled_pools
+from .foundation import Foundation
 from .identity import ClusterIdentity
 from .summary import print_summary, what_next
 from .worker_pool import WorkerPool, ends_of_pools
@@ -71,15 +66,12 @@ class Cluster(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         """
-        Declare the cluster.
+        Declare the cluster; a `pulumi.RunError` has everything that is wrong with the arguments.
 
-        Args:
-            name: Begins the names of all its resources, and is its own name unless `args` has a `cluster_name`.
-
-        Raises:
-            pulumi.RunError: Everything that is wrong with the arguments.
+        `name` begins the names of all its resources, and is its own name unless `args` has a `cluster_name`.
         """
-        config = args if isinstance(args, ClusterConfig) else _checked(name, args or {})
+        check = with_run_error(ClusterConfig.of)
+        config = args if isinstance(args, ClusterConfig) else check(name, args or {})
         own = pulumi.ResourceOptions.merge(
             with_own_provider(name, opts, protected=config.deletion_protection),
             labelled(lambda: identity.uid),
@@ -97,60 +89,26 @@ class Cluster(pulumi.ComponentResource):
             # Everything else waits for the identity.
             scope.options(protect=protect, depends_on=opts.depends_on if opts else None),
         )
-        born = scope.options(depends_on=[identity])
-        network = Network(scope.name("network"), arguments.network(config), born, protect=protect)
-        # Hetzner takes no firewall for servers without public addresses.
-        firewalls = (
-            [Firewall(scope.name("firewall"), arguments.firewall(config, identity), born)]
-            if config.network.public_control_planes
-            else []
-        )
-        balancers = [
-            ApiLoadBalancer(scope.name("api"), args, born)
-            for args in arguments.load_balancers(config, network)
-        ]
-        own_images = {
-            source.architecture: TalosImage(
-                scope.name(f"image-{source.architecture}"),
-                source,
-                # Its name is unique: a cluster that cannot have the name pays for no image.
-                scope.options(depends_on=[network.last]),
-            )
-            for source in arguments.images(config, identity)
-        }
-        images: pulumi.Input[Images] = (
-            given_images(config.talos.image)
-            if config.talos.image
-            else {architecture: one.image_id for architecture, one in own_images.items()}
-        )
-        secrets = TalosSecrets(
-            scope.name("secrets"),
-            TalosSecretsArgs(
-                config_contract=identity.contract, secrets_file=config.backup.secrets_file
-            ),
-            born,
-            protect=protect,
-        )
+        base = Foundation(config, identity, scope)
         preview_patches(
             arguments.patches_to_preview(config),
-            machine_secrets=secrets.machine_secrets,
+            machine_secrets=base.secrets.machine_secrets,
             config_contract=identity.contract,
             kubernetes_version=identity.kubernetes_version,
             parent=self,
         )
-        facts = arguments.facts(config, identity, secrets)
-        join = arguments.join(config, facts, network, firewalls, images)
+        facts = arguments.facts(base)
+        join = arguments.join(base, facts)
         plans = arguments.worker_pools(config, join)
 
         # An operator whose address has changed is let in before anything needs the cluster.
-        own = scope.options(depends_on=[network.last, *firewalls])
-        cleanup = cloud_cleanup(config, network.network_id, own, scope)
+        after_network = scope.options(depends_on=[base.network.last, *base.firewalls])
+        network_id = base.network.network_id
+        cleanup = cloud_cleanup(config, network_id, after_network, scope)
         # Its roster lists the workers too, and lets removed nodes leave.
         control_plane = ControlPlane(
             scope.name(naming.CONTROL_PLANE_POOL),
-            arguments.control_plane(
-                config, facts, images, secrets, network, firewalls, balancers, plans
-            ),
+            arguments.control_plane(base, facts, plans),
             scope.options(depends_on=[identity]),
             protect=protect,
             after=[cleanup],
@@ -180,7 +138,7 @@ class Cluster(pulumi.ComponentResource):
             # A whole destroy takes the cluster with its servers; it need not answer any more.
             deleted_with=identity,
         )
-        addons = Addons(config, network.network_id, in_cluster, kubeconfig, scope)
+        addons = Addons(config, network_id, in_cluster, kubeconfig, scope)
         cilium = declare_cilium(
             config,
             identity.cilium_version,
@@ -189,7 +147,7 @@ class Cluster(pulumi.ComponentResource):
             after=addons.before_cilium,
             scope=scope,
         )
-        rollout = arguments.rollout(config, control_plane, balancers)
+        rollout = arguments.rollout(base, control_plane)
         finished = nodes_as_wanted(
             [control_plane.nodes, *(pool.nodes for pool in pools)],
             rollout,
@@ -203,38 +161,17 @@ class Cluster(pulumi.ComponentResource):
             ],
             scope=scope,
         )
-        finished = autoscaled_pools(
-            config,
-            join,
-            rollout,
-            firewalls,
-            addons.credentials,
-            identity,
-            in_cluster,
-            after=finished,
-            scope=scope,
-        )
+        finished = autoscaled_pools(base, join, rollout, addons.credentials, in_cluster, finished)
         late = addons.declare_late([node["name"] for node in self.nodes], after=finished)
-        destroy_guard(
-            config,
-            network.network_id,
-            [
-                *finished,
-                *late,
-                cilium,
-                *control_plane.targets,
-                *own_images.values(),
-                *(name for node in self.nodes for name in node.get("names", ())),
-            ],
-            ends_of_pools(config.cluster_name),
-            scope,
-        )
+        names = [name for node in self.nodes for name in node.get("names", ())]
+        last = [*finished, *late, cilium, *control_plane.targets, *base.own_images.values(), *names]
+        destroy_guard(config, network_id, last, ends_of_pools(config.cluster_name), scope)
 
         self.endpoint = control_plane.endpoint
         self.kubeconfig = control_plane.kubeconfig
         self.talosconfig = control_plane.talosconfig
-        self.join = arguments.join_of_others(config, join, identity, rollout)
-        self.admin_cidrs = config.admin_cidrs or identity.admin_cidrs
+        self.join = arguments.join_of_others(base, join, rollout)
+        self.admin_cidrs = base.admin_cidrs
         if config.admin_cidrs is None:
             warn_of_new_address(identity.admin_cidrs)
         self.versions = {
@@ -260,10 +197,3 @@ class Cluster(pulumi.ComponentResource):
             # Pulumi shows the outputs by name, so that this is the last one.
             "whatNext": what_next(self.kubeconfig),
         }
-
-
-def _checked(name: str, args: Mapping[str, Any]) -> ClusterConfig:
-    try:
-        return ClusterConfig.of(name, args)
-    except ConfigError as error:
-        raise pulumi.RunError(str(error)) from None
