@@ -21,16 +21,10 @@ from oxide_components.settings.schema import Settings
 
 MODULE = Path(__file__).parents[1] / "oxide_components" / "cluster" / "typed_arguments.py"
 
-_HEAD = '''"""
-Types of what a program gives `Cluster`, written by `python -m tests.settings_reference`.
-
-Type checkers and editors know the names and values by them. `Cluster` reads more forms than these, such as the names of a stack.
-"""
-
-from __future__ import annotations
+_HEAD = '''"""Types of the arguments of `Cluster`, which reads more forms than these. Written by `python -m tests.settings_reference`."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, NotRequired, TypedDict
+from typing import Any, Literal, Required, TypedDict
 '''
 
 
@@ -51,26 +45,25 @@ def _declare(kind: Any, written: dict[str, str]) -> str:
     if name not in written:
         texts = meanings(kind)
         base, inherited = "TypedDict", {}
-        # A type that inherits a field cannot say anything else about it.
-        if Chart in kind.__bases__ and texts.items() >= meanings(Chart).items():
+        if Chart in kind.__bases__:
             base, inherited = _declare(Chart, written), meanings(Chart)
         lines = [
             line
             for setting in settings_of(kind)
-            if setting.name not in inherited
+            # An inherited field is repeated only to say something else about it.
+            if inherited.get(setting.name) != texts[setting.name]
             for line in _field(setting, texts[setting.name], written)
         ]
         about = (kind.__doc__ or "").strip().partition("\n")[0]
-        head = (f"class {name}({base}):", f'    """{about}"""')
+        head = (f"class {name}({base}, total=False):", f'    """{about}"""')
         written[name] = "\n".join((*head, *(("", *lines) if lines else ()), ""))
     return name
 
 
 def _field(setting: Setting, meaning: str, written: dict[str, str]) -> Iterator[str]:
     hint = _type(setting.type, written, setting)
-    if setting.default is not MISSING and not re.match(r"Required(\.| and)", meaning):
-        hint = f"NotRequired[{hint} | None]"
-    yield f"    {setting.name}: {hint}"
+    is_required = setting.default is MISSING or re.match(r"Required(\.| and)", meaning)
+    yield f"    {setting.name}: {f'Required[{hint}]' if is_required else f'{hint} | None'}"
     default = default_text(setting)
     if default and "Default" not in meaning:
         meaning += f" Default: `{default}`."

@@ -4,10 +4,11 @@ from pathlib import Path
 
 from mypy import api
 
+from oxide_components import ClusterDict, WorkerPoolDict
 from tests import typed_arguments
 
 PROGRAM = """
-from oxide_components.cluster.typed_arguments import ClusterDict, WorkerPoolDict
+from oxide_components import ClusterDict, WorkerPoolDict
 
 pools: list[WorkerPoolDict] = [{"name": "gpu", "count": 1, "taints": [{"key": "gpu", "effect": "NoSchedule"}]}]
 right: ClusterDict = {"workers": 3, "worker_pools": pools, "addons": {"csi": True}, "cilium": {"hubble": "ui"}}
@@ -23,6 +24,10 @@ def test_the_types_are_those_of_the_declared_settings() -> None:
     assert typed_arguments.typed_arguments() == written, (
         "run `.venv/bin/python -m tests.settings_reference`"
     )
+
+
+def test_a_running_program_sees_which_keys_are_required() -> None:
+    assert (ClusterDict.__required_keys__, WorkerPoolDict.__required_keys__) == (set(), {"name"})
 
 
 def test_a_wrong_name_and_a_wrong_value_fail_in_a_type_checker(tmp_path: Path) -> None:
