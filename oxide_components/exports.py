@@ -1,95 +1,57 @@
-"""What `oxide_components` exports."""
+"""What `oxide_components` exports. `as` tells type checkers that a name is exported."""
 
-from .addons.cilium import CiliumRelease, CiliumReleaseArgs
-from .cluster.component import Cluster
-from .cluster.identity import ClusterIdentity, ClusterIdentityArgs
-from .cluster.program import load_config
-from .cluster.typed_arguments import (
-    AddonsDict,
-    ApiDict,
-    AutoscaleDict,
-    BackupDict,
-    CiliumDict,
-    CloudControllerDict,
-    ClusterDict,
-    CsiDict,
-    ExtraRuleDict,
-    FirewallDict,
-    MetadataAccessDict,
-    MetricsServerDict,
-    NetworkDict,
-    PatchDict,
-    RolloutDict,
-    SnapshotBucketDict,
-    TaintDict,
-    TalosDict,
-    WorkerPoolDict,
-)
-from .cluster.worker_pool import WorkerPool
-from .errors import ConfigError, OxideError
-from .hetzner.firewall import Firewall, FirewallArgs
-from .hetzner.load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs, LoadBalancerAccess
-from .hetzner.network import Network, NetworkArgs
-from .nodes.cluster_args import ClusterArgs
-from .nodes.control_plane import ControlPlane
-from .nodes.control_plane_args import ControlPlaneArgs
-from .nodes.join import JoinArgs
-from .nodes.node_info import NodeInfo, RosterNode
-from .nodes.workers import TaintArgs, WorkerPoolArgs
-from .settings.charts import CiliumModes
-from .settings.cilium_values import cilium_values
-from .settings.cluster_config import ClusterConfig
-from .settings.schema import ExtraRule
-from .talos.machine_secrets import TalosSecrets, TalosSecretsArgs
+import typing
 
-__all__ = [
-    "AddonsDict",
-    "ApiDict",
-    "ApiLoadBalancer",
-    "ApiLoadBalancerArgs",
-    "AutoscaleDict",
-    "BackupDict",
-    "CiliumDict",
-    "CiliumModes",
-    "CiliumRelease",
-    "CiliumReleaseArgs",
-    "CloudControllerDict",
-    "Cluster",
-    "ClusterArgs",
-    "ClusterConfig",
-    "ClusterDict",
-    "ClusterIdentity",
-    "ClusterIdentityArgs",
-    "ConfigError",
-    "ControlPlane",
-    "ControlPlaneArgs",
-    "CsiDict",
-    "ExtraRule",
-    "ExtraRuleDict",
-    "Firewall",
-    "FirewallArgs",
-    "FirewallDict",
-    "JoinArgs",
-    "LoadBalancerAccess",
-    "MetadataAccessDict",
-    "MetricsServerDict",
-    "Network",
-    "NetworkArgs",
-    "NetworkDict",
-    "NodeInfo",
-    "OxideError",
-    "PatchDict",
-    "RolloutDict",
-    "RosterNode",
-    "SnapshotBucketDict",
-    "TaintArgs",
-    "TaintDict",
-    "TalosDict",
-    "TalosSecrets",
-    "TalosSecretsArgs",
-    "WorkerPool",
-    "WorkerPoolArgs",
-    "WorkerPoolDict",
-    "cilium_values",
-    "load_config",
-]
+from .addons.cilium import CiliumRelease as CiliumRelease
+from .addons.cilium import CiliumReleaseArgs as CiliumReleaseArgs
+from .cluster.component import Cluster as Cluster
+from .cluster.identity import ClusterIdentity as ClusterIdentity
+from .cluster.identity import ClusterIdentityArgs as ClusterIdentityArgs
+from .cluster.program import load_config as load_config
+from .cluster.typed_arguments import AddonsDict as AddonsDict
+from .cluster.typed_arguments import ApiDict as ApiDict
+from .cluster.typed_arguments import AutoscaleDict as AutoscaleDict
+from .cluster.typed_arguments import BackupDict as BackupDict
+from .cluster.typed_arguments import CiliumDict as CiliumDict
+from .cluster.typed_arguments import CloudControllerDict as CloudControllerDict
+from .cluster.typed_arguments import ClusterDict as ClusterDict
+from .cluster.typed_arguments import CsiDict as CsiDict
+from .cluster.typed_arguments import ExtraRuleDict as ExtraRuleDict
+from .cluster.typed_arguments import FirewallDict as FirewallDict
+from .cluster.typed_arguments import MetadataAccessDict as MetadataAccessDict
+from .cluster.typed_arguments import MetricsServerDict as MetricsServerDict
+from .cluster.typed_arguments import NetworkDict as NetworkDict
+from .cluster.typed_arguments import PatchDict as PatchDict
+from .cluster.typed_arguments import RolloutDict as RolloutDict
+from .cluster.typed_arguments import SnapshotBucketDict as SnapshotBucketDict
+from .cluster.typed_arguments import TaintDict as TaintDict
+from .cluster.typed_arguments import TalosDict as TalosDict
+from .cluster.typed_arguments import WorkerPoolDict as WorkerPoolDict
+from .cluster.worker_pool import WorkerPool as WorkerPool
+from .errors import ConfigError as ConfigError
+from .errors import OxideError as OxideError
+from .hetzner.firewall import Firewall as Firewall
+from .hetzner.firewall import FirewallArgs as FirewallArgs
+from .hetzner.load_balancer import ApiLoadBalancer as ApiLoadBalancer
+from .hetzner.load_balancer import ApiLoadBalancerArgs as ApiLoadBalancerArgs
+from .hetzner.load_balancer import LoadBalancerAccess as LoadBalancerAccess
+from .hetzner.network import Network as Network
+from .hetzner.network import NetworkArgs as NetworkArgs
+from .nodes.cluster_args import ClusterArgs as ClusterArgs
+from .nodes.control_plane import ControlPlane as ControlPlane
+from .nodes.control_plane_args import ControlPlaneArgs as ControlPlaneArgs
+from .nodes.join import JoinArgs as JoinArgs
+from .nodes.node_info import NodeInfo as NodeInfo
+from .nodes.node_info import RosterNode as RosterNode
+from .nodes.workers import TaintArgs as TaintArgs
+from .nodes.workers import WorkerPoolArgs as WorkerPoolArgs
+from .settings.charts import CiliumModes as CiliumModes
+from .settings.cilium_values import cilium_values as cilium_values
+from .settings.cluster_config import ClusterConfig as ClusterConfig
+from .settings.schema import ExtraRule as ExtraRule
+from .talos.machine_secrets import TalosSecrets as TalosSecrets
+from .talos.machine_secrets import TalosSecretsArgs as TalosSecretsArgs
+
+# Type checkers would take a computed list for an empty one.
+if not typing.TYPE_CHECKING:
+    __all__ = [name for name in dir() if not name.startswith("_") and name != "typing"]

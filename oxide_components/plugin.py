@@ -13,46 +13,37 @@ from pulumi.provider import Provider
 from pulumi.runtime._grpc_settings import _GRPC_CHANNEL_OPTIONS
 from pulumi.runtime.proto import provider_pb2_grpc
 
-from .addons.cloud_cleanup import CloudCleanup
-from .addons.cloud_nodes import CloudNodes
-from .addons.destroy_guard import DestroyGuard
-from .addons.gateway_api import GatewayApi
-from .addons.random_secrets import IpsecKey, Passphrase
-from .cluster.identity import ClusterIdentity
+from .addons import cloud_cleanup, cloud_nodes, destroy_guard, gateway_api, random_secrets
+from .cluster import identity
 from .engine.life_cycle import LifeCycle
 from .engine.progress import report_to
 from .engine.refused_destroy import explain_protection
 from .engine.resource import ENDPOINT, PROTECTED, TOKEN, Resource
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
+from .hetzner import talos_image
 from .hetzner.api import use_account
-from .hetzner.talos_image import TalosImage
-from .kubernetes.api_gate import ApiGate
-from .nodes.bootstrap import Bootstrap
-from .nodes.replaced_workers import ReplacedWorkers
-from .nodes.roster import Roster
-from .rollout.autoscaled_pool import AutoscaledPool
-from .rollout.kubernetes_version import KubernetesVersion
-from .rollout.node import Node
-from .rollout.node_config import NodeConfig
+from .kubernetes import api_gate
+from .nodes import bootstrap, replaced_workers, roster
+from .rollout import autoscaled_pool, kubernetes_version, node, node_config
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
-    ApiGate,
-    AutoscaledPool,
-    Bootstrap,
-    CloudCleanup,
-    CloudNodes,
-    ClusterIdentity,
-    DestroyGuard,
-    ReplacedWorkers,
-    GatewayApi,
-    IpsecKey,
-    KubernetesVersion,
-    Node,
-    NodeConfig,
-    Passphrase,
-    Roster,
-    TalosImage,
+    api_gate.ApiGate,
+    autoscaled_pool.AutoscaledPool,
+    bootstrap.Bootstrap,
+    cloud_cleanup.CloudCleanup,
+    cloud_nodes.CloudNodes,
+    destroy_guard.DestroyGuard,
+    gateway_api.GatewayApi,
+    identity.ClusterIdentity,
+    kubernetes_version.KubernetesVersion,
+    node.Node,
+    node_config.NodeConfig,
+    random_secrets.IpsecKey,
+    random_secrets.Passphrase,
+    replaced_workers.ReplacedWorkers,
+    roster.Roster,
+    talos_image.TalosImage,
 )
 """Everything that the plugin serves."""
 
