@@ -19,25 +19,21 @@ ADDRESS_WAIT = 3.0
 
 _IPV4_SERVICE = "https://ipv4.icanhazip.com"
 _IPV6_SERVICE = "https://ipv6.icanhazip.com"
-_IPV6_SITE_PREFIX = 64
+_NO_ANSWER = (OSError, ValueError, http.client.HTTPException)
 
 
-def detect_admin_cidrs(fetch: Callable[[str], str] | None = None) -> list[str]:
-    """
-    The operator's public addresses: IPv4 as a /32, IPv6 as its /64.
+def _fetch(url: str) -> str:
+    with urllib.request.urlopen(url, timeout=LOOKUP_TIMEOUT) as response:  # noqa: S310  # constant https URLs
+        return str(response.read(64), "ascii", errors="replace")
 
-    Args:
-        fetch: Returns the text behind a URL. Default: an HTTPS request of at most `LOOKUP_TIMEOUT` seconds.
 
-    Raises:
-        OxideError: The IPv4 address could not be found; the text names the setting that makes the lookup needless.
-    """
-    fetch = fetch or _fetch
+def detect_admin_cidrs(fetch: Callable[[str], str] = _fetch) -> list[str]:
+    """The operator's public addresses: IPv4 as a /32, which has to be found, and IPv6 as its /64."""
     found, reasons = [], []
-    for url, prefix in ((_IPV4_SERVICE, 32), (_IPV6_SERVICE, _IPV6_SITE_PREFIX)):
+    for url, prefix in ((_IPV4_SERVICE, 32), (_IPV6_SERVICE, 64)):
         try:
             address = ipaddress.ip_address(fetch(url).strip())
-        except (OSError, ValueError, http.client.HTTPException) as error:
+        except _NO_ANSWER as error:
             reasons.append(f"{url}: {getattr(error, 'reason', error)}")
             continue
         if address.is_global:
@@ -54,21 +50,20 @@ def detect_admin_cidrs(fetch: Callable[[str], str] | None = None) -> list[str]:
     return found
 
 
-def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] | None = None) -> str | None:
+def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] = _fetch) -> str | None:
     """The operator's IPv4 address if it is in none of the ranges; None if it is, or if it cannot be found."""
     try:
-        address = ipaddress.ip_address((fetch or _fetch)(_IPV4_SERVICE).strip())
+        address = ipaddress.ip_address(fetch(_IPV4_SERVICE).strip())
         networks = [ipaddress.ip_network(cidr) for cidr in cidrs]
-    except (OSError, ValueError, http.client.HTTPException):
+    except _NO_ANSWER:
         return None
-    same_family = [network for network in networks if network.version == address.version]
-    return None if any(address in network for network in same_family) else str(address)
+    return None if any(address in network for network in networks) else str(address)
 
 
 def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
     """Warn when the firewall admits the address that was found at creation and this run comes from another."""
 
-    async def compare(cidrs: list[str]) -> list[str]:
+    async def compare(cidrs: list[str]) -> None:
         looked_up = asyncio.to_thread(stranger_address, cidrs)
         with contextlib.suppress(TimeoutError):
             if cidrs and (address := await asyncio.wait_for(looked_up, ADDRESS_WAIT)):
@@ -76,13 +71,6 @@ def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
                     f"your address {address} is not among those that the firewall admits ({', '.join(cidrs)}); "
                     "if the cluster cannot be reached, set adminCidrs"
                 )
-        return cidrs
 
     # The SDK's stub knows functions and outputs only; a coroutine's result is awaited all the same.
     recorded.apply(compare)  # type: ignore[arg-type]
-
-
-def _fetch(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=LOOKUP_TIMEOUT) as response:  # noqa: S310  # constant https URLs
-        text: str = response.read(64).decode("ascii", errors="replace")
-        return text

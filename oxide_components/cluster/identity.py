@@ -1,7 +1,7 @@
-"""The cluster's identity: what cannot change while it lives, and the versions that it has. Every preview guards it."""
+"""The cluster's identity: what cannot change during its lifetime, and the versions that it has. Every preview guards it."""
 
 import secrets
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, fields, replace
 from datetime import UTC, date, datetime
 from typing import Any, Final, NotRequired
@@ -32,7 +32,7 @@ from oxide_components.settings.version_skew import UNTESTED, skew_problems
 from oxide_components.talos.talosctl import client_problem
 
 from .admin_address import detect_admin_cidrs
-from .taken_names import strangers, taken_refusal
+from .taken_names import other_stack_warning, taken_refusal
 
 _SETTING: Final = "setting"
 
@@ -142,29 +142,24 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         if too_old := _too_old(news):
             reasons.append(too_old)
         elif olds is None or olds.versions != news.versions:
-            # A cluster that runs may go on with what it has.
+            # A cluster that runs may keep what it has.
             reasons += _skew(news, untested=news.untested_versions)
             # Now, and not when the servers are there and paid for.
             if not any(reasons):
                 reasons.append(client_problem(news.talos_version))
         if olds is None:
             reasons.append(taken_refusal(news.cluster_name))
-        reasons += _conflicts(olds, news)
-        reasons.append(_missing_download(olds, news))
+        reasons += [*_conflicts(olds, news), _missing_download(olds, news)]
         return list(filter(None, reasons))
 
     def diff(self, olds: IdentityProps, news: IdentityProps) -> bool:
         """Other versions, or what is yet to be recorded: an address, the uid."""
-        warnings = [*_warnings(news), *([] if olds.uid else strangers(news.cluster_name))]
-        for warning in warnings:
+        for warning in _warnings(olds, news):
             log_warning(news.urn, warning)
         if newer := newer_versions(*news.versions, untested=news.untested_versions):
             log_info(news.urn, newer)
-        return (
-            olds.versions != news.versions
-            or (news.detect_admin_cidrs and not olds.admin_cidrs)
-            or not olds.uid
-        )
+        lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
+        return olds.versions != news.versions or lacks_address or not olds.uid
 
     def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
         """The new versions with the recorded address and uid."""
@@ -249,16 +244,12 @@ def _change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
     # Pulumi would replace the secrets by those of the file.
     if news.secrets_file and news.secrets_file != olds.secrets_file:
         changed.append(f"oxide:backup.secretsFile: {news.secrets_file} comes too late")
-    if not changed:
-        return None
-    return "\n  ".join(
-        [
-            f"The identity of cluster {olds.cluster_name} cannot change while it lives:",
-            *changed,
-            "Set the old values back, or create a second cluster with the new ones (another stack, another "
-            "clusterName) and move the workloads: docs/operations.md, 'Moving to a new cluster'.",
-        ]
+    head = f"The identity of cluster {olds.cluster_name} cannot change while it lives:"
+    fix = (
+        "Set the old values back, or create a second cluster with the new ones (another stack, another "
+        "clusterName) and move the workloads: docs/operations.md, 'Moving to a new cluster'."
     )
+    return "\n  ".join([head, *changed, fix]) if changed else None
 
 
 def _too_old(news: IdentityProps) -> str | None:
@@ -273,28 +264,20 @@ def _too_old(news: IdentityProps) -> str | None:
 
 def _skew(news: IdentityProps, *, untested: bool) -> list[str]:
     """What keeps the versions from running together, as messages."""
-    problems = skew_problems(
-        parse_talos(news.talos_version),
-        parse(news.kubernetes_version),
-        parse(news.cilium_version),
-        untested=untested,
-    )
+    talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
+    problems = skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)
     return [problem.text() for problem in problems]
 
 
-def _warnings(news: IdentityProps) -> list[str]:
-    """What each preview says about the versions of a running cluster."""
-    found = []
+def _warnings(olds: IdentityProps, news: IdentityProps) -> Iterator[str]:
+    """What each preview says about a running cluster."""
+    talos, cilium, kubernetes = news.versions
     if news.untested_versions:
-        found = [f"{text} ({UNTESTED} allows it)" for text in _skew(news, untested=False)]
-    end = deadline(
-        news.kubernetes_version,
-        news.cilium_version,
-        news.talos_version,
-        today(),
-        untested=news.untested_versions,
-    )
-    return [*found, *([end] if end else [])]
+        yield from (f"{text} ({UNTESTED} allows it)" for text in _skew(news, untested=False))
+    if end := deadline(kubernetes, cilium, talos, today(), untested=news.untested_versions):
+        yield end
+    if not olds.uid and (other := other_stack_warning(news.cluster_name)):
+        yield other
 
 
 def today() -> date:

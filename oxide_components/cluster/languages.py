@@ -43,29 +43,22 @@ _CLUSTER_OUTPUTS: Final[Mapping[str, Any]] = {
     "adminCidrs": {"type": "array", "items": _TEXT},
     "versions": {"type": "object", "additionalProperties": _TEXT},
 }
+_POOL_OUTPUTS: Final = {"serverIds": {"type": "array", "items": _TEXT}}
 
 
 def construct(
     name: str, type_token: str, given: ComponentInputs, opts: pulumi.ResourceOptions | None
 ) -> ConstructResult:
-    """
-    Make a component with the code, types and names that a Python program gets.
-
-    Raises:
-        OxideError: Everything that is wrong with its inputs.
-    """
+    """Create a component with the code, types and names that a Python program gets."""
+    plain_args = _whole(given.plain)
     if type_token == naming.TYPE_WORKER_POOL:
-        args = {
-            re.sub("([A-Z])", r"_\1", key).lower(): value
-            for key, value in _whole(given.plain).items()
-        }
+        args = {re.sub("([A-Z])", r"_\1", key).lower(): one for key, one in plain_args.items()}
         # The pool's resources have to go before those of the cluster.
         join = pulumi.Output.from_input(given["join"]).apply(lambda _: given.plain["join"])
         args["join"] = pulumi.Output.secret(join)
         pool = WorkerPool(name, cast(WorkerPoolArgs, args), opts)
         return ConstructResult(pool.urn, {"serverIds": pool.server_ids})
-    config = ClusterConfig.of(name, _whole(given.plain), given.secret_keys)
-    cluster = Cluster(name, config, opts)
+    cluster = Cluster(name, ClusterConfig.of(name, plain_args, given.secret_keys), opts)
     shown = cluster.outputs
     return ConstructResult(cluster.urn, {name: shown[name] for name in _CLUSTER_OUTPUTS})
 
@@ -78,31 +71,20 @@ def package_schema(version: str) -> dict[str, Any]:
         key_of(name): {**pool[key_of(name)], "description": text}
         for name, text in meanings(WorkerPoolArgs).items()
     }
+    cluster = _component(Cluster, _properties(Settings, types), _CLUSTER_OUTPUTS)
+    workers = _component(WorkerPool, pool_inputs, _POOL_OUTPUTS, "join", "count")
     return {
         "name": "oxide",
         "displayName": "Oxide",
         "description": "Talos Linux Kubernetes clusters on Hetzner Cloud",
         "version": version,
         "types": types,
-        "resources": {
-            naming.TYPE_CLUSTER: _component(
-                Cluster, _properties(Settings, types), (), _CLUSTER_OUTPUTS
-            ),
-            naming.TYPE_WORKER_POOL: _component(
-                WorkerPool,
-                pool_inputs,
-                ("join", "count"),
-                {"serverIds": {"type": "array", "items": _TEXT}},
-            ),
-        },
+        "resources": {naming.TYPE_CLUSTER: cluster, naming.TYPE_WORKER_POOL: workers},
     }
 
 
 def _component(
-    component: type,
-    inputs: Mapping[str, Any],
-    required: tuple[str, ...],
-    outputs: Mapping[str, Any],
+    component: type, inputs: Mapping[str, Any], outputs: Mapping[str, Any], *required: str
 ) -> dict[str, Any]:
     return {
         "isComponent": True,
@@ -163,10 +145,9 @@ def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> d
 def _declared(kind: Any, types: dict[str, Any]) -> str:
     token = f"oxide:index:{kind.__name__}"
     if token not in types:
-        types[token] = {"type": "object", "properties": _properties(kind, types)}
-        types[token]["required"] = [
-            setting.key for setting in settings_of(kind) if setting.default is MISSING
-        ]
+        required = [setting.key for setting in settings_of(kind) if setting.default is MISSING]
+        properties = _properties(kind, types)
+        types[token] = {"type": "object", "properties": properties, "required": required}
     return token
 
 

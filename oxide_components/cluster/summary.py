@@ -29,13 +29,11 @@ def print_summary(
     workers = len(cluster.nodes) - planes
     nodes = f"{_count(planes, 'control plane')} and {_count(workers, 'worker')}"
 
-    def tell(known: Sequence[str]) -> None:
-        talos, kubernetes, cilium, *_ = known
-        text = f"{name}: {nodes}, Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}"
-        pulumi.log.info(text, cluster)
+    def tell(known: Sequence[Mapping[str, str]]) -> None:
+        versions = "Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}".format_map(known[0])
+        pulumi.log.info(f"{name}: {nodes}, {versions}", cluster)
 
-    versions = [cluster.versions[key] for key in ("talos", "kubernetes", "cilium")]
-    pulumi.Output.all(*versions, *(one.urn for one in finished)).apply(tell)
+    pulumi.Output.all(cluster.versions, *(one.urn for one in finished)).apply(tell)
 
 
 def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:
@@ -55,8 +53,7 @@ def _count(number: int, noun: str) -> str:
 
 def _warn_of_lost_outputs(cluster: "Cluster", name: str) -> None:
     """A second cluster whose outputs have the names of the first one's takes their place without a word."""
-    exported = _exports()
-    if "kubeconfig" in exported and _exported_as(cluster.kubeconfig) is None:
+    if "kubeconfig" in _exports() and _exported_as(cluster.kubeconfig) is None:
         pulumi.log.warn(
             f"the stack's outputs are those of another cluster, so that `oxide` does not find {name}; export each cluster under a "
             f'name of its own, such as `pulumi.export("{name}", cluster.outputs)`',
@@ -66,12 +63,11 @@ def _warn_of_lost_outputs(cluster: "Cluster", name: str) -> None:
 
 def _exported_as(kubeconfig: pulumi.Output[str]) -> str | None:
     """Name of the output that holds a cluster's outputs: empty for one that has an output for each, None where there is none."""
-    exported = _exports()
-    if exported.get("kubeconfig") is kubeconfig:
+    if _exports().get("kubeconfig") is kubeconfig:
         return ""
-    for name, value in exported.items():
+    for name, value in _exports().items():
         if isinstance(value, Mapping) and value.get("kubeconfig") is kubeconfig:
-            return str(name)
+            return name
     return None
 
 

@@ -12,7 +12,7 @@ _SHOWN = 3
 """Objects that a message names."""
 
 
-def _living(cluster_name: str) -> list[tuple[str, Any]]:
+def _existing(cluster_name: str) -> list[tuple[str, Any]]:
     """What has the cluster's name at Hetzner; nothing if Hetzner does not say."""
     try:
         return living(look(), cluster_name)
@@ -27,7 +27,7 @@ def _named(found: list[tuple[str, Any]]) -> str:
 
 def taken_refusal(cluster_name: str) -> str | None:
     """Why a new cluster cannot have this name."""
-    if not (found := _living(cluster_name)):
+    if not (found := _existing(cluster_name)):
         return None
     taken = f"oxide:clusterName: {cluster_name} is the name of a cluster"
     other = "If a different stack has it, change to that stack, or choose a different clusterName."
@@ -42,13 +42,13 @@ def taken_refusal(cluster_name: str) -> str | None:
     )
 
 
-def strangers(name: str) -> list[str]:
+def other_stack_warning(name: str) -> str | None:
     """A warning for a cluster that has no uid yet, where the objects with its name have one."""
-    found = [(kind, one) for kind, one in _living(name) if LABEL_UID in (one.labels or {})]
+    found = [(kind, one) for kind, one in _existing(name) if LABEL_UID in (one.labels or {})]
     if not found:
-        return []
-    return [
+        return None
+    return (
         f"another stack looks after a cluster {name} in this Hetzner project, which has {_named(found)}. If this stack's state is "
         "an older copy of that one's, go on. If that is another cluster, destroy this stack and make yours with another clusterName; "
         "nothing of the other one is deleted"
-    ]
+    )

@@ -52,10 +52,8 @@ class WorkerPool(pulumi.ComponentResource):
         if is_beside_cluster:
             opts = with_own_provider(name, opts)
         uid = plan.join.get("uid")
-        marking = None if uid is None else labelled(lambda: uid)
-        super().__init__(
-            naming.TYPE_WORKER_POOL, name, {}, pulumi.ResourceOptions.merge(opts, marking)
-        )
+        own = pulumi.ResourceOptions.merge(opts, None if uid is None else labelled(lambda: uid))
+        super().__init__(naming.TYPE_WORKER_POOL, name, {}, own)
         if is_beside_cluster:
             self.nodes = self._declare_beside_cluster(name, plan, opts)
         else:
@@ -134,15 +132,12 @@ def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]
 def _planned(name: str, args: WorkerPoolArgs) -> PlannedPool:
     join = separate_fields(args["join"])
     own = {key: value for key, value in args.items() if key not in ("join", "rdns")}
-    return PlannedPool(
-        join=join, pool=with_run_error(read_pool)(name, own, join), rdns=args.get("rdns")
-    )
+    pool = with_run_error(read_pool)(name, own, join)
+    return PlannedPool(join=join, pool=pool, rdns=args.get("rdns"))
 
 
 def _endpoints(join: JoinArgs) -> Sequence[Endpoint]:
     """The ways into the cluster, which another program gives as mappings."""
     given: Any = join["control_planes"]
-    if isinstance(given, pulumi.Output):
-        found: Sequence[Endpoint] = later(given)
-        return found
-    return [typed(Endpoint, one) for one in given]
+    is_output = isinstance(given, pulumi.Output)
+    return given if is_output else [typed(Endpoint, one) for one in given]
