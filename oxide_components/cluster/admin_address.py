@@ -64,9 +64,11 @@ def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
     """Warn when the firewall admits the address that was found at creation and this run comes from another."""
 
     async def compare(cidrs: list[str]) -> None:
+        if not cidrs:
+            return
         looked_up = asyncio.to_thread(stranger_address, cidrs)
         with contextlib.suppress(TimeoutError):
-            if cidrs and (address := await asyncio.wait_for(looked_up, ADDRESS_WAIT)):
+            if address := await asyncio.wait_for(looked_up, ADDRESS_WAIT):
                 pulumi.log.warn(
                     f"your address {address} is not among those that the firewall admits ({', '.join(cidrs)}); "
                     "if the cluster cannot be reached, set adminCidrs"

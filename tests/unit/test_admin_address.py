@@ -2,10 +2,16 @@
 
 import http.client
 
+import pulumi
 import pytest
 
-from oxide_components.cluster.admin_address import detect_admin_cidrs, stranger_address
+from oxide_components.cluster.admin_address import (
+    detect_admin_cidrs,
+    stranger_address,
+    warn_of_new_address,
+)
 from oxide_components.errors import OxideError
+from tests.components.recording import record
 
 
 def _answers(ipv4: str | None, ipv6: str | None):  # type: ignore[no-untyped-def]
@@ -62,3 +68,12 @@ def test_an_unknown_address_is_no_warning() -> None:
 def test_no_usable_answer_is_an_error_that_names_the_setting(answer: str | None) -> None:
     with pytest.raises(OxideError, match="adminCidrs"):
         detect_admin_cidrs(_answers(answer, None))
+
+
+def test_a_preview_without_a_recorded_address_says_nothing(
+    recwarn: pytest.WarningsRecorder,
+) -> None:
+    """It comes once `adminCidrs` is removed from a stack."""
+    record(lambda: warn_of_new_address(pulumi.Output.from_input([])))
+
+    assert [str(one.message) for one in recwarn] == []
