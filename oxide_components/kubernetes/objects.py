@@ -21,29 +21,39 @@ _SYSTEM_NAME = re.compile(r"^Talos \((v[^)]+)\)$")
 """How Talos names itself in Node objects."""
 
 
-@dataclass(frozen=True)
+@dataclass
 class KubeNode:
-    """One Node object."""
+    """One Node object, as it was when it was read. Texts that it does not have are empty."""
 
     raw: Mapping[str, Any]
 
-    @property
-    def name(self) -> str:
-        return str(self.raw["metadata"]["name"])
-
-    @property
-    def labels(self) -> Mapping[str, str]:
-        return self.raw["metadata"].get("labels") or {}
-
-    @property
-    def version(self) -> str:
+    def __post_init__(self) -> None:
+        metadata = self.raw.get("metadata") or {}
+        self.name: str = metadata.get("name", "")
+        self.labels: Mapping[str, str] = metadata.get("labels") or {}
+        self.version: str = metadata.get("resourceVersion", "")
         """What is different after every change of the object."""
-        return str(self.raw["metadata"].get("resourceVersion", ""))
-
-    @property
-    def is_marked(self) -> bool:
+        self.is_marked = CORDONED in (metadata.get("annotations") or {})
         """Whether it carries Oxide's mark. `kubectl uncordon` leaves that behind."""
-        return CORDONED in (self.raw["metadata"].get("annotations") or {})
+
+        self._spec = self.raw.get("spec") or {}
+        self.is_cordoned = bool(self._spec.get("unschedulable"))
+        self.taints: Sequence[Mapping[str, Any]] = self._spec.get("taints") or ()
+        self.provider_id: str = self._spec.get("providerID") or ""
+        """What the cloud controller calls its server, once it knows the node."""
+
+        self._status = self.raw.get("status") or {}
+        self.internal_address = next(iter(self.addresses("InternalIP")), "")
+        self.is_ready: bool = ready_condition(self.raw).get("status") == "True"
+        self.reported_at: str | None = ready_condition(self.raw).get("lastHeartbeatTime")
+        """When its kubelet has last reported its state: as soon as it is up, then every few minutes."""
+
+        reported = self._status.get("nodeInfo") or {}
+        self.boot_id: str = reported.get("bootID", "")
+        self.kubelet_version: str = reported.get("kubeletVersion", "")
+        system = _SYSTEM_NAME.search(reported.get("osImage", ""))
+        self.talos_version = system[1] if system else None
+        """As its kubelet has reported it, such as v1.13.9."""
 
     @property
     def is_left_out(self) -> bool:
@@ -51,12 +61,8 @@ class KubeNode:
         return self.is_marked or self.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE
 
     @property
-    def is_cordoned(self) -> bool:
-        return bool(self._spec.get("unschedulable"))
-
-    @property
     def is_taken_out(self) -> bool:
-        """Whether Oxide has cordoned it, and nobody has put it back."""
+        """Whether Oxide has cordoned it, and it still is."""
         return self.is_marked and self.is_cordoned
 
     @property
@@ -64,48 +70,10 @@ class KubeNode:
         """How it will be when it takes pods again."""
         return replace(self, raw={**self.raw, "spec": {**self._spec, "unschedulable": False}})
 
-    @property
-    def taints(self) -> Sequence[Mapping[str, Any]]:
-        return self._spec.get("taints") or ()
-
-    @property
-    def provider_id(self) -> str:
-        """What the cloud controller calls its server; empty where it does not know the node."""
-        return self._spec.get("providerID") or ""
-
     def addresses(self, *kinds: str) -> list[str]:
         """Those of these kinds, such as InternalIP."""
         found = self._status.get("addresses") or ()
         return [str(one["address"]) for one in found if one["type"] in kinds]
-
-    @property
-    def internal_address(self) -> str:
-        """Empty where it has none."""
-        return next(iter(self.addresses("InternalIP")), "")
-
-    @property
-    def boot_id(self) -> str:
-        """The boot that its kubelet has reported; empty where it has not."""
-        return str(self._info.get("bootID", ""))
-
-    @property
-    def talos_version(self) -> str | None:
-        """The same of the Talos version, such as v1.13.9."""
-        found = _SYSTEM_NAME.search(self._info.get("osImage", ""))
-        return found[1] if found else None
-
-    @property
-    def kubelet_version(self) -> str:
-        return str(self._info.get("kubeletVersion", ""))
-
-    @property
-    def reported_at(self) -> str | None:
-        """When its kubelet has last reported its state: as soon as it is up, then every few minutes; None where it has not."""
-        return ready_condition(self.raw).get("lastHeartbeatTime")
-
-    @property
-    def is_ready(self) -> bool:
-        return ready_condition(self.raw).get("status") == "True"
 
     @property
     def not_ready_for(self) -> float:
@@ -121,18 +89,6 @@ class KubeNode:
         if any(taint.get("key") == NETWORK_NOT_READY for taint in self.taints):
             return f"its Cilium agent is not up (taint {NETWORK_NOT_READY})"
         return None
-
-    @property
-    def _spec(self) -> Mapping[str, Any]:
-        return self.raw.get("spec") or {}
-
-    @property
-    def _status(self) -> Mapping[str, Any]:
-        return self.raw.get("status") or {}
-
-    @property
-    def _info(self) -> Mapping[str, Any]:
-        return self._status.get("nodeInfo") or {}
 
 
 def not_ready_reason(node: KubeNode | None) -> str | None:
