@@ -1,12 +1,12 @@
-"""The few Kubernetes API calls that gates, recovery and leaving nodes need, over kept connections: every server of the kubeconfig in turn."""
+"""The few Kubernetes API calls that gates, recovery and removed nodes need, over kept connections: every server of the kubeconfig in turn."""
 
-import http
 import json
 import ssl
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
@@ -21,6 +21,11 @@ from .objects import CORDONED, KubeNode
 LOOK_UP_TIMEOUT = 5.0
 """Seconds that one control plane may take to answer: a preview waits for it."""
 
+ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
+MERGE_PATCH = "application/merge-patch+json"
+_JSON = "application/json"
+_Body = Mapping[str, Any] | None
+
 _CHECKS_NAMED = 3
 
 _KEPT = 30.0
@@ -33,11 +38,9 @@ class ApiUnavailableError(OxideError):
 
 class KubernetesApi:
     """
-    Client of one cluster with the credentials of a kubeconfig. Whatever needs an answer and gets none raises ApiUnavailableError.
+    Client of one cluster with the credentials of a kubeconfig; `timeout` is the seconds that one request to one server may take.
 
-    Args:
-        kubeconfig: Text of a kubeconfig with an embedded client certificate.
-        timeout: Seconds that one request to one server may take.
+    Whatever needs an answer and gets none, or a refusal in its place, raises ApiUnavailableError.
     """
 
     def __init__(self, kubeconfig: str, timeout: float = 10) -> None:
@@ -56,27 +59,20 @@ class KubernetesApi:
             self._context.load_cert_chain(file.name)
 
     def request(
-        self,
-        method: str,
-        path: str,
-        body: Mapping[str, Any] | None = None,
-        content_type: str = "application/json",
+        self, method: str, path: str, body: _Body = None, content_type: str = _JSON
     ) -> tuple[int, bytes]:
         """
         Status and body of the first server that can tell; an error of all is the last one's answer.
 
         A lost answer, or an error of the server itself (5xx: its etcd changes leaders, it shuts down), makes the next
         server get the same request again, so it must bear that.
-
-        Raises:
-            ApiUnavailableError: None answered.
         """
         reasons = []
         failed = None
         for server in self.servers:
             try:
                 answer = self.request_to(server, method, path, body, content_type)
-                if answer[0] < http.HTTPStatus.INTERNAL_SERVER_ERROR:
+                if answer[0] < HTTPStatus.INTERNAL_SERVER_ERROR:
                     return answer
                 failed = answer
             except (OSError, HTTPError) as error:
@@ -86,12 +82,7 @@ class KubernetesApi:
         raise ApiUnavailableError("; ".join(reasons))
 
     def request_to(
-        self,
-        server: str,
-        method: str,
-        path: str,
-        body: Mapping[str, Any] | None = None,
-        content_type: str = "application/json",
+        self, server: str, method: str, path: str, body: _Body = None, content_type: str = _JSON
     ) -> tuple[int, bytes]:
         """Status and body of one request to one server."""
         if time.monotonic() - self._asked_at > _KEPT:
@@ -101,13 +92,12 @@ class KubernetesApi:
         pools = self._pools
         if server not in pools:
             pools[server] = pool_for(server, self._context)
-        headers = {"Accept": "application/json", "Content-Type": content_type}
         ask = partial(
             pools[server].request,
             method,
             f"{server}{path}",
             body=None if body is None else json.dumps(body),
-            headers=headers,
+            headers={"Accept": _JSON, "Content-Type": content_type},
             timeout=self._timeout,
             retries=False,
         )
@@ -124,7 +114,7 @@ class KubernetesApi:
             status, body = self.request_to(server, "GET", "/readyz")
         except (OSError, HTTPError) as error:
             return _reason(error)
-        if status == http.HTTPStatus.OK:
+        if status == HTTPStatus.OK:
             return None
         checks = [line for line in body.decode(errors="replace").splitlines() if "[-]" in line]
         failed = [check.removeprefix("[-]").split(" ")[0] for check in checks]
@@ -132,23 +122,14 @@ class KubernetesApi:
         return f"HTTP {status} {', '.join(failed[:_CHECKS_NAMED])}{more}".strip()
 
     def call(
-        self,
-        method: str,
-        path: str,
-        body: Mapping[str, Any] | None = None,
-        content_type: str = "application/json",
+        self, method: str, path: str, body: _Body = None, content_type: str = _JSON
     ) -> dict[str, Any] | None:
-        """
-        The object that the API answers with; None where it does not exist.
-
-        Raises:
-            ApiUnavailableError: None answered, or the answer was a refusal.
-        """
+        """The object that the API answers with; None where it does not exist."""
         status, answer = self.request(method, path, body, content_type)
-        if status == http.HTTPStatus.NOT_FOUND:
+        if status == HTTPStatus.NOT_FOUND:
             return None
-        if status >= http.HTTPStatus.MULTIPLE_CHOICES:
-            raise ApiUnavailableError(f"{method} {path}: {refusal(status, answer)}")
+        if status >= HTTPStatus.MULTIPLE_CHOICES:
+            raise ApiUnavailableError(f"{method} {path}: {_refusal(status, answer)}")
         try:
             found: dict[str, Any] = json.loads(answer)
         except ValueError:
@@ -192,7 +173,7 @@ class KubernetesApi:
         """Names of the persistent volumes that are attached to a node."""
         return {
             str(found["spec"].get("source", {}).get("persistentVolumeName", ""))
-            for found in self.items("/apis/storage.k8s.io/v1/volumeattachments")
+            for found in self.items(ATTACHMENTS)
             if found["spec"].get("nodeName") == node
         }
 
@@ -207,43 +188,30 @@ class KubernetesApi:
     def set_unschedulable(self, name: str, unschedulable: bool) -> bool:
         """Cordon or uncordon a node as Oxide, which leaves its mark; False where the node does not exist."""
         mark = "true" if unschedulable else None
-        return self.patch_node(
-            name,
-            {
-                "metadata": {"annotations": {CORDONED: mark}},
-                "spec": {"unschedulable": unschedulable or None},
-            },
-        )
+        spec = {"unschedulable": unschedulable or None}
+        return self.patch_node(name, {"metadata": {"annotations": {CORDONED: mark}}, "spec": spec})
 
     def patch_node(self, name: str, patch: Mapping[str, Any]) -> bool:
         """Merge a patch into a Node object; False where it does not exist."""
-        path, kind = f"/api/v1/nodes/{name}", "application/merge-patch+json"
-        return self.call("PATCH", path, patch, kind) is not None
+        return self.call("PATCH", f"/api/v1/nodes/{name}", patch, MERGE_PATCH) is not None
 
     def delete_node(self, name: str) -> None:
         """Delete a Node object; one that is gone is no error."""
         self.call("DELETE", f"/api/v1/nodes/{name}")
 
     def evict(self, namespace: str, pod: str, *, is_trial: bool = False) -> str | None:
-        """
-        Ask for the eviction of a pod: None when it goes or is gone, else why the API refuses for now, such as a disruption budget's name.
-
-        Args:
-            is_trial: Only ask whether it would go.
-        """
-        status, body = self.request(
-            "POST",
-            f"/api/v1/namespaces/{namespace}/pods/{pod}/eviction",
-            {
-                "apiVersion": "policy/v1",
-                "kind": "Eviction",
-                "metadata": {"name": pod, "namespace": namespace},
-                "deleteOptions": {"dryRun": ["All"]} if is_trial else None,
-            },
-        )
-        if status < http.HTTPStatus.MULTIPLE_CHOICES or status == http.HTTPStatus.NOT_FOUND:
+        """Evict a pod, or in a trial only ask: None when it goes or is gone, else why the API refuses for now, such as a disruption budget."""
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": pod, "namespace": namespace},
+            "deleteOptions": {"dryRun": ["All"]} if is_trial else None,
+        }
+        path = f"/api/v1/namespaces/{namespace}/pods/{pod}/eviction"
+        status, body = self.request("POST", path, eviction)
+        if status < HTTPStatus.MULTIPLE_CHOICES or status == HTTPStatus.NOT_FOUND:
             return None
-        return refusal(status, body)
+        return _refusal(status, body)
 
 
 def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
@@ -274,7 +242,7 @@ def _reason(error: BaseException) -> str:
     return str(getattr(error, "strerror", None) or error)
 
 
-def refusal(status: int, body: bytes) -> str:
+def _refusal(status: int, body: bytes) -> str:
     """A Status object in one line; its causes say more than its message."""
     try:
         parsed = json.loads(body)

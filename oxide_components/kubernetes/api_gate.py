@@ -8,20 +8,15 @@ from oxide_components.engine.properties import Properties, Secret, is_known, rec
 from oxide_components.engine.resource import Resource
 
 from .addon_guard import CLOUD_CONTROLLER, switch_off_refusals
-from .api import KubernetesApi
+from .api import ATTACHMENTS, KubernetesApi
 
 API_TIMEOUT = 900.0
 """Seconds that the Kubernetes API may take to serve after the bootstrap: control planes pull its images first."""
 
+_DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
 
-_ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
-
-_REPLACED = {
-    "kube-proxy": "",
-    "kube-flannel": "",
-    "hcloud-cloud-controller-manager": CLOUD_CONTROLLER,
-}
-"""DaemonSets that other tools or Talos itself run, and the add-on that takes the place of each; empty for Cilium, which is always there."""
+_CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
+"""DaemonSets that other tools or Talos itself run."""
 
 
 @record
@@ -69,24 +64,21 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
             for node in api.list_nodes():
                 if node.name not in props.nodes:
                     api.delete_node(node.name)
-            for one in api.items(_ATTACHMENTS):
+            for one in api.items(ATTACHMENTS):
                 # Kubernetes waits for minutes before it takes a volume from a silent node.
                 if one["spec"]["nodeName"] not in props.nodes:
-                    api.call("DELETE", f"{_ATTACHMENTS}/{one['metadata']['name']}")
-            for name, addon in _REPLACED.items():
-                if not addon or addon in props.addons:
-                    api.call("DELETE", f"/apis/apps/v1/namespaces/kube-system/daemonsets/{name}")
+                    api.call("DELETE", f"{ATTACHMENTS}/{one['metadata']['name']}")
+            for name in _CILIUM_REPLACES:
+                api.call("DELETE", f"{_DAEMON_SETS}/{name}")
+            if CLOUD_CONTROLLER in props.addons:
+                api.call("DELETE", f"{_DAEMON_SETS}/hcloud-cloud-controller-manager")
         return props
 
     def update(self, _olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
         api = KubernetesApi(news.kubeconfig)
         server = api.servers[0]
-        wait_until(
-            f"the Kubernetes API at {server}",
-            news.urn,
-            API_TIMEOUT,
-            lambda: api.not_ready_reason(server),
-        )
+        what = f"the Kubernetes API at {server}"
+        wait_until(what, news.urn, API_TIMEOUT, lambda: api.not_ready_reason(server))
         return news
 
 

@@ -32,15 +32,9 @@ def people_kubeconfig(
     raw: str, cluster_name: str, hosts: Sequence[tuple[str, str]], first_host: str | None
 ) -> str:
     """
-    Rewrite Talos' kubeconfig for use from outside.
+    Rewrite Talos' kubeconfig for use from outside, with a context for each name and address of `hosts`.
 
-    Args:
-        cluster_name: Name of the cluster; the current context is `admin@<cluster_name>`.
-        hosts: Name and address of the load balancer, if any, and of each control plane. Each gets a context.
-        first_host: Name or address that the current context uses. None takes the first of `hosts`.
-
-    Raises:
-        OxideError: The text is no kubeconfig.
+    The current context is `admin@<cluster_name>`. It uses `first_host`, a name or an address, or else the first of `hosts`.
     """
     user_name = f"admin@{cluster_name}"
     try:
@@ -52,10 +46,7 @@ def people_kubeconfig(
     named_hosts = [(cluster_name, first_host or hosts[0][1]), *hosts]
     clusters, contexts = [], []
     for name, host in named_hosts:
-        cluster = {
-            "server": server_url(host),
-            "certificate-authority-data": authority,
-        }
+        cluster = {"server": server_url(host), "certificate-authority-data": authority}
         context = {"cluster": name, "user": user_name, "namespace": "default"}
         clusters.append({"name": name, "cluster": cluster})
         contexts.append({"name": f"admin@{name}", "context": context})
@@ -65,27 +56,20 @@ def people_kubeconfig(
         "clusters": clusters,
         "contexts": contexts,
         "users": [user],
-        "current-context": f"admin@{cluster_name}",
+        "current-context": user_name,
     }
     return go_yaml.dump(document)
 
 
 def credentials(kubeconfig: str) -> Credentials:
-    """
-    Read servers and client credentials out of a kubeconfig that `people_kubeconfig` wrote.
-
-    Raises:
-        OxideError: The text is no kubeconfig with an embedded client certificate.
-    """
+    """Read servers and client credentials out of a kubeconfig that `people_kubeconfig` wrote."""
     try:
         parsed = go_yaml.load(kubeconfig)
         user = parsed["users"][0]["user"]
-        servers = dict.fromkeys(entry["cluster"]["server"] for entry in parsed["clusters"])
+        clusters = [entry["cluster"] for entry in parsed["clusters"]]
         return Credentials(
-            servers=tuple(servers),
-            certificate_authority=base64.b64decode(
-                parsed["clusters"][0]["cluster"]["certificate-authority-data"]
-            ),
+            servers=tuple(dict.fromkeys(cluster["server"] for cluster in clusters)),
+            certificate_authority=base64.b64decode(clusters[0]["certificate-authority-data"]),
             client_certificate=base64.b64decode(user["client-certificate-data"]),
             client_key=base64.b64decode(user["client-key-data"]),
         )
