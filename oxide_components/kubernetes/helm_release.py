@@ -1,4 +1,4 @@
-"""A Helm release as all add-ons are installed; what a killed run has left in its history is cleared away first."""
+"""A Helm release as all add-ons are installed, and its history, in which killed and failed operations keep Helm from continuing."""
 
 import asyncio
 import base64
@@ -7,7 +7,6 @@ import gzip
 import json
 import zlib
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from types import MappingProxyType
@@ -22,7 +21,7 @@ from oxide_components.engine.orphans import end_orphans
 from oxide_components.errors import OxideError
 from oxide_components.settings.helm_values import weaknesses
 
-from .api import LOOK_UP_TIMEOUT, KubernetesApi
+from .api import LOOK_UP_TIMEOUT, MERGE_PATCH, KubernetesApi
 
 RELEASE_TIMEOUT = 900
 """Seconds that Helm may wait for an add-on's pods: nodes pull images first."""
@@ -30,6 +29,7 @@ RELEASE_TIMEOUT = 900
 NAMESPACE = "kube-system"
 """Namespace of all add-ons; the only one whose pods Talos lets use the host's network."""
 
+_SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
 
 NEXT_IS_OURS = "oxide/next-revision"
 """Annotation of a revision: the number of the one after it that a `pulumi up` was about to make."""
@@ -39,42 +39,23 @@ _FAILED = "failed"
 _SUPERSEDED = "superseded"
 _UNFINISHED = frozenset({"pending-install", "pending-upgrade", "pending-rollback"})
 
-_MERGE = "application/merge-patch+json"
 
-
-@dataclass(frozen=True)
 class Revision:
-    """One entry of a release's history."""
+    """One entry of a release's history, from the Secret that holds it."""
 
-    secret: Mapping[str, Any]
-    """The Secret that holds it."""
-
-    @property
-    def number(self) -> int:
-        """Its place in the history, from 1 on."""
-        return int(self.secret["metadata"]["labels"]["version"])
-
-    @property
-    def status(self) -> str:
-        """Helm's word for it, such as deployed, failed or pending-upgrade."""
-        return str(self.secret["metadata"]["labels"].get("status", "unknown"))
-
-    @property
-    def is_unfinished(self) -> bool:
-        """Whether its operation has not come to an end."""
-        return self.status in _UNFINISHED
-
-    @property
-    def next_is_ours(self) -> bool:
-        """Whether a `pulumi up` was about to make the revision after it."""
-        annotations = self.secret["metadata"].get("annotations") or {}
-        return annotations.get(NEXT_IS_OURS) == str(self.number + 1)
+    def __init__(self, secret: Mapping[str, Any]) -> None:
+        self._secret = secret
+        self.metadata = secret["metadata"]
+        self.number = int(self.metadata["labels"]["version"])
+        self.status: str = self.metadata["labels"].get("status", "unknown")
+        annotations = self.metadata.get("annotations") or {}
+        self.next_is_ours: bool = annotations.get(NEXT_IS_OURS) == str(self.number + 1)
 
     @property
     def release(self) -> dict[str, Any]:
         """What Helm has written: compressed JSON, as Base64 twice, since its own text is Secret data again."""
         try:
-            packed = base64.b64decode(base64.b64decode(self.secret["data"]["release"]))
+            packed = base64.b64decode(base64.b64decode(self._secret["data"]["release"]))
             release: dict[str, Any] = json.loads(gzip.decompress(packed))
         except (binascii.Error, OSError, EOFError, zlib.error, ValueError):
             raise OxideError(
@@ -86,15 +67,13 @@ class Revision:
 class HelmHistory:
     """The revisions of one release."""
 
-    def __init__(self, api: KubernetesApi, namespace: str, release: str) -> None:
-        self._api = api
-        self._namespace, self._release = namespace, release
-        self._path = f"/api/v1/namespaces/{namespace}/secrets"
+    def __init__(self, api: KubernetesApi, release: str) -> None:
+        self._api, self._release = api, release
 
     def revisions(self) -> list[Revision]:
         """All revisions, oldest first."""
         selector = quote(f"owner=helm,name={self._release}")
-        items = self._api.items(f"{self._path}?labelSelector={selector}")
+        items = self._api.items(f"{_SECRETS}?labelSelector={selector}")
         return sorted(map(Revision, items), key=lambda revision: revision.number)
 
     def values(self) -> dict[str, Any]:
@@ -106,19 +85,18 @@ class HelmHistory:
         """
         Let Helm take these Secrets for its own, where they exist: it refuses a chart that has what somebody else has written.
 
-        Args:
-            secrets: By their names, whether Helm keeps them when the chart no longer has them, because somebody else renews them then.
+        Each name tells whether Helm keeps the Secret when the chart no longer has it, because somebody else renews it then.
         """
         for name, is_kept in secrets.items():
             metadata = {
                 "labels": {"app.kubernetes.io/managed-by": "Helm"},
                 "annotations": {
                     "meta.helm.sh/release-name": self._release,
-                    "meta.helm.sh/release-namespace": self._namespace,
+                    "meta.helm.sh/release-namespace": NAMESPACE,
                     "helm.sh/resource-policy": "keep" if is_kept else None,
                 },
             }
-            self._api.request("PATCH", f"{self._path}/{name}", {"metadata": metadata}, _MERGE)
+            self._api.request("PATCH", f"{_SECRETS}/{name}", {"metadata": metadata}, MERGE_PATCH)
 
     def clear_for_install(self) -> list[str]:
         """
@@ -142,53 +120,35 @@ class HelmHistory:
         was deployed, and keeps whatever the failed one has changed since.
 
         An unfinished operation counts as killed if a `pulumi up` has begun it: two of them cannot run at once on a stack.
-        An operation that a person has begun with Helm is left alone as long as it may be running.
-
-        Args:
-            abandoned_after: Age from which on no operation can be running any more.
-            end_orphans: Ends what a killed run on this machine has left running.
-
-        Returns:
-            What was done, one line per revision.
-
-        Raises:
-            OxideError: A person may be working on the release, or the cluster refused.
+        One that a person has begun with Helm is refused until it is older than `abandoned_after`.
+        `end_orphans` ends what a killed run on this machine has left running. Returns what was done, one line per revision.
         """
         revisions = self.revisions()
-        if not revisions:
-            return []
-        done = []
-        *before, last = revisions
-        if killed := last.is_unfinished:
-            ours = bool(before) and before[-1].next_is_ours
-            began = datetime.fromisoformat(last.secret["metadata"]["creationTimestamp"])
+        killed = revisions[-1] if revisions and revisions[-1].status in _UNFINISHED else None
+        if killed:
+            ours = len(revisions) > 1 and revisions[-2].next_is_ours
+            began = datetime.fromisoformat(killed.metadata["creationTimestamp"])
             if not ours and now < (free := began.astimezone(UTC) + abandoned_after):
                 raise OxideError(
-                    f"Helm is at work on {self._release} (revision {last.number}, {last.status}), and not for this stack; "
+                    f"Helm is at work on {self._release} (revision {killed.number}, {killed.status}), and not for this stack; "
                     f"run `pulumi up` again when it has ended, or after {free:%Y-%m-%d %H:%M} UTC, when it counts as killed"
                 )
             end_orphans()
-            found = f"revision {last.number} of {self._release} was killed ({last.status})"
             # One that has just been ended may have written to it, or come to its end.
             revisions = self.revisions()
-            if not revisions:
-                return []
-            *before, last = revisions
-            if last.status != _DEPLOYED:
-                done.append(found)
-        if last.status == _FAILED or last.is_unfinished:
-            self._make_base(last, [one for one in before if one.status == _DEPLOYED], killed)
-        self._change(
-            last, "PATCH", {"metadata": {"annotations": {NEXT_IS_OURS: str(last.number + 1)}}}
-        )
-        return done
+        if not revisions:
+            return []
+        *before, last = revisions
+        if last.status == _FAILED or last.status in _UNFINISHED:
+            self._make_base(last, [one for one in before if one.status == _DEPLOYED], bool(killed))
+        announcement = {"annotations": {NEXT_IS_OURS: str(last.number + 1)}}
+        self._change(last, "PATCH", {"metadata": announcement})
+        if killed and last.status != _DEPLOYED:
+            return [f"revision {killed.number} of {self._release} was killed ({killed.status})"]
+        return []
 
     def _make_base(self, last: Revision, deployed: list[Revision], killed: bool) -> None:
-        """
-        Have Helm compare the next revision with this one.
-
-        Where nothing was ever deployed Helm does so by itself, if this one has failed.
-        """
+        """Have Helm compare the next revision with this one. Where nothing was ever deployed it does so by itself, if this one has failed."""
         release = last.release
         release["info"]["description"] = f"Was {last.status}; the next revision starts from it"
         if killed and deployed:
@@ -202,7 +162,7 @@ class HelmHistory:
         release["info"]["status"] = status
         packed = base64.b64encode(gzip.compress(json.dumps(release).encode()))
         # A revision that has changed meanwhile belongs to an operation that still runs.
-        version = revision.secret["metadata"]["resourceVersion"]
+        version = revision.metadata["resourceVersion"]
         change = {
             "metadata": {"resourceVersion": version, "labels": {"status": status}},
             "data": {"release": base64.b64encode(packed).decode()},
@@ -212,8 +172,8 @@ class HelmHistory:
     def _change(
         self, revision: Revision, method: str, change: Mapping[str, Any] | None = None
     ) -> None:
-        path = f"{self._path}/{revision.secret['metadata']['name']}"
-        status, _ = self._api.request(method, path, change, _MERGE)
+        path = f"{_SECRETS}/{revision.metadata['name']}"
+        status, _ = self._api.request(method, path, change, MERGE_PATCH)
         if status not in (200, 202):
             raise OxideError(
                 f"revision {revision.number} of {self._release} in Helm's history cannot be read or changed: HTTP {status}; "
@@ -243,14 +203,41 @@ def helm_release(
     Args:
         name: The release's own name. An explicit one keeps Helm's history apart from Pulumi's autonaming.
         repository: None where the chart is a path or an oci:// address.
-        kubeconfig: Access to the cluster, with which a killed operation of Helm is cleared away first. None: Helm then refuses to go on.
+        kubeconfig: Access to the cluster, with which a killed operation of Helm is cleared away first. None: Helm then refuses to continue.
         timeout: Seconds that Helm may wait for its pods, and that an operation which others have begun is left alone.
         shared_secrets: Secrets that Helm or a program in the cluster writes, depending on the values: see `HelmHistory.share`.
         take_ownership: Take over objects of the chart that the cluster has from elsewhere. Read at creation only.
     """
-    hooks = None
+
+    def checked(found: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
+        """The values, once it is known that none of them newly undoes a protection."""
+        if kubeconfig is None or not any(weaknesses(name, found)):
+            return found
+        # Only now, because a preview knows no values that wait for a cluster's credentials.
+        refuse = with_run_error(partial(_refuse_new_weaknesses, name, found))
+        return pulumi.Output.from_input(kubeconfig).apply(refuse)
+
+    def before_upgrade(history: HelmHistory) -> list[str]:
+        history.share(shared_secrets)
+        return history.clear_for_upgrade(datetime.now(UTC), timedelta(seconds=timeout), end_orphans)
+
+    def hook(moment: str, clear: Callable[[HelmHistory], list[str]]) -> pulumi.ResourceHook:
+        """Clears killed operations out of the history, right before Helm is asked. It never runs in a preview."""
+
+        async def run(_args: pulumi.ResourceHookArgs) -> None:
+            text = await pulumi.Output.from_input(kubeconfig).future()
+            history = HelmHistory(KubernetesApi(str(text)), name)
+            for line in await asyncio.to_thread(clear, history):
+                pulumi.log.info(line)
+
+        return pulumi.ResourceHook(f"{logical_name}-before-{moment}", run)
+
+    own = pulumi.ResourceOptions(ignore_changes=["takeOwnership"])
     if kubeconfig:
-        hooks = _repair_hooks(logical_name, kubeconfig, name, timeout, shared_secrets)
+        own.hooks = pulumi.ResourceHookBinding(
+            before_create=[hook("install", HelmHistory.clear_for_install)],
+            before_update=[hook("upgrade", before_upgrade)],
+        )
     return kubernetes.helm.v3.Release(
         logical_name,
         name=name,
@@ -258,46 +245,24 @@ def helm_release(
         chart=chart,
         version=version,
         repository_opts={"repo": repository} if repository else None,
-        values=_protected(name, values, kubeconfig),
+        values=pulumi.Output.from_input(values).apply(checked),
         timeout=timeout,
         # A failed first install stays recorded, and the next `up` repairs it.
         atomic=False,
         skip_await=skip_await,
         max_history=max_history,
         take_ownership=take_ownership or None,
-        opts=pulumi.ResourceOptions.merge(
-            opts, pulumi.ResourceOptions(hooks=hooks, ignore_changes=["takeOwnership"])
-        ),
+        opts=pulumi.ResourceOptions.merge(opts, own),
     )
-
-
-def _protected(
-    release: str, values: pulumi.Input[Mapping[str, Any]], kubeconfig: pulumi.Input[str] | None
-) -> pulumi.Input[Mapping[str, Any]]:
-    """The values of a release, once it is known that none of them newly undoes a protection."""
-
-    def checked(found: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
-        if kubeconfig is None or not any(weaknesses(release, found)):
-            return found
-        # Only now, because a preview knows no values that wait for a cluster's credentials.
-        refuse = with_run_error(partial(_refuse_new_weaknesses, release, found))
-        return pulumi.Output.from_input(kubeconfig).apply(refuse)
-
-    return pulumi.Output.from_input(values).apply(checked)
 
 
 def _refuse_new_weaknesses(
     release: str, values: Mapping[str, Any], kubeconfig: str
 ) -> Mapping[str, Any]:
-    """
-    The same values, if the release has had the weak ones before.
-
-    Raises:
-        OxideError: It has not; the text names them.
-    """
+    """The same values, if the release has had the weak ones before; else an error names them."""
     try:
         api = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT)
-        recorded = HelmHistory(api, NAMESPACE, release).values()
+        recorded = HelmHistory(api, release).values()
     except OxideError:
         # The settings have warned of them, and a cluster that does not answer gets no new release.
         return values
@@ -305,31 +270,3 @@ def _refuse_new_weaknesses(
         reasons = [f"{one.setting} {one.reason}; {one.fix}" for one in new]
         raise OxideError(f"values of {release}: {', '.join(sorted(reasons))}")
     return values
-
-
-def _repair_hooks(
-    logical_name: str,
-    kubeconfig: pulumi.Input[str],
-    release: str,
-    timeout: int,
-    shared_secrets: Mapping[str, bool],
-) -> pulumi.ResourceHookBinding:
-    """Hooks that clear killed operations out of the release's history, right before Helm is asked. They never run in a preview."""
-
-    def hook(moment: str, clear: Callable[[HelmHistory], list[str]]) -> pulumi.ResourceHook:
-        async def run(_args: pulumi.ResourceHookArgs) -> None:
-            text = await pulumi.Output.from_input(kubeconfig).future()
-            history = HelmHistory(KubernetesApi(str(text)), NAMESPACE, release)
-            for line in await asyncio.to_thread(clear, history):
-                pulumi.log.info(line)
-
-        return pulumi.ResourceHook(f"{logical_name}-before-{moment}", run)
-
-    def before_upgrade(history: HelmHistory) -> list[str]:
-        history.share(shared_secrets)
-        return history.clear_for_upgrade(datetime.now(UTC), timedelta(seconds=timeout), end_orphans)
-
-    return pulumi.ResourceHookBinding(
-        before_create=[hook("install", HelmHistory.clear_for_install)],
-        before_update=[hook("upgrade", before_upgrade)],
-    )

@@ -89,7 +89,7 @@ def _release(secret: dict[str, Any]) -> dict[str, Any]:
 
 
 def history_of(storage: Storage) -> HelmHistory:
-    return HelmHistory(cast(KubernetesApi, storage), "kube-system", "cilium")
+    return HelmHistory(cast(KubernetesApi, storage), "cilium")
 
 
 def _clear(storage: Storage, after: timedelta = timedelta(minutes=1)) -> list[str]:
