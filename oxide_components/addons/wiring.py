@@ -13,21 +13,21 @@ from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.hetzner.ownership import stack_label
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
-from oxide_components.kubernetes.helm_release import helm_release
+from oxide_components.kubernetes.helm_release import NAMESPACE, helm_release
 from oxide_components.settings.charts import Chart, CsiAddon
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.upgrade_steps import volumes_deadline
 
-from . import csi
 from .certificate_approver import certificate_approver
+from .chart_values import cloud_controller_values, csi_values, metrics_server_values
 from .cloud_cleanup import CloudCleanup, CloudCleanupProps
-from .cloud_controller import cloud_controller_values
 from .cloud_nodes import CloudNodes, CloudNodesProps
 from .credentials import Credentials, hcloud_credentials
 from .destroy_guard import DestroyGuard, DestroyGuardProps
 from .etcd_backup import etcd_backup
-from .objects import options_after
+from .objects import fixed_secret, options_after
+from .random_secrets import ENCRYPTION_SECRET, PASSPHRASE_KEY, Passphrase, PassphraseProps
 
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
@@ -144,10 +144,8 @@ class Addons:
             pulumi.log.warn(end)
         before = list(after)
         if driver.encrypted_storage_class:
-            before.append(
-                csi.encryption_secret(self._in_cluster, self._kubeconfig, after, self._scope)
-            )
-        values = csi.csi_values(self._config, driver, _text(self._network_id), credentials)
+            before.append(encryption_secret(self._in_cluster, self._kubeconfig, after, self._scope))
+        values = csi_values(self._config, driver, _text(self._network_id), credentials)
         return self._release("csi", driver, values, options_after(self._in_cluster, before))
 
     def _release(
@@ -212,13 +210,30 @@ def destroy_guard(
     )
 
 
-def metrics_server_values(*, schedulable_workers: int) -> dict[str, Any]:
-    """Values of chart metrics-server, which verifies the kubelets' certificates by default."""
-    replicas = 2 if schedulable_workers > 1 else 1
-    return {
-        "replicas": replicas,
-        "podDisruptionBudget": {"enabled": replicas > 1, "minAvailable": 1},
-    }
+def encryption_secret(
+    opts: pulumi.ResourceOptions,
+    kubeconfig: pulumi.Input[str],
+    after: Sequence[pulumi.Input[pulumi.Resource]],
+    scope: Scope,
+) -> pulumi.Resource:
+    """
+    Declare the Secret with the passphrase of encrypted volumes.
+
+    Args:
+        after: What has to be finished before the cluster is asked for a passphrase.
+    """
+    passphrase = Passphrase(
+        scope.name("csi-passphrase"),
+        PassphraseProps(kubeconfig=later(kubeconfig)),
+        scope.options(depends_on=list(after)),
+    )
+    secret: pulumi.Resource = fixed_secret(
+        scope.name("csi-encryption"),
+        {"name": ENCRYPTION_SECRET, "namespace": NAMESPACE},
+        {PASSPHRASE_KEY: passphrase.value},
+        opts,
+    )
+    return secret
 
 
 def _text(id_: pulumi.Input[int]) -> str:

@@ -5,10 +5,12 @@ from typing import Any, cast
 import pytest
 
 from oxide_components.addons.certificate_approver import RULES
-from oxide_components.addons.cloud_controller import cloud_controller_values
+from oxide_components.addons.chart_values import (
+    cloud_controller_values,
+    csi_values,
+    metrics_server_values,
+)
 from oxide_components.addons.credentials import Credentials
-from oxide_components.addons.csi import csi_values
-from oxide_components.addons.wiring import metrics_server_values
 from oxide_components.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.helm_values import weaknesses
