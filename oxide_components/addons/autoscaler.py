@@ -1,5 +1,5 @@
 """
-The official cluster autoscaler with its Hetzner provider: it makes and deletes the nodes of autoscaled pools.
+The official cluster autoscaler with its Hetzner provider: it creates and deletes the nodes of autoscaled pools.
 
 It learns from a Secret how new servers are made. What it reads, and how it names and labels servers, is in
 cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
@@ -14,21 +14,19 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.facts import naming
 from oxide_components.facts.versions import CLUSTER_AUTOSCALER_IMAGE
-from oxide_components.kubernetes.helm_release import NAMESPACE
 from oxide_components.kubernetes.objects import NETWORK_NOT_READY
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema import WorkerPoolConfig
 
-from .credentials import CREDENTIALS_ANNOTATION, Credentials, fingerprint, hetzner_endpoint
+from . import objects
+from .credentials import Credentials, endpoint_variable, fingerprint
 from .expected_node import ARCHITECTURES
-from .objects import CONFINED, ON_CONTROL_PLANES, READ, fixed_secret, may, options_after, role_ref
+from .objects import READ, may
 
 NAME: Final = naming.CLUSTER_AUTOSCALER
-CONFIG_ANNOTATION: Final = "oxide/config"
-"""Annotation of the pod, which reads its configuration once; another configuration starts it anew."""
 
 _LABELS: Final = {"app": NAME}
-_METADATA: Final = {"name": NAME, "namespace": NAMESPACE, "labels": _LABELS}
+_METADATA: Final = objects.named(NAME, labels=_LABELS)
 
 CLUSTER_RULES: Final = [
     may(["create", "patch"], "", "events", "endpoints"),
@@ -109,23 +107,25 @@ def autoscaler(
 ) -> pulumi.Resource:
     """Declare the autoscaler, and return what stands for its running with this configuration."""
     file = _cluster_file(groups, str(config.network.worker_subnet))
-    secret = fixed_secret(f"{name}-config", _METADATA, {"cluster.json": file}, opts)
+    needs = [
+        objects.fixed_secret(f"{name}-config", _METADATA, {"cluster.json": file}, opts),
+        kubernetes.core.v1.ServiceAccount(f"{name}-account", metadata=_METADATA, opts=opts),
+        *objects.bound_role(f"{name}-cluster-role", {"name": NAME}, CLUSTER_RULES, opts),
+        *objects.bound_role(f"{name}-role", _METADATA, NAMESPACE_RULES, opts),
+    ]
     public = config.network.public_workers
     environment: dict[str, pulumi.Input[str]] = {
         "HCLOUD_CLUSTER_CONFIG_FILE": "/config/cluster.json",
         "HCLOUD_PUBLIC_IPV4": str(public).lower(),
         "HCLOUD_PUBLIC_IPV6": str(public and config.network.ipv6).lower(),
+        **endpoint_variable(),
     }
-    if endpoint := hetzner_endpoint():
-        environment["HCLOUD_ENDPOINT"] = endpoint
     if firewall_id is not None:
-        environment["HCLOUD_FIREWALL"] = pulumi.Output.from_input(firewall_id).apply(
-            lambda id_: str(int(id_))
-        )
+        environment["HCLOUD_FIREWALL"] = objects.id_text(firewall_id)
     annotations = {
-        CREDENTIALS_ANNOTATION: credentials.fingerprint,
-        # It holds the cluster's own secrets, so that its hash can be shown.
-        CONFIG_ANNOTATION: pulumi.Output.unsecret(file.apply(fingerprint)),
+        **credentials.annotations,
+        # The pod reads the file once. It holds the cluster's own secrets, so that its hash can be shown.
+        "oxide/config": pulumi.Output.unsecret(file.apply(fingerprint)),
     }
     deployment: pulumi.Resource = kubernetes.apps.v1.Deployment(
         name,
@@ -138,10 +138,10 @@ def autoscaler(
             "strategy": {"type": "Recreate"},
             "template": {
                 "metadata": {"labels": _LABELS, "annotations": annotations},
-                "spec": _pod(groups, environment, credentials.secret_name),
+                "spec": _pod(groups, environment, credentials),
             },
         },
-        opts=options_after(opts, [secret, *_rights(name, opts)]),
+        opts=objects.options_after(opts, needs),
     )
     return deployment
 
@@ -168,17 +168,8 @@ def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str
 
 
 def _pod(
-    groups: Sequence[NodeGroup],
-    environment: Mapping[str, pulumi.Input[str]],
-    secret_name: pulumi.Input[str],
+    groups: Sequence[NodeGroup], environment: Mapping[str, Any], credentials: Credentials
 ) -> dict[str, Any]:
-    variables = [
-        *({"name": key, "value": value} for key, value in environment.items()),
-        *(
-            {"name": key, "valueFrom": {"secretKeyRef": {"name": secret_name, "key": of}}}
-            for key, of in (("HCLOUD_TOKEN", "token"), ("HCLOUD_NETWORK", "network"))
-        ),
-    ]
     container = {
         "name": NAME,
         "image": CLUSTER_AUTOSCALER_IMAGE,
@@ -193,46 +184,23 @@ def _pod(
             f"--startup-taint={NETWORK_NOT_READY}",
             *(f"--nodes={group.option}" for group in groups),
         ],
-        "env": variables,
+        "env": [
+            *objects.variables(environment),
+            {"name": "HCLOUD_TOKEN", **credentials.variable("token")},
+            {"name": "HCLOUD_NETWORK", **credentials.variable("network")},
+        ],
         "resources": {
             "requests": {"cpu": "50m", "memory": "128Mi"},
             "limits": {"memory": "600Mi"},
         },
-        "securityContext": {**CONFINED, "runAsNonRoot": True},
+        "securityContext": {**objects.CONFINED, "runAsNonRoot": True},
         "volumeMounts": [{"name": "config", "mountPath": "/config", "readOnly": True}],
     }
     return {
-        **ON_CONTROL_PLANES,
+        **objects.ON_CONTROL_PLANES,
         "serviceAccountName": NAME,
         "priorityClassName": "system-cluster-critical",
-        "securityContext": {"runAsUser": 65534, "seccompProfile": {"type": "RuntimeDefault"}},
+        "securityContext": objects.UNPRIVILEGED,
         "containers": [container],
         "volumes": [{"name": "config", "secret": {"secretName": NAME}}],
     }
-
-
-def _rights(name: str, opts: pulumi.ResourceOptions) -> list[pulumi.Resource]:
-    """The service account and what it may do."""
-    rbac = kubernetes.rbac.v1
-    subjects = [{"kind": "ServiceAccount", "name": NAME, "namespace": NAMESPACE}]
-    return [
-        kubernetes.core.v1.ServiceAccount(f"{name}-account", metadata=_METADATA, opts=opts),
-        rbac.ClusterRole(
-            f"{name}-cluster-role", metadata={"name": NAME}, rules=CLUSTER_RULES, opts=opts
-        ),
-        rbac.ClusterRoleBinding(
-            f"{name}-cluster-role-binding",
-            metadata={"name": NAME},
-            role_ref=role_ref("ClusterRole", NAME),
-            subjects=subjects,
-            opts=opts,
-        ),
-        rbac.Role(f"{name}-role", metadata=_METADATA, rules=NAMESPACE_RULES, opts=opts),
-        rbac.RoleBinding(
-            f"{name}-role-binding",
-            metadata=_METADATA,
-            role_ref=role_ref("Role", NAME),
-            subjects=subjects,
-            opts=opts,
-        ),
-    ]

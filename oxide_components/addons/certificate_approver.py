@@ -6,9 +6,8 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.facts.versions import CERTIFICATE_APPROVER_IMAGE
-from oxide_components.kubernetes.helm_release import NAMESPACE
 
-from .objects import CONFINED, READ, TOLERATIONS, may, role_ref
+from .objects import CONFINED, READ, TOLERATIONS, UNPRIVILEGED, bound_role, may, named
 
 NAME: Final = "kubelet-serving-cert-approver"
 """Name of all its objects."""
@@ -33,21 +32,11 @@ def certificate_approver(name: str, opts: pulumi.ResourceOptions) -> list[pulumi
     these are its manifests (deploy/ of alex1989hu/kubelet-serving-cert-approver) as far as they matter here, in the namespace of
     all add-ons.
     """
-    everywhere = {"name": NAME, "labels": _LABELS}
-    here = {**everywhere, "namespace": NAMESPACE}
+    here, everywhere = named(NAME, labels=_LABELS), {"name": NAME, "labels": _LABELS}
     template = {"metadata": {"labels": _LABELS}, "spec": _pod()}
     return [
         kubernetes.core.v1.ServiceAccount(f"{name}-serviceaccount", metadata=here, opts=opts),
-        kubernetes.rbac.v1.ClusterRole(
-            f"{name}-clusterrole", metadata=everywhere, rules=RULES, opts=opts
-        ),
-        kubernetes.rbac.v1.ClusterRoleBinding(
-            f"{name}-clusterrolebinding",
-            metadata=everywhere,
-            role_ref=role_ref("ClusterRole", NAME),
-            subjects=[{"kind": "ServiceAccount", "name": NAME, "namespace": NAMESPACE}],
-            opts=opts,
-        ),
+        *bound_role(f"{name}-clusterrole", everywhere, RULES, opts, binding_suffix="binding"),
         kubernetes.apps.v1.Deployment(
             f"{name}-deployment",
             metadata=here,
@@ -58,34 +47,22 @@ def certificate_approver(name: str, opts: pulumi.ResourceOptions) -> list[pulumi
 
 
 def _pod() -> dict[str, Any]:
+    own_namespace = {"fieldRef": {"fieldPath": "metadata.namespace"}}
+    container = {
+        "name": "approver",
+        "image": CERTIFICATE_APPROVER_IMAGE,
+        "args": ["serve"],
+        "env": [{"name": "NAMESPACE", "valueFrom": own_namespace}],
+        "ports": [{"name": "health", "containerPort": 8080}],
+        "livenessProbe": {"httpGet": {"path": "/healthz", "port": "health"}},
+        "readinessProbe": {"httpGet": {"path": "/readyz", "port": "health"}},
+        "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "32Mi"}},
+        "securityContext": {**CONFINED, "runAsNonRoot": True},
+    }
     return {
         "serviceAccountName": NAME,
         "priorityClassName": "system-cluster-critical",
-        "securityContext": {
-            "runAsUser": 65534,
-            "runAsGroup": 65534,
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "securityContext": {**UNPRIVILEGED, "runAsGroup": 65534},
         "tolerations": TOLERATIONS,
-        "containers": [
-            {
-                "name": "approver",
-                "image": CERTIFICATE_APPROVER_IMAGE,
-                "args": ["serve"],
-                "env": [
-                    {
-                        "name": "NAMESPACE",
-                        "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}},
-                    }
-                ],
-                "ports": [{"name": "health", "containerPort": 8080}],
-                "livenessProbe": {"httpGet": {"path": "/healthz", "port": "health"}},
-                "readinessProbe": {"httpGet": {"path": "/readyz", "port": "health"}},
-                "resources": {
-                    "requests": {"cpu": "10m", "memory": "16Mi"},
-                    "limits": {"memory": "32Mi"},
-                },
-                "securityContext": {**CONFINED, "runAsNonRoot": True},
-            }
-        ],
+        "containers": [container],
     }

@@ -1,6 +1,5 @@
 """Oxide's Helm values for Hetzner's cloud controller manager, its CSI driver and metrics-server. Those of Cilium are in `settings/cilium_values`."""
 
-from collections.abc import Mapping
 from typing import Any
 
 import pulumi
@@ -12,8 +11,8 @@ from oxide_components.settings.addons import POD_ROUTES
 from oxide_components.settings.charts import ENCRYPTED_VOLUMES, VOLUMES, CsiAddon
 from oxide_components.settings.cluster_config import ClusterConfig
 
-from .credentials import CREDENTIALS_ANNOTATION, Credentials, hetzner_endpoint
-from .objects import ON_CONTROL_PLANES
+from .credentials import Credentials, endpoint_variable
+from .objects import ON_CONTROL_PLANES, variables
 from .random_secrets import ENCRYPTION_SECRET
 
 
@@ -33,19 +32,18 @@ def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> 
         "HCLOUD_LOAD_BALANCERS_DISABLE_PRIVATE_INGRESS": "true",
         # A destroy knows load balancers by it, also in a shared network.
         "HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE": str(config.network.worker_subnet),
+        **endpoint_variable(),
     }
-    if endpoint := hetzner_endpoint():
-        environment["HCLOUD_ENDPOINT"] = endpoint
     return {
         "replicaCount": min(2, config.control_planes),
         "networking": {
             # With it the controller runs in the host's network.
             "enabled": True,
             "clusterCIDR": str(config.pod_cidr),
-            "network": _from_secret(credentials, "network"),
+            "network": credentials.variable("network"),
         },
         "env": {
-            "HCLOUD_TOKEN": _from_secret(credentials, "token"),
+            "HCLOUD_TOKEN": credentials.variable("token"),
             **{name: {"value": value} for name, value in environment.items()},
         },
         "nodeSelector": {CONTROL_PLANE: ""},
@@ -58,22 +56,14 @@ def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> 
             "type": "RollingUpdate",
             "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1},
         },
-        "podAnnotations": {CREDENTIALS_ANNOTATION: credentials.fingerprint},
+        "podAnnotations": credentials.annotations,
     }
 
 
-def _from_secret(credentials: Credentials, key: str) -> Mapping[str, Any]:
-    return {"valueFrom": {"secretKeyRef": {"name": credentials.secret_name, "key": key}}}
-
-
 def csi_values(
-    config: ClusterConfig,
-    driver: CsiAddon,
-    network_id: pulumi.Input[str],
-    credentials: Credentials,
+    config: ClusterConfig, driver: CsiAddon, network_id: pulumi.Input[str], credentials: Credentials
 ) -> dict[str, Any]:
     """Values of chart hcloud-csi."""
-    endpoint = hetzner_endpoint()
     replicas = min(2, config.control_planes)
     classes = [_storage_class(VOLUMES, driver)]
     if driver.encrypted_storage_class:
@@ -95,8 +85,8 @@ def csi_values(
             "hcloudVolumeDefaultLocation": config.location,
             # A destroy finds the volumes by them.
             "volumeExtraLabels": {LABEL_CLUSTER: config.cluster_name, LABEL_NETWORK: network_id},
-            "podAnnotations": {CREDENTIALS_ANNOTATION: credentials.fingerprint},
-            "extraEnvVars": [{"name": "HCLOUD_ENDPOINT", "value": endpoint}] if endpoint else [],
+            "podAnnotations": credentials.annotations,
+            "extraEnvVars": variables(endpoint_variable()),
         },
         "node": {
             # It asks the metadata service which server it runs on, and that is closed to the pod network.

@@ -3,19 +3,11 @@
 import hashlib
 import os
 from dataclasses import dataclass
-from typing import Final
+from typing import Any
 
 import pulumi
 
-from oxide_components.kubernetes.helm_release import NAMESPACE
-
-from .objects import fixed_secret
-
-SECRET_NAME = "hcloud"
-"""Name of the Secret, which Hetzner's charts expect."""
-
-CREDENTIALS_ANNOTATION: Final = "oxide/credentials"
-"""Annotation of pods that read the token when they start; another token gives it another value, and they start anew."""
+from .objects import fixed_secret, id_text, named
 
 
 @dataclass(frozen=True)
@@ -23,36 +15,37 @@ class Credentials:
     """The Secret that controllers read."""
 
     secret_name: pulumi.Output[str]
-    """Its name, known once it exists. Its keys are token and network."""
+    """Its name, known once it exists."""
     fingerprint: pulumi.Output[str]
-    """Text that another token makes different, and that tells nothing of it."""
+    """Of the token."""
+
+    @property
+    def annotations(self) -> dict[str, pulumi.Output[str]]:
+        """For pods that read the token when they start: a different token restarts them."""
+        return {"oxide/credentials": self.fingerprint}
+
+    def variable(self, key: str) -> dict[str, Any]:
+        """What gives a container's variable the `token` or the `network`."""
+        return {"valueFrom": {"secretKeyRef": {"name": self.secret_name, "key": key}}}
 
 
 def hcloud_credentials(
-    name: str,
-    token: pulumi.Output[str],
-    network_id: pulumi.Input[int],
-    opts: pulumi.ResourceOptions,
+    name: str, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions
 ) -> Credentials:
-    """
-    Declare the Secret `hcloud` in kube-system.
-
-    Args:
-        token: API token with read and write permission (secret).
-    """
-    secret = fixed_secret(
-        name,
-        {"name": SECRET_NAME, "namespace": NAMESPACE},
-        {
-            "token": token,
-            "network": pulumi.Output.from_input(network_id).apply(lambda id_: str(int(id_))),
-        },
-        opts,
-    )
+    """Declare the Secret that Hetzner's charts expect, with the stack's own token."""
+    token = pulumi.Config("hcloud").get_secret("token") or os.environ.get("HCLOUD_TOKEN")
+    if not token:
+        raise pulumi.RunError(
+            "oxide:addons: the cluster's controllers need an API token, and there is none; set it with "
+            "`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
+        )
+    hidden = pulumi.Output.secret(token)
+    texts = {"token": hidden, "network": id_text(network_id)}
+    secret = fixed_secret(name, named("hcloud"), texts, opts)
     return Credentials(
         secret.metadata.apply(lambda metadata: str(metadata.name)),
         # A hash of so long a random text can be shown.
-        pulumi.Output.unsecret(token.apply(fingerprint)),
+        pulumi.Output.unsecret(hidden.apply(fingerprint)),
     )
 
 
@@ -61,6 +54,7 @@ def fingerprint(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def hetzner_endpoint() -> str | None:
-    """Address of Hetzner's API for the cluster's controllers; None for the real one."""
-    return pulumi.Config("hcloud").get("endpoint") or os.environ.get("HCLOUD_ENDPOINT")
+def endpoint_variable() -> dict[str, str]:
+    """The variable that gives controllers the address of Hetzner's API; none for the real one."""
+    endpoint = pulumi.Config("hcloud").get("endpoint") or os.environ.get("HCLOUD_ENDPOINT")
+    return {"HCLOUD_ENDPOINT": endpoint} if endpoint else {}

@@ -8,12 +8,11 @@ import pulumi_kubernetes as kubernetes
 from oxide_components.facts.naming import ETCD_BACKUP
 from oxide_components.facts.versions import TALOS_BACKUP_IMAGE
 from oxide_components.kubernetes.definitions import once_defined
-from oxide_components.kubernetes.helm_release import NAMESPACE
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import Bucket, bucket_of
 from oxide_components.talos.machine_config import ETCD_BACKUP_ROLE
 
-from .objects import CONFINED, TOLERATIONS, fixed_secret
+from .objects import CONFINED, TOLERATIONS, UNPRIVILEGED, fixed_secret, named, variables
 
 _LABELS: Final = {"app.kubernetes.io/name": ETCD_BACKUP}
 _BUCKET_SECRET: Final = f"{ETCD_BACKUP}-bucket"
@@ -24,10 +23,7 @@ _WORK_DIRECTORY: Final = "/tmp"  # noqa: S108  # inside the container
 
 
 def etcd_backup(
-    name: str,
-    config: ClusterConfig,
-    kubeconfig: pulumi.Input[str],
-    opts: pulumi.ResourceOptions,
+    name: str, config: ClusterConfig, kubeconfig: pulumi.Input[str], opts: pulumi.ResourceOptions
 ) -> list[pulumi.Resource]:
     """
     Declare the backups, if there are to be any.
@@ -37,15 +33,11 @@ def etcd_backup(
     bucket = bucket_of(config.backup.bucket, config.cluster_name)
     if not config.backup.schedule or bucket is None:
         return []
-    keys = fixed_secret(
-        f"{name}-bucket",
-        {"name": _BUCKET_SECRET, "namespace": NAMESPACE},
-        {
-            "AWS_ACCESS_KEY_ID": bucket["access_key"],
-            "AWS_SECRET_ACCESS_KEY": bucket["secret_key"],
-        },
-        opts,
-    )
+    texts = {
+        "AWS_ACCESS_KEY_ID": bucket["access_key"],
+        "AWS_SECRET_ACCESS_KEY": bucket["secret_key"],
+    }
+    keys = fixed_secret(f"{name}-bucket", named(_BUCKET_SECRET), texts, opts)
     defined = once_defined(
         f"{name}-access", "serviceaccounts.talos.dev", "Talos", kubeconfig, _TALOS_TIMEOUT
     )
@@ -53,33 +45,28 @@ def etcd_backup(
         f"{name}-access",
         api_version="talos.dev/v1alpha1",
         kind="ServiceAccount",
-        metadata={"name": ETCD_BACKUP, "namespace": NAMESPACE},
+        metadata=named(ETCD_BACKUP),
         spec={"roles": [ETCD_BACKUP_ROLE]},
         opts=pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(hooks=defined)),
     )
-    job = kubernetes.batch.v1.CronJob(
+    job = {
+        # No other job starts beside one that hangs.
+        "activeDeadlineSeconds": 3600,
+        "backoffLimit": 2,
+        "template": {"metadata": {"labels": _LABELS}, "spec": _pod(config.cluster_name, bucket)},
+    }
+    schedule = kubernetes.batch.v1.CronJob(
         name,
-        metadata={"name": ETCD_BACKUP, "namespace": NAMESPACE, "labels": _LABELS},
+        metadata=named(ETCD_BACKUP, labels=_LABELS),
         spec={
             "schedule": config.backup.schedule,
             "timeZone": "Etc/UTC",
             "concurrencyPolicy": "Forbid",
-            "jobTemplate": {
-                "metadata": {"labels": _LABELS},
-                "spec": {
-                    # No other job starts beside one that hangs.
-                    "activeDeadlineSeconds": 3600,
-                    "backoffLimit": 2,
-                    "template": {
-                        "metadata": {"labels": _LABELS},
-                        "spec": _pod(config.cluster_name, bucket),
-                    },
-                },
-            },
+            "jobTemplate": {"metadata": {"labels": _LABELS}, "spec": job},
         },
         opts=opts,
     )
-    return [keys, access, job]
+    return [keys, access, schedule]
 
 
 def _pod(cluster_name: str, bucket: Bucket) -> dict[str, Any]:
@@ -99,18 +86,17 @@ def _pod(cluster_name: str, bucket: Bucket) -> dict[str, Any]:
         "automountServiceAccountToken": False,
         "tolerations": TOLERATIONS,
         "securityContext": {
+            **UNPRIVILEGED,
             "runAsNonRoot": True,
-            "runAsUser": 65534,
             "runAsGroup": 65534,
             "fsGroup": 65534,
-            "seccompProfile": {"type": "RuntimeDefault"},
         },
         "containers": [
             {
                 "name": "backup",
                 "image": TALOS_BACKUP_IMAGE,
                 "workingDir": _WORK_DIRECTORY,
-                "env": [{"name": key, "value": value} for key, value in environment.items()],
+                "env": variables(environment),
                 "envFrom": [{"secretRef": {"name": _BUCKET_SECRET}}],
                 # `oxide diagnose` shows it.
                 "terminationMessagePolicy": "FallbackToLogsOnError",

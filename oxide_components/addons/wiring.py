@@ -1,6 +1,5 @@
 """The add-ons of a cluster: what of them comes before Cilium, what after the nodes, and what clears up behind them."""
 
-import os
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -13,8 +12,8 @@ from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.hetzner.ownership import stack_label
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
-from oxide_components.kubernetes.helm_release import NAMESPACE, helm_release
-from oxide_components.settings.charts import Chart, CsiAddon
+from oxide_components.kubernetes.helm_release import helm_release
+from oxide_components.settings.charts import Chart, CloudController, CsiAddon
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.upgrade_steps import volumes_deadline
@@ -26,7 +25,7 @@ from .cloud_nodes import CloudNodes, CloudNodesProps
 from .credentials import Credentials, hcloud_credentials
 from .destroy_guard import DestroyGuard, DestroyGuardProps
 from .etcd_backup import etcd_backup
-from .objects import fixed_secret, options_after
+from .objects import fixed_secret, id_text, named, options_after
 from .random_secrets import ENCRYPTION_SECRET, PASSPHRASE_KEY, Passphrase, PassphraseProps
 
 
@@ -42,10 +41,7 @@ def guarded_addons(config: ClusterConfig) -> list[str]:
 
 
 def cloud_cleanup(
-    config: ClusterConfig,
-    network_id: pulumi.Input[int],
-    opts: pulumi.ResourceOptions,
-    scope: Scope,
+    config: ClusterConfig, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions, scope: Scope
 ) -> pulumi.Resource:
     """
     The resource that clears up at Hetzner behind the cluster. Servers have to depend on it, and it on the subnets.
@@ -56,7 +52,7 @@ def cloud_cleanup(
         scope.name("cloud-cleanup"),
         CloudCleanupProps(
             cluster_name=config.cluster_name,
-            network_id=_text(network_id),
+            network_id=later(id_text(network_id)),
             subnets=_subnets(config),
             pod_cidr=str(config.pod_cidr),
             delete_volumes=config.delete_volumes,
@@ -71,10 +67,7 @@ class Addons:
     What runs in a cluster besides Cilium.
 
     Cilium has to find the cloud controller, without which nodes take no ordinary pod, so that is declared at once.
-
-    Args:
-        in_cluster: Options of everything inside the cluster: the provider, and what it is deleted with.
-        kubeconfig: Access to the cluster (secret).
+    `in_cluster` are the options of everything inside the cluster: the provider, and what it is deleted with.
     """
 
     credentials: Credentials | None = None
@@ -91,17 +84,11 @@ class Addons:
         self._config, self._network_id, self._scope = config, network_id, scope
         self._in_cluster, self._kubeconfig = in_cluster, kubeconfig
         self.before_cilium: list[pulumi.Resource] = []
-        if not guarded_addons(config):
-            return
-        credentials = hcloud_credentials(scope.name("hcloud"), _token(), network_id, in_cluster)
-        self.credentials = credentials
-        if controller := config.addons.cloud_controller:
-            values = cloud_controller_values(config, credentials)
-            # It comes before the CNI, which must not start before it is there: new nodes take no ordinary pod until then.
-            release = self._release(
-                "cloud-controller", controller, values, in_cluster, skip_await=True
-            )
-            self.before_cilium.append(release)
+        if guarded_addons(config):
+            self.credentials = hcloud_credentials(scope.name("hcloud"), network_id, in_cluster)
+        if (controller := config.addons.cloud_controller) and self.credentials:
+            values = cloud_controller_values(config, self.credentials)
+            self.before_cilium = [self._release("cloud-controller", controller, values, in_cluster)]
 
     def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
         """Declare what has to run before a node's config may count on it: a kubelet's certificate must find its approver."""
@@ -135,27 +122,25 @@ class Addons:
         return [*found, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
 
     def _storage(
-        self,
-        driver: CsiAddon,
-        credentials: Credentials,
-        after: Sequence[pulumi.Input[pulumi.Resource]],
+        self, driver: CsiAddon, credentials: Credentials, after: list[pulumi.Input[pulumi.Resource]]
     ) -> pulumi.Resource:
         if end := volumes_deadline(driver.version, datetime.now(UTC).date()):
             pulumi.log.warn(end)
-        before = list(after)
+        scope, opts = self._scope, self._in_cluster
         if driver.encrypted_storage_class:
-            before.append(encryption_secret(self._in_cluster, self._kubeconfig, after, self._scope))
-        values = csi_values(self._config, driver, _text(self._network_id), credentials)
-        return self._release("csi", driver, values, options_after(self._in_cluster, before))
+            # The cluster is asked for one that it has already.
+            passphrase = Passphrase(
+                scope.name("csi-passphrase"),
+                PassphraseProps(kubeconfig=later(self._kubeconfig)),
+                scope.options(depends_on=after),
+            )
+            name, texts = scope.name("csi-encryption"), {PASSPHRASE_KEY: passphrase.value}
+            after = [*after, fixed_secret(name, named(ENCRYPTION_SECRET), texts, opts)]
+        values = csi_values(self._config, driver, id_text(self._network_id), credentials)
+        return self._release("csi", driver, values, options_after(opts, after))
 
     def _release(
-        self,
-        name: str,
-        addon: Chart,
-        values: Mapping[str, Any],
-        opts: pulumi.ResourceOptions,
-        *,
-        skip_await: bool = False,
+        self, name: str, addon: Chart, values: Mapping[str, Any], opts: pulumi.ResourceOptions
     ) -> pulumi.Resource:
         """Declare an add-on's chart, the user's values merged over ours."""
         own: pulumi.Input[Mapping[str, Any]] = addon.values
@@ -171,7 +156,8 @@ class Addons:
             values=pulumi.Output.all(values, own).apply(lambda both: merge(*both)),
             kubeconfig=self._kubeconfig,
             opts=opts,
-            skip_await=skip_await,
+            # The cloud controller comes before the CNI, without which no node is ready.
+            skip_await=isinstance(addon, CloudController),
             take_ownership=bool(self._config.backup.restore_from),
         )
         return found
@@ -195,7 +181,7 @@ def destroy_guard(
         scope.name("destroy-guard"),
         DestroyGuardProps(
             cluster_name=config.cluster_name,
-            network_id=_text(network_id),
+            network_id=later(id_text(network_id)),
             subnets=_subnets(config),
             pools=[naming.CONTROL_PLANE_POOL, *(pool.name for pool in config.pools)],
             stack=stack_label(),
@@ -210,47 +196,5 @@ def destroy_guard(
     )
 
 
-def encryption_secret(
-    opts: pulumi.ResourceOptions,
-    kubeconfig: pulumi.Input[str],
-    after: Sequence[pulumi.Input[pulumi.Resource]],
-    scope: Scope,
-) -> pulumi.Resource:
-    """
-    Declare the Secret with the passphrase of encrypted volumes.
-
-    Args:
-        after: What has to be finished before the cluster is asked for a passphrase.
-    """
-    passphrase = Passphrase(
-        scope.name("csi-passphrase"),
-        PassphraseProps(kubeconfig=later(kubeconfig)),
-        scope.options(depends_on=list(after)),
-    )
-    secret: pulumi.Resource = fixed_secret(
-        scope.name("csi-encryption"),
-        {"name": ENCRYPTION_SECRET, "namespace": NAMESPACE},
-        {PASSPHRASE_KEY: passphrase.value},
-        opts,
-    )
-    return secret
-
-
-def _text(id_: pulumi.Input[int]) -> str:
-    return later(pulumi.Output.from_input(id_).apply(str))
-
-
 def _subnets(config: ClusterConfig) -> list[str]:
     return [str(config.network.control_plane_subnet), str(config.network.worker_subnet)]
-
-
-def _token() -> pulumi.Output[str]:
-    """The stack's own token (secret)."""
-    if token := pulumi.Config("hcloud").get_secret("token"):
-        return token
-    if text := os.environ.get("HCLOUD_TOKEN"):
-        return pulumi.Output.secret(text)
-    raise pulumi.RunError(
-        "oxide:addons: the cluster's controllers need an API token, and there is none; set it with "
-        "`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
-    )

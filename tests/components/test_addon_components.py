@@ -45,8 +45,7 @@ def test_another_token_has_another_fingerprint_that_tells_nothing_of_it() -> Non
     found = []
 
     def build() -> None:
-        token = pulumi.Output.secret(TOKEN)
-        found.append(hcloud_credentials("one", token, 4711, pulumi.ResourceOptions()))
+        found.append(hcloud_credentials("one", 4711, pulumi.ResourceOptions()))
 
     record(build)
     fingerprint, hidden = resolve(found[0].fingerprint)
