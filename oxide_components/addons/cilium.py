@@ -18,8 +18,10 @@ from oxide_components.settings.cluster_config import ClusterConfig
 
 from .gateway_api import GatewayApi, GatewayApiProps, digest
 from .metadata_policy import metadata_rules
-from .objects import options_after
+from .objects import named, options_after
 from .random_secrets import IpsecKey, IpsecKeyProps
+
+_POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 
 
 class CiliumReleaseArgs(TypedDict):
@@ -59,6 +61,7 @@ class CiliumRelease(pulumi.ComponentResource):
         self, name: str, args: CiliumReleaseArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
+        kubeconfig, timeout = args.get("kubeconfig"), args.get("timeout", RELEASE_TIMEOUT)
         release = helm_release(
             name,
             name="cilium",
@@ -66,9 +69,9 @@ class CiliumRelease(pulumi.ComponentResource):
             chart=args.get("chart", "cilium"),
             repository=args.get("repository"),
             values=args["values"],
-            kubeconfig=args.get("kubeconfig"),
+            kubeconfig=kubeconfig,
             opts=child_options(self, opts),
-            timeout=args.get("timeout", RELEASE_TIMEOUT),
+            timeout=timeout,
             # Revisions to go back to, failed ones among them: as many as Helm keeps by itself.
             max_history=10,
             shared_secrets=HUBBLE_SECRETS,
@@ -79,28 +82,21 @@ class CiliumRelease(pulumi.ComponentResource):
         for number, rule in enumerate(rules, start=1):
             suffix = "" if number == 1 else f"-{number}"
             policy = f"{name}-metadata-policy{suffix}"
+            hooks = None
+            if kubeconfig:
+                # The operator defines the kind once it leads: Helm does not wait for that.
+                hooks = once_defined(policy, _POLICIES, "Cilium's operator", kubeconfig, timeout)
             kubernetes.apiextensions.CustomResource(
                 policy,
                 api_version="cilium.io/v2",
                 kind="CiliumClusterwideNetworkPolicy",
                 metadata={"name": f"oxide-metadata-access{suffix}"},
                 spec=rule,
-                opts=child_options(
-                    self, opts, depends_on=[release], hooks=_once_defined(policy, args)
-                ),
+                opts=child_options(self, opts, depends_on=[release], hooks=hooks),
             )
         self.status = release.status.apply(lambda status: status.status if status else "unknown")
         self.values = pulumi.Output.from_input(args["values"])
         self.register_outputs({"status": self.status, "values": self.values})
-
-
-def _once_defined(policy: str, args: CiliumReleaseArgs) -> pulumi.ResourceHookBinding | None:
-    """Wait for the kind of policies, which the operator defines once it leads: Helm does not wait for that."""
-    if not (kubeconfig := args.get("kubeconfig")):
-        return None
-    definition = "ciliumclusterwidenetworkpolicies.cilium.io"
-    timeout = args.get("timeout", RELEASE_TIMEOUT)
-    return once_defined(policy, definition, "Cilium's operator", kubeconfig, timeout)
 
 
 def declare_cilium(
@@ -112,7 +108,31 @@ def declare_cilium(
     after: Sequence[pulumi.Resource] = (),
     scope: Scope,
 ) -> CiliumRelease:
-    """Declare Cilium, and before it what its modes need."""
+    """Declare Cilium, and before it what it reads when it starts."""
+    needs = list(after)
+    if config.cilium.gateway_api:
+        manifest = config.cilium.gateway_api_manifest
+        definitions = GatewayApiProps(
+            version=later(computed(gateway_api_of, version)),
+            manifest=manifest,
+            digest=digest(manifest),
+            kubeconfig=later(kubeconfig),
+        )
+        needs.append(GatewayApi(scope.name("gateway-api"), definitions, scope.options()))
+    if config.cilium.encryption == "ipsec":
+        key = IpsecKey(
+            scope.name("cilium-ipsec-key"),
+            IpsecKeyProps(key_id=config.cilium.ipsec_key_id),
+            # A key that does not reach the cluster in the same run would take the place of the one that is there.
+            scope.options(depends_on=[in_cluster.provider] if in_cluster.provider else None),
+        )
+        secret = kubernetes.core.v1.Secret(
+            scope.name("cilium-ipsec-keys"),
+            metadata=named(IPSEC_SECRET),
+            string_data={"keys": key.keys},
+            opts=in_cluster,
+        )
+        needs.append(secret)
     values: Any = computed(
         lambda chart: cilium_values(
             control_plane_count=config.control_planes,
@@ -127,63 +147,17 @@ def declare_cilium(
     )
     if "cilium" in config.secret_keys:
         values = pulumi.Output.secret(values)
-    return CiliumRelease(
-        scope.name("cilium"),
-        CiliumReleaseArgs(
-            version=version,
-            values=values,
-            chart=config.cilium.chart,
-            repository=config.cilium.address,
-            timeout=config.cilium.timeout,
-            kubeconfig=kubeconfig,
-            take_ownership=bool(config.backup.restore_from),
-            metadata_access=[
-                {"namespace": access.namespace, "labels": dict(access.labels)}
-                for access in config.firewall.metadata_access
-            ],
-        ),
-        options_after(
-            in_cluster, [*after, *_needs(config, version, kubeconfig, in_cluster, scope)]
-        ),
+    args = CiliumReleaseArgs(
+        version=version,
+        values=values,
+        chart=config.cilium.chart,
+        repository=config.cilium.address,
+        timeout=config.cilium.timeout,
+        kubeconfig=kubeconfig,
+        take_ownership=bool(config.backup.restore_from),
+        metadata_access=[
+            {"namespace": access.namespace, "labels": dict(access.labels)}
+            for access in config.firewall.metadata_access
+        ],
     )
-
-
-def _needs(
-    config: ClusterConfig,
-    version: pulumi.Input[str],
-    kubeconfig: pulumi.Output[str],
-    in_cluster: pulumi.ResourceOptions,
-    scope: Scope,
-) -> list[pulumi.Resource]:
-    """What Cilium reads when it starts."""
-    found: list[pulumi.Resource] = []
-    if config.cilium.gateway_api:
-        manifest = config.cilium.gateway_api_manifest
-        found.append(
-            GatewayApi(
-                scope.name("gateway-api"),
-                GatewayApiProps(
-                    version=later(computed(gateway_api_of, version)),
-                    manifest=manifest,
-                    digest=digest(manifest),
-                    kubeconfig=later(kubeconfig),
-                ),
-                scope.options(),
-            )
-        )
-    if config.cilium.encryption == "ipsec":
-        key = IpsecKey(
-            scope.name("cilium-ipsec-key"),
-            IpsecKeyProps(key_id=config.cilium.ipsec_key_id),
-            # A key that does not reach the cluster in the same run would take the place of the one that is there.
-            scope.options(depends_on=[in_cluster.provider] if in_cluster.provider else None),
-        )
-        found.append(
-            kubernetes.core.v1.Secret(
-                scope.name("cilium-ipsec-keys"),
-                metadata={"name": IPSEC_SECRET, "namespace": "kube-system"},
-                string_data={"keys": key.keys},
-                opts=in_cluster,
-            )
-        )
-    return found
+    return CiliumRelease(scope.name("cilium"), args, options_after(in_cluster, needs))

@@ -3,7 +3,6 @@
 import hashlib
 import http
 import os
-import re
 import tempfile
 import urllib.request
 from collections.abc import Iterable, Mapping
@@ -18,8 +17,8 @@ from oxide_components.engine.progress import log_info, log_progress, log_warning
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.facts.versions import Version, parse
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.facts.versions import parse
+from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.definitions import DEFINITIONS, missing_reason
 
 _VERSION: Final = "gateway.networking.k8s.io/bundle-version"
@@ -84,12 +83,10 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
 
     def check(self, olds: GatewayApiProps | None, news: GatewayApiProps) -> Iterable[str]:
         """Have the files before a preview ends: later, nodes may have gone already."""
-        if is_known(news.version) and (olds is None or self.diff(olds, news)):
-            try:
-                definitions(news.version, news.manifest, news.urn)
-            except OxideError as error:
-                return [str(error)]
-        return []
+        if not is_known(news.version) or (olds and not self.diff(olds, news)):
+            return []
+        reason = unavailable_reason(news.version, news.manifest or _OFFICIAL, news.urn)
+        return [reason] if reason else []
 
     def diff(self, olds: GatewayApiProps, news: GatewayApiProps) -> bool:
         """Another version or another file."""
@@ -102,17 +99,12 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
             for definition in definitions(props.version, props.manifest, urn)
             if _apply_one(api, definition, urn)
         ]
+
+        def first_missing() -> str | None:
+            return next(filter(None, (missing_reason(api, name) for name in applied)), None)
+
         # The API server needs less than a second to serve each.
-        wait_until(
-            "the Gateway API",
-            urn,
-            120,
-            lambda: next(
-                (reason for name in applied if (reason := missing_reason(api, name))), None
-            ),
-            interval=0.5,
-            silence=(ApiUnavailableError,),
-        )
+        wait_until("the Gateway API", urn, 120, first_missing, interval=0.5)
         log_info(urn, f"Gateway API {props.version}: {len(applied)} definitions")
         return props
 
@@ -129,12 +121,7 @@ def digest(manifest: str | None) -> str | None:
 
 
 def definitions(version: str, manifest: str | None, urn: str | None) -> list[dict[str, Any]]:
-    """
-    The definitions themselves, from where `GatewayApiProps` says.
-
-    Raises:
-        OxideError: A file cannot be had, or is not the one that was pinned.
-    """
+    """The definitions themselves, from where `GatewayApiProps` says. A file that is missing, or not the pinned one, is an OxideError."""
     if manifest is None:
         texts = [
             _download(_SOURCE.format(version, *path.split("/")), checksum, urn)
@@ -213,13 +200,9 @@ def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | Non
 
 
 def _kept_reason(present: Mapping[str, str], wanted: Mapping[str, str]) -> str:
-    here, there = _version(present), _version(wanted)
+    here, there = (parse(one.get(_VERSION, "").removeprefix("v")) for one in (present, wanted))
     if here is not None and there is not None and here.numbers > there.numbers:
         return f"the cluster has it in version {present[_VERSION]}, and {wanted[_VERSION]} is older"
     if present.get(_CHANNEL) == "experimental" and wanted.get(_CHANNEL) == "standard":
         return "the cluster has it from the experimental channel, which knows more fields"
     return ""
-
-
-def _version(annotations: Mapping[str, str]) -> Version | None:
-    return parse(re.sub("^v", "", annotations.get(_VERSION, "")))

@@ -22,8 +22,7 @@ class _Users(NamedTuple):
     """What in the cluster lives on an add-on."""
 
     kind: str
-    path: str
-    """List of all objects of that kind."""
+    """One of the core API group."""
     are: Callable[[Mapping[str, Any]], bool]
     """Whether an object of this spec is one."""
     refusal: str
@@ -35,7 +34,6 @@ _FREE_VOLUMES = "Delete their claims (kubectl get pvc -A) and wait until the vol
 _USERS = {
     CLOUD_CONTROLLER: _Users(
         "Service",
-        "/api/v1/services",
         # One with a class of its own has another keeper.
         lambda spec: spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass"),
         "{count} of type LoadBalancer would keep load balancers that no controller manages and you pay for ({names}). "
@@ -43,13 +41,11 @@ _USERS = {
     ),
     CSI: _Users(
         "PersistentVolume",
-        "/api/v1/persistentvolumes",
         lambda spec: (spec.get("csi") or {}).get("driver") == CSI_DRIVER,
         f"{{count}} of {CSI_DRIVER} could be neither mounted nor deleted any more ({{names}}). {_FREE_VOLUMES}",
     ),
     ENCRYPTION: _Users(
         "PersistentVolume",
-        "/api/v1/persistentvolumes",
         lambda spec: spec.get("storageClassName") == ENCRYPTED_VOLUMES,
         f"the passphrase would go with it, and {{count}} of {ENCRYPTED_VOLUMES} could never be opened again ({{names}}). "
         f"{_FREE_VOLUMES}",
@@ -66,8 +62,9 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
     refusals = []
     for name in gone:
         users = _USERS[name]
+        path = f"/api/v1/{users.kind.lower()}s"
         try:
-            found = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT).items(users.path)
+            found = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT).items(path)
         except OxideError as error:
             refusals.append(
                 f"oxide:addons.{name} cannot be switched off: whether anything needs it cannot be found out, the cluster does "
@@ -77,8 +74,7 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
         if names := [_name(one["metadata"]) for one in found if users.are(one["spec"])]:
             count = f"{len(names)} {users.kind}{'s' if len(names) > 1 else ''}"
             more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
-            shown = ", ".join(names[:_NAMED]) + more
-            reason = users.refusal.format(count=count, names=shown)
+            reason = users.refusal.format(count=count, names=", ".join(names[:_NAMED]) + more)
             refusals.append(f"oxide:addons.{name} cannot be switched off: {reason}")
     return refusals
 

@@ -179,10 +179,8 @@ class KubernetesApi:
 
     def last_report(self, name: str) -> str | None:
         """When the node's kubelet has last renewed its lease, as the lease says it; None where it has none."""
-        leases = self.items(
-            "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-            f"?fieldSelector=metadata.name%3D{name}"
-        )
+        path = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+        leases = self.items(f"{path}?fieldSelector=metadata.name%3D{name}")
         return leases[0]["spec"].get("renewTime") if leases else None
 
     def set_unschedulable(self, name: str, unschedulable: bool) -> bool:

@@ -18,34 +18,25 @@ _INTERVAL: Final = 1.0
 
 def missing_reason(api: KubernetesApi, definition: str) -> str | None:
     """None once the API server serves the kind, else why not."""
-    found = api.call("GET", f"{DEFINITIONS}/{definition}") or {}
+    try:
+        found = api.call("GET", f"{DEFINITIONS}/{definition}") or {}
+    except ApiUnavailableError as error:
+        return str(error)
     conditions = (found.get("status") or {}).get("conditions") or []
     served = any(one["type"] == "Established" and one["status"] == "True" for one in conditions)
     return None if served else f"{definition} is not established"
 
 
 def once_defined(
-    logical_name: str,
-    definition: str,
-    source: str,
-    kubeconfig: pulumi.Input[str],
-    timeout: float,
+    logical_name: str, definition: str, source: str, kubeconfig: pulumi.Input[str], timeout: float
 ) -> pulumi.ResourceHookBinding:
-    """
-    Hooks of an object whose kind a program in the cluster defines: it is created as soon as the cluster knows the kind.
-
-    Args:
-        logical_name: Of the object.
-        definition: Name of the CustomResourceDefinition.
-        source: Which program defines it.
-        timeout: Seconds that it may take.
-    """
+    """Hooks with which an object is created as soon as `source`, a program in the cluster, has defined its kind."""
 
     async def wait(_args: pulumi.ResourceHookArgs) -> None:
         api = KubernetesApi(str(await pulumi.Output.from_input(kubeconfig).future()))
         end = time.monotonic() + timeout
         told = None
-        while reason := await asyncio.to_thread(_why_not, api, definition):
+        while reason := await asyncio.to_thread(missing_reason, api, definition):
             if is_interrupted():
                 raise OxideError(f"interrupted while waiting for {source}: {reason}")
             if time.monotonic() >= end:
@@ -61,10 +52,3 @@ def once_defined(
 
     hook = pulumi.ResourceHook(f"{logical_name}-once-defined", wait)
     return pulumi.ResourceHookBinding(before_create=[hook])
-
-
-def _why_not(api: KubernetesApi, definition: str) -> str | None:
-    try:
-        return missing_reason(api, definition)
-    except ApiUnavailableError as error:
-        return str(error)
