@@ -189,10 +189,7 @@ def _pod(
             {"name": "HCLOUD_TOKEN", **credentials.variable("token")},
             {"name": "HCLOUD_NETWORK", **credentials.variable("network")},
         ],
-        "resources": {
-            "requests": {"cpu": "50m", "memory": "128Mi"},
-            "limits": {"memory": "600Mi"},
-        },
+        "resources": {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "600Mi"}},
         "securityContext": {**objects.CONFINED, "runAsNonRoot": True},
         "volumeMounts": [{"name": "config", "mountPath": "/config", "readOnly": True}],
     }

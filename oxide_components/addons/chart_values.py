@@ -67,13 +67,12 @@ def csi_values(
     replicas = min(2, config.control_planes)
     classes = [_storage_class(VOLUMES, driver)]
     if driver.encrypted_storage_class:
-        encrypted = _storage_class(ENCRYPTED_VOLUMES, driver)
         # The driver opens the volume while it publishes it.
-        encrypted["extraParameters"] = {
+        secret = {
             "csi.storage.k8s.io/node-publish-secret-name": ENCRYPTION_SECRET,
             "csi.storage.k8s.io/node-publish-secret-namespace": "kube-system",
         }
-        classes.append(encrypted)
+        classes.append({**_storage_class(ENCRYPTED_VOLUMES, driver), "extraParameters": secret})
     return {
         "controller": {
             **ON_CONTROL_PLANES,

@@ -47,16 +47,14 @@ class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
         for name in props.nodes:
             node = api.node(name)
             # The resource Node reports a missing node.
-            if node is None or _waiting(node) is None:
+            if node is None or (node.provider_id and not _tainted(node)):
                 continue
             if not _tainted(node):
                 log_info(props.urn, f"{name}: the cloud controller gets to know its server")
                 mark = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
                 # A change that was made meanwhile is not overwritten.
-                version = {"resourceVersion": node.version}
-                api.patch_node(
-                    name, {"metadata": version, "spec": {"taints": [*node.taints, mark]}}
-                )
+                version, spec = {"resourceVersion": node.version}, {"taints": [*node.taints, mark]}
+                api.patch_node(name, {"metadata": version, "spec": spec})
             wait_until(
                 f"node {name} to be initialised by the cloud controller "
                 "(kubectl -n kube-system logs deployment/hcloud-cloud-controller-manager)",
@@ -73,11 +71,8 @@ class CloudNodes(Resource[CloudNodesProps], life_cycle=CloudNodesLifeCycle):
 
 
 def _reason(api: KubernetesApi, name: str) -> str | None:
-    node = api.node(name)
-    return None if node is None else _waiting(node)
-
-
-def _waiting(node: KubeNode) -> str | None:
+    if (node := api.node(name)) is None:
+        return None
     if _tainted(node):
         return f"it carries the taint {UNINITIALISED}"
     return None if node.provider_id else "it has no provider id"

@@ -80,6 +80,20 @@ def _pod(cluster_name: str, bucket: Bucket) -> dict[str, Any]:
         "S3_PREFIX": bucket["prefix"],
         "AGE_RECIPIENT_PUBLIC_KEY": bucket["age_public_key"],
     }
+    container = {
+        "name": "backup",
+        "image": TALOS_BACKUP_IMAGE,
+        "workingDir": _WORK_DIRECTORY,
+        "env": variables(environment),
+        "envFrom": [{"secretRef": {"name": _BUCKET_SECRET}}],
+        # `oxide diagnose` shows it.
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        "securityContext": CONFINED,
+        "volumeMounts": [
+            {"name": "talos", "mountPath": _TALOS_MOUNT, "readOnly": True},
+            {"name": "work", "mountPath": _WORK_DIRECTORY},
+        ],
+    }
     return {
         # A pod that failed stays, and says why.
         "restartPolicy": "Never",
@@ -91,22 +105,7 @@ def _pod(cluster_name: str, bucket: Bucket) -> dict[str, Any]:
             "runAsGroup": 65534,
             "fsGroup": 65534,
         },
-        "containers": [
-            {
-                "name": "backup",
-                "image": TALOS_BACKUP_IMAGE,
-                "workingDir": _WORK_DIRECTORY,
-                "env": variables(environment),
-                "envFrom": [{"secretRef": {"name": _BUCKET_SECRET}}],
-                # `oxide diagnose` shows it.
-                "terminationMessagePolicy": "FallbackToLogsOnError",
-                "securityContext": CONFINED,
-                "volumeMounts": [
-                    {"name": "talos", "mountPath": _TALOS_MOUNT, "readOnly": True},
-                    {"name": "work", "mountPath": _WORK_DIRECTORY},
-                ],
-            }
-        ],
+        "containers": [container],
         "volumes": [
             # Talos makes it for its ServiceAccount of this name.
             {"name": "talos", "secret": {"secretName": ETCD_BACKUP}},

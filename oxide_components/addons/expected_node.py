@@ -49,18 +49,11 @@ class ExpectedNode:
 def expected_node(
     config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str
 ) -> dict[str, Any]:
-    """
-    What a new node of a pool will be like, as `ExpectedNode` is written.
-
-    Raises:
-        OxideError: The machine config is none.
-    """
+    """What a new node of a pool will be like, as `ExpectedNode` is written."""
+    taints = taints_of(machine_config)
     return {
         "labels": _labels(config, pool, machine_config),
-        "taints": [
-            {"key": key, "value": value, "effect": effect}
-            for key, value, effect in taints_of(machine_config)
-        ],
+        "taints": [{"key": key, "value": value, "effect": effect} for key, value, effect in taints],
     }
 
 
@@ -82,12 +75,12 @@ def _labels(config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str) 
         # By Talos. Only a node knows the versions of its extensions.
         **{f"extensions.talos.dev/{one.rpartition('/')[2]}": "" for one in config.talos.extensions},
     }
-    if _has_zone(config):
+    controller = config.addons.cloud_controller
+    switch = find(controller.values, _NO_ZONE) if controller else None
+    if switch is None or as_text(switch[1]) != "false":
         zone = _DATACENTERS.get(pool.location, pool.location)
-        found |= {
-            "topology.kubernetes.io/zone": zone,
-            "failure-domain.beta.kubernetes.io/zone": zone,
-        }
+        found["topology.kubernetes.io/zone"] = zone
+        found["failure-domain.beta.kubernetes.io/zone"] = zone
     machine = documents_by_name(machine_config).get("", {})
     given = value_at(machine, "machine.nodeLabels")
     found |= given if isinstance(given, Mapping) else {}
@@ -96,9 +89,3 @@ def _labels(config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str) 
         key, _, value = entry.partition("=")
         found[key] = value
     return {key: str(value) for key, value in found.items()}
-
-
-def _has_zone(config: ClusterConfig) -> bool:
-    controller = config.addons.cloud_controller
-    given: Any = find(controller.values, _NO_ZONE) if controller else None
-    return given is None or as_text(given[1]) != "false"

@@ -1,7 +1,5 @@
 """What keeps pods from Hetzner's metadata service."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import Any, Final
@@ -55,18 +53,9 @@ def protected_selectors(exceptions: Sequence[Mapping[str, Any]]) -> list[Literal
 
 
 def _selector(excluded: Literals) -> dict[str, Any]:
-    keys = sorted({key for key, _ in excluded})
-    return {
-        "matchExpressions": [
-            # Only pods have a namespace; Cilium's own endpoints, such as the Gateway's Envoy, have none.
-            {"key": _NAMESPACE_KEY, "operator": "Exists"},
-            *(
-                {
-                    "key": key,
-                    "operator": "NotIn",
-                    "values": sorted(value for name, value in excluded if name == key),
-                }
-                for key in keys
-            ),
-        ]
-    }
+    # Only pods have a namespace; Cilium's own endpoints, such as the Gateway's Envoy, have none.
+    expressions: list[dict[str, Any]] = [{"key": _NAMESPACE_KEY, "operator": "Exists"}]
+    for key in sorted({key for key, _ in excluded}):
+        values = sorted(value for name, value in excluded if name == key)
+        expressions.append({"key": key, "operator": "NotIn", "values": values})
+    return {"matchExpressions": expressions}

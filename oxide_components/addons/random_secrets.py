@@ -19,6 +19,10 @@ ENCRYPTION_SECRET: Final = "hcloud-csi-encryption"
 PASSPHRASE_KEY: Final = "encryption-passphrase"
 """Key in that secret, as the driver reads it (docs/kubernetes/guides/encrypted-volumes.md of hetznercloud/csi-driver)."""
 
+_LOOK_UP = (
+    f"/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name%3D{ENCRYPTION_SECRET}"
+)
+
 
 @record
 class PassphraseProps(Properties):
@@ -34,9 +38,17 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
 
     def create(self, props: PassphraseProps) -> PassphraseProps:
         """Take over the passphrase of the cluster, which a snapshot of etcd brings into a new stack; draw one where it has none."""
-        found = _passphrase_of(props.kubeconfig or "")
+        try:
+            found = KubernetesApi(props.kubeconfig or "").items(_LOOK_UP)
+        except ApiUnavailableError as error:
+            raise OxideError(
+                f"whether the cluster has a passphrase of encrypted volumes cannot be found out: {error}. Another one could not open "
+                "them, so none is drawn: repair the cluster, then run `pulumi up` again"
+            ) from None
+        data = (found[0].get("data") or {}) if found else {}
+        present = base64.b64decode(data.get(PASSPHRASE_KEY, "")).decode()
         # As many random bytes as an AES-256 key has.
-        return replace(props, kubeconfig=None, value=found or secrets.token_urlsafe(32))
+        return replace(props, kubeconfig=None, value=present or secrets.token_urlsafe(32))
 
     def update(self, olds: PassphraseProps, _news: PassphraseProps) -> PassphraseProps:
         """Keep it."""
@@ -51,29 +63,8 @@ class Passphrase(
     value: pulumi.Output[str]
 
 
-def _passphrase_of(kubeconfig: str) -> str | None:
-    """The passphrase that the cluster's Secret holds; None where it holds none."""
-    path = (
-        f"/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name%3D{ENCRYPTION_SECRET}"
-    )
-    try:
-        found = KubernetesApi(kubeconfig).items(path)
-    except ApiUnavailableError as error:
-        raise OxideError(
-            f"whether the cluster has a passphrase of encrypted volumes cannot be found out: {error}. Another one could not open "
-            "them, so none is drawn: repair the cluster, then run `pulumi up` again"
-        ) from None
-    data = (found[0].get("data") or {}) if found else {}
-    return base64.b64decode(data.get(PASSPHRASE_KEY, "")).decode() or None
-
-
 def key_text(key_id: int) -> str:
-    """
-    A new key as Cilium reads it.
-
-    Args:
-        key_id: Number of the key, 1 to 15. The plus sign gives each pair of nodes a key of its own, derived from this one.
-    """
+    """A new key as Cilium reads it. The plus sign gives each pair of nodes a key of its own, derived from this one."""
     # AES-128-GCM for ESP (RFC 4106): 16 bytes of key and 4 of salt, and an integrity tag of 128 bits.
     return f"{key_id}+ rfc4106(gcm(aes)) {secrets.token_hex(20)} 128"
 
@@ -103,4 +94,3 @@ class IpsecKey(Resource[IpsecKeyProps], life_cycle=IpsecKeyLifeCycle, secret_out
     """One key."""
 
     keys: pulumi.Output[str]
-    """The key as Cilium reads it (secret)."""

@@ -128,7 +128,7 @@ class Addons:
             pulumi.log.warn(end)
         scope, opts = self._scope, self._in_cluster
         if driver.encrypted_storage_class:
-            # The cluster is asked for one that it has already.
+            # It waits for the nodes, because it asks the cluster for an existing passphrase.
             passphrase = Passphrase(
                 scope.name("csi-passphrase"),
                 PassphraseProps(kubeconfig=later(self._kubeconfig)),
