@@ -12,7 +12,7 @@ from itertools import pairwise
 from os import PathLike
 from typing import Annotated, Any, Final, NamedTuple, cast, get_args, get_origin, get_type_hints
 
-from oxide_components.errors import ConfigError
+from oxide_components.errors import ConfigError, OxideError
 
 
 class Between(NamedTuple):
@@ -30,14 +30,14 @@ class Form(NamedTuple):
     reason: str = ""
     """What a message says about one that is none."""
     fix: str = ""
-    mend: Callable[[str], str | None] | None = None
+    suggest: Callable[[str], str | None] | None = None
     """Gives the value that is most likely meant by one that is none, so that a message has the whole command; None for none."""
 
 
 SECRET: Final = "secret"
 """Note of a setting that a stack may store encrypted; all others appear in names, plans and messages."""
 
-NEVER_SHOWN: Final = "hush"
+NEVER_SHOWN: Final = "never shown"
 """Note of a value that no message shows, however the stack stores it."""
 
 ANY_TEXT: Final = "any text"
@@ -46,19 +46,19 @@ ANY_TEXT: Final = "any text"
 PATH: Final = "path"
 """Note of a text that is a path, which means what a shell makes of it."""
 
-ANY_TYPE: Final = "whatever"
+ANY_TYPE: Final = "any type"
 """Note of a value that `Form` reads whatever its type is."""
 
 NUMBER: Final = "number"
 """Note of a text in whose place a number may stand, because it loses nothing as one or is checked later."""
 
-UNIQUE: Final = "once"
+UNIQUE: Final = "unique"
 """Note of entries that mean the same when they are listed twice."""
 
 MAY_BE_EMPTY: Final = "may be empty"
 """Note of a text with a default, where emptiness means something else."""
 
-BOOL_OR_MAPPING: Final = "switch"
+BOOL_OR_MAPPING: Final = "bool or mapping"
 """Note of a mapping in whose place true and false may stand."""
 
 
@@ -85,13 +85,32 @@ class Setting(NamedTuple):
         return "object" if is_dataclass(plain) else kinds.get(plain, "string")
 
     @property
+    def entry(self) -> "Setting":
+        """An entry of its list or its mapping, which has neither a name nor a default."""
+        return Setting(
+            "", "", *plain(get_args(self.type)[0 if self.kind == "array" else 1]), MISSING
+        )
+
+    @property
+    def is_never_shown(self) -> bool:
+        """Whether it, or one of its own keys, is what no message shows."""
+        keys = settings_of(self.type) if self.kind == "object" and not get_args(self.type) else ()
+        return any(NEVER_SHOWN in one.notes for one in (self, *keys))
+
+    @property
+    def choices(self) -> str:
+        """The fix for a number or a choice."""
+        if self.type is int:
+            return f"use {self.bounds.least} to {self.bounds.most}"
+        *first, last = get_args(self.type)
+        return f"use {', '.join(first)} or {last}"
+
+    @property
     def form(self) -> Form | None:
-        """What reads its text, where that has a form of its own."""
         return next((note for note in self.notes if isinstance(note, Form)), None)
 
     @property
     def bounds(self) -> Between:
-        """Least and most of its number."""
         return next((note for note in self.notes if isinstance(note, Between)), Between(0, 2**63))
 
 
@@ -108,11 +127,6 @@ def settings_of(kind: type[Any]) -> tuple[Setting, ...]:
         )
         for one in fields(kind)
     )
-
-
-def entry_of(hint: Any) -> Setting:
-    """An entry of a list or a mapping, which has neither a name nor a default."""
-    return Setting("", "", *plain(hint), MISSING)
 
 
 def plain(hint: Any) -> tuple[Any, bool, tuple[Any, ...]]:
@@ -143,23 +157,20 @@ def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
     for name, value in args.items():
         try:
             found[key_of(name)] = json.loads(json.dumps(value, default=_written))
-        except TypeError as error:
-            reason = f"a value of type {error}, which no setting takes"
-            if str(error) == "Output":
-                reason = "an output, and settings have to be known before resources are made"
-            elif " " in str(error):
-                # What Python's JSON says of a mapping.
-                reason = "a mapping with a key that is no text"
-            raise ConfigError([f"{title}:{name}: holds {reason}; give a plain value"]) from None
+            continue
+        except OxideError as error:
+            reason = str(error)
+        except TypeError:
+            reason = "a mapping with a key that is no text"
         except (ValueError, RecursionError):
             reason = "a value that contains itself, or is too long"
-            raise ConfigError([f"{title}:{name}: holds {reason}; give a plain value"]) from None
+        raise ConfigError([f"{title}:{name}: holds {reason}; give a plain value"])
     # None is what many programs have where nothing is set.
     return {key: value for key, value in found.items() if value is not None}
 
 
 def _written(value: Any) -> Any:
-    """What JSON has for an object. Raises TypeError with the name of what stands for no value."""
+    """What JSON has for an object. Raises OxideError for what stands for no value."""
     if is_dataclass(value):
         return {name: inner for name, inner in vars(value).items() if inner is not None}
     if isinstance(value, Mapping):
@@ -169,7 +180,9 @@ def _written(value: Any) -> Any:
         return sorted(value, key=str)
     if isinstance(value, PathLike) or type(value).__module__ == "ipaddress":
         return str(value)
-    raise TypeError(type(value).__name__)
+    if (name := type(value).__name__) == "Output":
+        raise OxideError("an output, and settings have to be known before resources are made")
+    raise OxideError(f"a value of type {name}, which no setting takes")
 
 
 def without_pages(meaning: str) -> str:

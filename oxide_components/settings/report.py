@@ -16,24 +16,23 @@ _NOTHING: Final = frozenset({"", '""', "null"})
 class Report:
     """Problems, in the order in which they were found."""
 
-    secret_keys: frozenset[str]
-    """Keys whose values the stack stores encrypted."""
-    from_stack: bool
-    """Whether a stack holds the values, and no program."""
     written: Mapping[str, Any] = {}
     """Values of the stack by their keys."""
     texts: Collection[str] = ()
     """Keys of structures that the stack's file has as one text."""
 
     def __init__(self, secret_keys: Collection[str] = (), *, from_stack: bool = True) -> None:
+        """`secret_keys` are stored encrypted. `from_stack` is false where a program has the values."""
         self.secret_keys, self.from_stack = frozenset(secret_keys), from_stack
         # What concerns control planes and workers may be found for each.
         self._found: dict[Problem, None] = {}
 
+    def is_secret(self, path: str) -> bool:
+        return re.split(r"[.\[ ]", path, maxsplit=1)[0] in self.secret_keys
+
     def add(self, problem: Problem) -> None:
         """Remember a problem, without a secret value, and without a command that Pulumi would refuse."""
-        key = re.split(r"[.\[ ]", problem.setting, maxsplit=1)[0]
-        is_hidden = key in self.secret_keys and problem.value not in _NOTHING
+        is_hidden = self.is_secret(problem.setting) and problem.value not in _NOTHING
         remove = self.obstacle(problem.correction[0]) if problem.correction else ""
         shown = replace(
             problem,
@@ -44,17 +43,11 @@ class Report:
         self._found[shown] = None
 
     def add_all(self, problems: Iterable[Problem]) -> None:
-        """The same for many."""
         for problem in problems:
             self.add(problem)
 
     def problems(self, *, may_exist: bool) -> tuple[list[Problem], list[Problem]]:
-        """
-        What is refused, and what is only warned of.
-
-        Args:
-            may_exist: Whether the cluster may exist already, and with settings that a new one does not get any more.
-        """
+        """What is refused, and what is only warned of. A cluster that may exist may have settings that a new one no longer gets."""
         allowed = {WARNING, ONLY_NEW} if may_exist else {WARNING}
         refused = [one for one in self._found if one.level not in allowed]
         return refused, [one for one in self._found if one.level in allowed]
