@@ -4,13 +4,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Annotated
 
-from oxide_components.facts import hetzner_limits, spellings
-from oxide_components.facts.firewall_rules import Direction, Protocol, Rule, normalise
+from oxide_components.facts import hetzner_limits
+from oxide_components.facts.firewall_rules import Protocol, Rule, normalise
 from oxide_components.facts.spellings import EVERY_PORT, MAX_PORT
 
 from . import kinds
-from .declaration import Between, Form
-from .kinds import Role
+from .declaration import Between
 from .unread import Part, UnreadError
 
 
@@ -102,9 +101,9 @@ class ExtraRule(Part):
     """Required for direction `in`. Ranges, IPv4 or IPv6, that are let in."""
     destination_cidrs: tuple[kinds.Range, ...] | None = None
     """Required for direction `out`. Ranges that may be reached."""
-    direction: Annotated[Direction, Form(spellings.direction)] = "in"
+    direction: kinds.RuleDirection = "in"
     """`in` or `out`. The first outbound rule of a firewall drops all other outbound traffic; there is a warning."""
-    role: Role = "all"
+    role: kinds.Role = "all"
     """Nodes that it is for: `controlPlane`, `worker` or `all`."""
     description: str = ""
     """Shown beside the rule, up to 255 characters."""
@@ -128,7 +127,7 @@ class ExtraRule(Part):
         first, _, last = port.partition("-")
         return range(int(first), int(last or first) + 1) if first else range(0)
 
-    def is_for(self, role: Role) -> bool:
+    def is_for(self, role: kinds.Role) -> bool:
         return self.role in (role, "all")
 
 
