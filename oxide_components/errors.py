@@ -1,6 +1,4 @@
-"""Errors that Oxide shows to people: what is wrong, why, and the way out."""
-
-from __future__ import annotations
+"""Errors that Oxide shows to people: what is wrong, why, and the fix."""
 
 import json
 import re
@@ -8,7 +6,7 @@ import shlex
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, Self
 
 import yaml
 
@@ -23,7 +21,6 @@ _HUMP = re.compile(r"(?<=[a-z0-9])([A-Z])")
 _OWN_NAMES = re.compile(r"^.*?(?= |\.(?:labels|annotations|values)\b|$)")
 """What of a path Oxide has named. The rest are names of the user's, of Talos or of a chart."""
 
-_DIFF = "diff:"
 _UNKNOWN_KEYS = re.compile(r"(?<=unknown keys found) during decoding:")
 _QUOTED_VALUE = re.compile(r"(!!\w+) `[^`]*`")
 
@@ -46,7 +43,7 @@ class ConfigError(OxideError):
     """
 
     problems: tuple[str, ...]
-    """One line per problem: setting, value, reason and way out."""
+    """One line per problem: setting, value, reason and fix."""
 
     def __init__(self, problems: Iterable[str]) -> None:
         self.problems = tuple(problems)
@@ -86,7 +83,7 @@ class Problem:
     remove: str = ""
     """Setting to remove first, because Pulumi sets nothing below a single value."""
 
-    def as_argument(self, *, in_python: bool = True) -> Problem:
+    def as_argument(self, *, in_python: bool = True) -> Self:
         """The same about the argument of a program, which no command sets."""
         name = _OWN_NAMES.sub(lambda own: _HUMP.sub(r"_\1", own[0]).lower(), self.setting)
         return replace(self, setting=name if in_python else self.setting, correction=None)
@@ -95,9 +92,8 @@ class Problem:
         """The line that is shown, under the project's configuration namespace."""
         first = f"{remove_command(self.remove)}, then " if self.remove else ""
         command = f": {first}{set_command(*self.correction)}" if self.correction else ""
-        return _one_line(
-            f"{namespace}:{self.setting}: {self.value} {self.reason}; {self.fix}{command}"
-        )
+        line = f"{namespace}:{self.setting}: {self.value} {self.reason}; {self.fix}{command}"
+        return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line)
 
 
 def inside(path: str, key: str) -> str:
@@ -139,25 +135,15 @@ def show(value: object) -> str:
     return text if len(text) <= _SHOWN_LENGTH else text[: _SHOWN_LENGTH - 3] + "..."
 
 
-def _one_line(text: str) -> str:
-    return "".join(
-        char if char.isprintable() else char.encode("unicode_escape").decode() for char in text
-    )
-
-
 def without_values(text: str) -> str:
     """What Talos says of a machine config, in one line: the keys that it names, and no value, which may be a secret."""
-    said, *quoted = _UNKNOWN_KEYS.split(text.partition(_DIFF)[0], maxsplit=1)
+    said, *quoted = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)
     line = _QUOTED_VALUE.sub(rf"\1 {SECRET_TEXT}", " ".join(said.split()))
-    keys = sorted(set(_paths_in(quoted[0]))) if quoted else []
-    return f"{line}: {', '.join(keys)}" if keys else line
-
-
-def _paths_in(quoted: str) -> Iterator[str]:
     # Where other text follows the config, its beginning cannot be found.
     with suppress(yaml.YAMLError):
-        if isinstance(found := yaml.safe_load(quoted), dict):
-            yield from _paths(found, ())
+        if quoted and isinstance(config := yaml.safe_load(quoted[0]), dict) and config:
+            return f"{line}: {', '.join(sorted(set(_paths(config, ()))))}"
+    return line
 
 
 def _paths(value: Any, above: tuple[str, ...]) -> Iterator[str]:
@@ -167,17 +153,12 @@ def _paths(value: Any, above: tuple[str, ...]) -> Iterator[str]:
     elif isinstance(value, list) and any(isinstance(entry, dict) for entry in value):
         for entry in value:
             yield from _paths(entry, above)
-    elif above:
+    else:
         yield ".".join(above)
 
 
 def refuse(title: str, problems: Iterable[Problem]) -> None:
-    """
-    End here if something is wrong with the arguments of a component. Warnings do not count.
-
-    Raises:
-        ConfigError: With one line per problem.
-    """
+    """Raise ConfigError if something is wrong with the arguments of a component. Warnings do not count."""
     lines = [one.as_argument().text(title) for one in problems if one.level != WARNING]
     if lines:
         raise ConfigError(dict.fromkeys(lines))

@@ -24,7 +24,7 @@ TIMEOUT = 10.0
 
 @dataclass(frozen=True, kw_only=True)
 class ExistingNetwork:
-    """The network that a cluster is to live in."""
+    """The network that a cluster is to use."""
 
     range: IPv4Network
     subnets: Mapping[IPv4Network, str]
@@ -100,6 +100,7 @@ def _look(client: Client, settings: Settings) -> Catalogue:
     offers = [(one.name, offer) for one in server_types for offer in one.locations or ()]
     nodes = {node_name(one.name, one.labels): one for one in servers}
     image = _existing(client.images, known(lambda: settings.talos.image_id, None))
+    network = _existing(client.networks, known(lambda: settings.network.id, None))
     # Only the price list names the currency, and Hetzner's client has no call for that.
     has_new = own - nodes.keys()
     pricing = client.request(method="GET", url="/pricing")["pricing"] if has_new else {}
@@ -125,9 +126,7 @@ def _look(client: Client, settings: Settings) -> Catalogue:
         without_ipv6={
             name for name, one in nodes.items() if not (one.public_net and one.public_net.ipv6)
         },
-        network=_network(
-            client, known(lambda: settings.network.id, None), cluster, begun=bool(servers)
-        ),
+        network=network and _network(client, network, cluster, begun=bool(servers)),
         image=image and ExistingImage(status=image.status, architecture=image.architecture),
     )
 
@@ -142,13 +141,8 @@ def _existing(kind: Any, number: int | None) -> Any:
         raise
 
 
-def _network(
-    client: Client, number: int | None, cluster: str, *, begun: bool
-) -> ExistingNetwork | None:
-    """The network that the stack names; `begun` tells whether the cluster has servers."""
-    network = _existing(client.networks, number)
-    if network is None:
-        return None
+def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> ExistingNetwork:
+    """What is in the network that the stack names; `begun` tells whether the cluster has servers."""
     routes = {
         IPv4Network(route.destination, strict=False): IPv4Address(route.gateway)
         for route in network.routes or ()

@@ -1,9 +1,10 @@
 """Checks of a stack against what Hetzner offers and what exists there."""
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import partial
 from ipaddress import IPv4Network
 from math import inf, isnan, nan
 from string import digits
@@ -63,7 +64,7 @@ def _ipv6_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem
 
 
 def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
-    path, server_type, location = group.type_path, group.pool.server_type, group.pool.location
+    server_type, location = group.pool.server_type, group.pool.location
     now, offers = datetime.now(UTC), catalogue.server_types.get(server_type, {})
     end, known = offers.get(location), location in catalogue.locations
     free = {
@@ -71,14 +72,10 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
         - {where for sold_out, where in catalogue.sold_out if sold_out == name}
         for name, ends in catalogue.server_types.items()
     }
-    zones = catalogue.locations
-    near = [
-        one
-        for one in sorted(free.get(server_type, ()))
-        if zones.get(one, one) == zones.get(location)
-    ]
-    elsewhere = f", or {' or '.join(near)}, where it is free" if near else ""
-    # What a place has that Hetzner does not know is anybody's guess.
+    zone = catalogue.locations.get(location)
+    near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
+    elsewhere = f", or {' or '.join(sorted(near))}, where it is free" if near else ""
+    # What a location has that Hetzner does not know is anybody's guess.
     others = [one for one in free if one != server_type and (not known or location in free[one])]
     named = ", ".join(_likely(others, server_type, location, catalogue))
     use = f"use {f'one that {location} has:' if known else 'another, such as'} {named}"
@@ -87,24 +84,23 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
         use, elsewhere = f"put new nodes into a pool with another type: {named}", ""
         if group.pool.name == CONTROL_PLANE_POOL:
             use = f"take another type, which restarts the control planes one after another: {named}"
+    problem = partial(Problem, group.type_path, server_type)
     if not offers:
-        yield Problem(path, server_type, "does not exist at Hetzner", use)
+        yield problem("does not exist at Hetzner", use)
     elif not known:
         return
     elif location not in offers:
-        yield Problem(path, server_type, f"is not to be had in {location}", use)
+        yield problem(f"is not to be had in {location}", use)
     elif end and end <= now:
-        reason = f"can no longer be ordered in {location} since {end:%Y-%m-%d}"
-        yield Problem(path, server_type, reason, use)
+        yield problem(f"can no longer be ordered in {location} since {end:%Y-%m-%d}", use)
     elif (server_type, location) in catalogue.sold_out:
-        reason = f"is sold out in {location} right now"
-        # The run may have other things to do than to make servers.
+        # The run may have other things to do than to create servers.
         level: Level = WARNING if catalogue.servers else "refused"
         fix = f"{'wait, or ' if catalogue.servers else ''}{use}{elsewhere}"
-        yield Problem(path, server_type, reason, fix, level=level)
+        yield problem(f"is sold out in {location} right now", fix, level=level)
     elif end:
         reason = f"can be ordered in {location} until {end:%Y-%m-%d} only"
-        yield Problem(path, server_type, reason, f"for later nodes, {use}", level=WARNING)
+        yield problem(reason, f"for later nodes, {use}", level=WARNING)
 
 
 def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalogue) -> list[str]:
@@ -149,8 +145,8 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
         reason, right = f"is not the range of network {number}, {network.range}", str(network.range)
         correction = ("network.cidr", right)
         yield Problem("network.cidr", str(own.cidr), reason, f"set it to {right}", correction)
-    subnets = settings.address_plan.subnets
-    for key, cidr in subnets.items():
+    # Hetzner would refuse the subnet too, but only after the identity has fixed its range.
+    for key, cidr in settings.address_plan.subnets.items():
         strangers = sorted({one for at, one in network.strangers.items() if at in cidr})
         for subnet in network.subnets:
             if subnet != cidr and subnet.overlaps(cidr):
@@ -168,21 +164,19 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
     for other in sorted({*network.subnets.values()} - {zone}) if zone else ():
         reason = f"has subnets in zone {other} and the cluster is in {zone}"
         yield Problem("network.id", str(number), reason, "use a network of the cluster's zone")
-    has_way_out = own.nat_gateway or IPv4Network("0.0.0.0/0") in network.routes
-    if settings.private_nodes and not has_way_out:
+    has_gateway = own.nat_gateway or IPv4Network("0.0.0.0/0") in network.routes
+    if settings.private_nodes and not has_gateway:
         reason = f"leaves nodes without a way to the internet: network {number} has no route for 0.0.0.0/0"
         fix = "add the route, or set network.natGateway"
         yield Problem("network.publicNodes", own.public_nodes, reason, fix)
     if settings.cilium.routing_mode == "native":
-        others = [subnet for subnet in network.subnets if subnet not in subnets.values()]
-        yield from _route_problems(settings, network, others)
+        yield from _route_problems(settings, network)
 
 
-def _route_problems(
-    settings: Settings, network: ExistingNetwork, others: Sequence[IPv4Network]
-) -> Iterator[Problem]:
-    """What stands in the way of pods and services, which native routing brings into the network; `others` are foreign subnets."""
+def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Problem]:
+    """What stands in the way of pods and services, which native routing brings into the network."""
     name = f"network {settings.network.id}"
+    others = [one for one in network.subnets if one not in settings.address_plan.subnets.values()]
     # Once there were nodes, the cloud controller has made routes to their pods, which outlive the servers.
     routes = {} if network.begun else network.routes
     for key, cidr in settings.address_plan.cluster_ranges.items():

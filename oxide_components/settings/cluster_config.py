@@ -43,12 +43,12 @@ class ClusterConfig(Settings):
         """Reads the running Pulumi program's configuration. Raises ConfigError with every problem at once, misspelt keys included."""
         from pulumi import get_stack
 
-        strangers = _runtime_keys("oxide")[0] & SETTINGS_BY_KEY.keys()
-        if strangers and source.name != "oxide":
+        foreign_keys = _runtime_keys("oxide")[0] & SETTINGS_BY_KEY.keys()
+        if foreign_keys and source.name != "oxide":
             # They are named as in Oxide's own project, and another one does not read them.
             raise ConfigError(
                 f"oxide:{key}: is not read, because this project is called {source.name}; name it {source.name}:{key} in the stack's file"
-                for key in sorted(strangers)
+                for key in sorted(foreign_keys)
             )
         keys, secret_keys = _runtime_keys(source.name)
         keys |= SETTINGS_BY_KEY.keys()

@@ -48,10 +48,7 @@ def hetzner_client(
 ) -> Client:
     """A client that repeats a request until Hetzner carries it out, refuses it for good, or time is up.
 
-    Args:
-        patience: Seconds that one request may take with its repetitions.
-        in_all: The time is for all requests of the client together.
-        given_up: Tells that nobody waits any more.
+    `patience` is the seconds for one request with its repetitions, or with `in_all` for all requests together. `given_up` tells that nobody waits any more.
     """
     client = Client(token=token, **({"api_endpoint": endpoint} if endpoint else {}))
     base = client._client

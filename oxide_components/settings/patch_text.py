@@ -36,7 +36,7 @@ _CAUSES: Final = (
     (f"[{_BLANKS}]", "has a blank that is no plain one, as web pages do", "type it anew"),
     (f"[{_QUOTES}]", "has typographic quotes", "write plain ones"),
 )
-"""Patterns of what Talos stumbles over, with what to say about their line, and the way out."""
+"""Patterns of what Talos stumbles over, with what to say about their line, and the fix."""
 
 
 def patch_text(patch: object) -> str | None:
@@ -46,13 +46,11 @@ def patch_text(patch: object) -> str | None:
     if not isinstance(patch, str):
         return None
     text = patch.removeprefix("\ufeff")
-    if flaw(text) is None:
-        return text
-    return next((one for one in _repaired(text) if flaw(one) is None), text)
+    return next((one for one in _readings(text) if flaw(one) is None), text)
 
 
 def flaw(text: str) -> tuple[str, str, str] | None:
-    """The line of a text that Talos refuses, or reads as part of another, with the reason and the way out; None if there is none."""
+    """The line of a text that Talos refuses, or reads as part of another, with the reason and the fix; None if there is none."""
     try:
         documents = go_yaml.compose_all(text)
         go_yaml.load_all(text)
@@ -84,7 +82,7 @@ def flaw(text: str) -> tuple[str, str, str] | None:
 
 
 def doubts(text: str) -> Iterator[tuple[str, str, str]]:
-    """What Talos reads in a text without a flaw, and nobody means: the line, the reason and the way out."""
+    """What Talos reads in a text without a flaw, and nobody means: the line, the reason and the fix."""
     for node in go_yaml.nodes(go_yaml.compose_all(text)):
         if not isinstance(node, yaml.ScalarNode) or node.value.isascii():
             continue
@@ -115,12 +113,12 @@ def _cause(text: str, first: int, end: int) -> tuple[str, str, str] | None:
     return None
 
 
-def _repaired(text: str) -> Iterator[str]:
-    """The same text written well, where there is one way to read it."""
+def _readings(text: str) -> Iterator[str]:
+    """The text as it is, and then written well, where there is one way to read it."""
+    yield text
     with suppress(ValueError, RecursionError):
         # JSON has escapes that YAML has not.
-        found = json.loads(text)
-        if isinstance(found, dict):
+        if isinstance(found := json.loads(text), dict):
             yield go_yaml.dump(found)
     text = re.sub("\r\n?", "\n", text.replace("\0", "").lstrip("\ufffd\ufeff"))
     text = re.sub(r"^\s*```.*\n|\n\s*```\s*$", "", text)

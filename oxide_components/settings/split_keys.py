@@ -45,18 +45,15 @@ def split_key(path: str, key: str, value: object, known: Collection[str] = ()) -
     return Problem(setting, show(value), reason, fix, correction, remove=setting)
 
 
-def _is_entry(value: object, known: Collection[str]) -> bool:
-    return (
-        not isinstance(value, Mapping)
-        or not value
-        or any(key in value for key in (*known, "$patch"))
-    )
+def _is_entry(value: Any, known: Collection[str]) -> bool:
+    is_nested = isinstance(value, Mapping) and value
+    return not is_nested or any(key in value for key in (*known, "$patch"))
 
 
-def _joined(key: str, value: object, known: Collection[str]) -> Iterator[tuple[str, object]]:
+def _joined(key: str, value: Any, known: Collection[str]) -> Iterator[tuple[str, object]]:
     """Whole keys with their entries."""
-    if not isinstance(value, Mapping) or _is_entry(value, known):
+    if _is_entry(value, known):
         yield key, value
-        return
-    for part, inner in value.items():
-        yield from _joined(f"{key}.{part}", inner, known)
+    else:
+        for part, inner in value.items():
+            yield from _joined(f"{key}.{part}", inner, known)

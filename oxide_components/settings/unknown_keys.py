@@ -4,10 +4,10 @@ import difflib
 import re
 from collections.abc import Iterator
 from dataclasses import is_dataclass
-from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from oxide_components.errors import Problem, inside, remove_command, set_command, show
+from oxide_components.facts.spellings import bare
 
 from .declaration import NEVER_SHOWN, Setting, settings_of
 
@@ -56,35 +56,27 @@ _SECRET: Final = re.compile("token|secret|passw|credential|privatekey|apikey|acc
 
 
 def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any) -> str | None:
-    """
-    Report a key that does not exist.
-
-    Args:
-        above: Path of the mapping that has it.
-
-    Returns:
-        The key of that mapping that is meant; None where that is anybody's guess, or stands elsewhere.
-    """
-    name = key.partition("[")[0] if not above else key
-    meant, path = _meant(name, kind), inside(above, key) if above else key
+    """Report a key that the mapping at `above` does not have. Returns its key that is meant, unless that is unknown or stands elsewhere."""
+    name, path = (key, inside(above, key)) if above else (key.partition("[")[0], key)
     reason, hidden = "is set for a key that does not exist", "a value"
-    if meant is None:
+    settings = dict(_walk(kind))
+    if (right := _meant(bare(name), settings, _OTHER_NAMES.get(kind.__name__, {}))) is None:
         known = ", ".join(setting.key for setting in settings_of(kind))
         fix = f"use {known}" if above else "docs/configuration.md lists all keys"
-        if "token" in _bare(key) and not above:
+        if "token" in bare(key) and not above:
             fix = f"Hetzner's token is {TOKEN}"
             if reader.from_stack:
-                again = set_command(TOKEN, secret=True)
-                fix += f": {remove_command(key, whole=True)}, then {again}"
+                fix += (
+                    f": {remove_command(key, whole=True)}, then {set_command(TOKEN, secret=True)}"
+                )
         reader.add(Problem(path, hidden, reason, fix))
         return None
-    right, setting = meant
-    where = f"{above}.{right}" if above else right
-    if (where == name and name != key) or where == key:
-        where = key
+    where, setting = f"{above}.{right}" if above else right, settings[right]
+    fix = f"did you mean {where}?"
+    if where in (name, key):
+        where, fix = key, ""
         reason = "is set for a key with a dot or a bracket in its name, because --path was missing"
     is_valid = reader.accepts(setting, value) and key not in reader.secret_keys
-    fix = "" if where == key else f"did you mean {where}?"
     is_single = not isinstance(value, dict | list)
     if reader.from_stack and is_single and reader.obstacle(path) is not None:
         is_secret = NEVER_SHOWN in setting.notes
@@ -94,31 +86,17 @@ def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
     return None if "." in right else right
 
 
-def _meant(key: str, kind: Any) -> tuple[str, Setting] | None:
-    """The setting, and its path, that somebody means who has set this key among those of `kind`; None where that is anybody's guess."""
-    name, paths = _bare(key), dict(_walk(kind))
-    by_name = _paths_by_name(kind)
-    if name not in by_name and not _SECRET.search(name):
-        own = [_bare(path) for path in by_name.values()]
-        name = next(iter(difflib.get_close_matches(name, own, n=1, cutoff=0.75)), name)
-    path = by_name.get(name)
-    return (path, paths[path]) if path else None
-
-
-@cache
-def _paths_by_name(kind: Any) -> dict[str, str]:
-    """Paths of settings by all names that people have for them: the whole path first, then other tools' names, then its last part."""
-    settings = dict(_walk(kind))
-    found: dict[str, str] = {}
-    for path in settings:
-        found.setdefault(_bare(path), path)
-    for path, names in _OTHER_NAMES.get(kind.__name__, {}).items():
-        found.update((name, path) for name in names.split() if name not in found)
-    lasts = [setting.key for setting in settings.values()]
-    for path, setting in settings.items():
-        if lasts.count(setting.key) == 1:
-            found.setdefault(_bare(setting.key), path)
-    return found
+def _meant(name: str, settings: dict[str, Setting], other_names: dict[str, str]) -> str | None:
+    """The path that a name means: a whole path counts most, then other tools' names, then a path's last part, then a similar path."""
+    keys = [setting.key for setting in settings.values()]
+    paths = {bare(one.key): path for path, one in settings.items() if keys.count(one.key) == 1}
+    for path, names in other_names.items():
+        paths |= dict.fromkeys(names.split(), path)
+    whole = {bare(path): path for path in settings}
+    paths |= whole
+    if name not in paths and not _SECRET.search(name):
+        name = next(iter(difflib.get_close_matches(name, whole, n=1, cutoff=0.75)), name)
+    return paths.get(name)
 
 
 def _walk(kind: Any, above: str = "") -> Iterator[tuple[str, Setting]]:
@@ -126,7 +104,3 @@ def _walk(kind: Any, above: str = "") -> Iterator[tuple[str, Setting]]:
         yield above + setting.key, setting
         if is_dataclass(setting.type):
             yield from _walk(setting.type, f"{above}{setting.key}.")
-
-
-def _bare(key: str) -> str:
-    return re.sub(r"[\W_]", "", key.lower())

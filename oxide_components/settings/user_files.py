@@ -113,7 +113,7 @@ def private_keys(file: str) -> list[Any]:
 
 
 def key_file_problem(file: str) -> tuple[str, str] | None:
-    """Why a file holds no private key of age, as the rest of a sentence, and no special way out."""
+    """Why a file holds no private key of age, as the rest of a sentence, and no special fix."""
     try:
         private_keys(file)
     except ValueError as error:
@@ -122,7 +122,7 @@ def key_file_problem(file: str) -> tuple[str, str] | None:
 
 
 def secrets_problem(file: str) -> tuple[str, str] | None:
-    """Why a file is not what Talos can read as machine secrets, as the rest of a sentence, and the way out if there is a special one. Neither quotes a value."""
+    """Why a file is not what Talos can read as machine secrets, as the rest of a sentence, and the fix if there is a special one. Neither quotes a value."""
     try:
         text, is_clear = _decoded(file)
     except ValueError as error:
@@ -142,7 +142,7 @@ def secrets_problem(file: str) -> tuple[str, str] | None:
 
 
 def _damage(secrets: Mapping[str, Any]) -> Iterator[str]:
-    """What Talos would stumble over, as the rest of a sentence."""
+    """What Talos would stumble over, as the rest of a sentence. A key of a different certificate may show only when the nodes start."""
     lacking = [path for path in _TEXTS if not value_at(secrets, path)]
     if not any(value_at(secrets, path) for path in _ENCRYPTION):
         lacking.append(_ENCRYPTION[0])
