@@ -9,13 +9,12 @@ A new setting first gets a row in its table of docs/configuration.md, with nothi
 
 import re
 from collections.abc import Iterator
-from dataclasses import is_dataclass
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any
 
 import yaml
 
-from oxide_components.settings.declaration import Setting, meanings, plain, settings_of
+from oxide_components.settings.declaration import Setting, meanings, settings_of
 from oxide_components.settings.schema import Settings
 from tests import typed_arguments
 
@@ -53,10 +52,9 @@ def declared_settings(kind: type[Any], prefix: str = "") -> Iterator[tuple[str, 
     for setting in settings_of(kind):
         path = f"{prefix}{setting.key}"
         yield path, setting, meanings(kind)[setting.name]
-        inner = plain(get_args(setting.type)[0])[0] if setting.kind == "array" else setting.type
-        if is_dataclass(inner):
-            mark = "[]." if setting.kind == "array" else "."
-            yield from declared_settings(inner, f"{path}{mark}")  # type: ignore[arg-type]
+        inner, mark = (setting.entry, "[].") if setting.kind == "array" else (setting, ".")
+        if inner.members:
+            yield from declared_settings(inner.type, f"{path}{mark}")
 
 
 def _row(path: str, setting: Setting, meaning: str) -> str:
@@ -71,7 +69,7 @@ def _later(setting: Setting, meaning: str) -> str:
     """The cell about changes in a running cluster. Groups have none, because their settings have."""
     if found := _LATER.search(meaning):
         return f" {'never' if found['never'] else found['does'] or found['only']} "
-    return " " if is_dataclass(setting.type) else " yes "
+    return " " if setting.members else " yes "
 
 
 def _declaration(setting: Setting, meaning: str) -> dict[str, Any]:
@@ -84,8 +82,7 @@ def _declaration(setting: Setting, meaning: str) -> dict[str, Any]:
     elif not isinstance(default, bool | int):
         default = "" if default is None else str(default)
     description = meaning.replace("`", "")
-    if is_dataclass(setting.type):
-        keys = ", ".join(inner.key for inner in settings_of(setting.type))  # type: ignore[arg-type]
+    if keys := ", ".join(inner.key for inner in setting.members):
         description = f"{description} Its keys: {keys}."
     return {"default": default, "description": description}
 

@@ -80,22 +80,20 @@ class Setting(NamedTuple):
     @property
     def kind(self) -> str:
         """Its type as Pulumi names it."""
-        plain = get_origin(self.type) or self.type
+        origin = get_origin(self.type) or self.type
         kinds = {bool: "boolean", int: "integer", tuple: "array", Mapping: "object"}
-        return "object" if is_dataclass(plain) else kinds.get(plain, "string")
+        return "object" if is_dataclass(origin) else kinds.get(origin, "string")
 
     @property
     def entry(self) -> "Setting":
         """An entry of its list or its mapping, which has neither a name nor a default."""
-        return Setting(
-            "", "", *plain(get_args(self.type)[0 if self.kind == "array" else 1]), MISSING
-        )
+        hint = get_args(self.type)[0 if self.kind == "array" else 1]
+        return Setting("", "", *plain(hint), MISSING)
 
     @property
-    def is_never_shown(self) -> bool:
-        """Whether it, or one of its own keys, is what no message shows."""
-        keys = settings_of(self.type) if self.kind == "object" and not get_args(self.type) else ()
-        return any(NEVER_SHOWN in one.notes for one in (self, *keys))
+    def members(self) -> tuple["Setting", ...]:
+        """The settings inside of it, where its type is a class of settings."""
+        return settings_of(cast(Any, self.type)) if is_dataclass(self.type) else ()
 
     @property
     def choices(self) -> str:

@@ -3,14 +3,14 @@
 import json
 import re
 from contextlib import suppress
-from dataclasses import dataclass, is_dataclass
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Final, Literal, get_args, get_origin
 
 from oxide_components import go_yaml
 from oxide_components.facts.spellings import SWITCHES, chosen, tidy, visible
 
-from .declaration import ANY_TEXT, ANY_TYPE, NEVER_SHOWN, NUMBER, PATH, Setting, settings_of
+from .declaration import ANY_TEXT, ANY_TYPE, NEVER_SHOWN, NUMBER, PATH, Setting
 from .user_files import whole_path
 
 _MAX_DEPTH: Final = 100
@@ -67,11 +67,11 @@ def shaped(value: Any, setting: Setting) -> Any:
     """A value as the list, the mapping or the single value that its setting is, as far as it can mean one."""
     if setting.kind == "array":
         return _as_list(value, setting.entry)
-    if setting.kind == "object" and not is_dataclass(setting.type):
+    if setting.kind == "object" and not setting.members:
         return _as_mapping(value, setting.entry)
     if isinstance(value, list) and len(value) == 1 and ANY_TYPE not in setting.notes:
         value = value[0]
-    if setting.kind == "object" and isinstance(value, str):
+    if setting.members and isinstance(value, str):
         value = structure(value)
     if isinstance(value, str) and hasattr(setting.type, "typed"):
         value = setting.type.typed(value)
@@ -81,12 +81,12 @@ def shaped(value: Any, setting: Setting) -> Any:
 def _as_list(value: Any, entry: Setting) -> Any:
     if isinstance(value, str):
         value = _split(value, entry)
-    if entry.kind != "object" or isinstance(value, list):
+    if not entry.members or isinstance(value, list):
         return value
     if not isinstance(value, dict):
         return [value]
     # A mapping is the only entry, or has the entries by their names.
-    keys = {setting.key for setting in settings_of(entry.type)}
+    keys = {setting.key for setting in entry.members}
     by_name = "name" in keys and not keys & value.keys()
     if by_name and all(isinstance(inner, dict) for inner in value.values()):
         return [{"name": name, **inner} for name, inner in value.items()]
@@ -98,7 +98,7 @@ def _split(text: str, entry: Setting) -> Any:
     if ANY_TYPE in entry.notes:
         # A patch is a text of its own.
         return value if isinstance(value := structure(text), list) else [text]
-    has_no_text_form = entry.kind == "object" and not hasattr(entry.type, "typed")
+    has_no_text_form = entry.members and not hasattr(entry.type, "typed")
     if has_no_text_form or re.match(r"\s*(\[|\{|- )", text):
         return structure(text)
     without_comments = re.sub(r"(?m)(^|\s)#.*$", "", re.sub(r"\s*/\s*", "/", tidy(text)))

@@ -1,13 +1,14 @@
 """Walks through a stack's raw values along the declared settings, and remembers every problem on the way."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import MISSING, is_dataclass
+from dataclasses import MISSING
 from typing import Any, TypeVar, cast
 
 from oxide_components.errors import SECRET_TEXT, WARNING, Level, Problem, inside, show
 from oxide_components.facts.spellings import SWITCHES, tidy, visible
 
-from .declaration import BOOL_OR_MAPPING, MAY_BE_EMPTY, SECRET, UNIQUE, Setting, key_of, settings_of
+from . import declaration as note
+from .declaration import Setting, key_of, settings_of
 from .raw_values import WrongError, shaped, single, structure, unquoted_date
 from .report import Report
 from .schema import SETTINGS_BY_KEY, Settings
@@ -32,7 +33,7 @@ class Reader(Report):
         """What the stack's file has under a key, out of the text that Pulumi hands over."""
         setting = SETTINGS_BY_KEY.get(key)
         try:
-            if setting and key in self.secret_keys and SECRET not in setting.notes:
+            if setting and key in self.secret_keys and note.SECRET not in setting.notes:
                 fix = "give it as a plain value"
                 if self.from_stack:
                     fix = f'set it without --secret: `pulumi config set {key} "$(pulumi config get {key})"`'
@@ -62,7 +63,7 @@ class Reader(Report):
     def _setting(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
         """One key of a mapping, which may be missing, empty or a switch."""
         path, value = inside(above, setting.key), values.get(setting.key)
-        is_switch = BOOL_OR_MAPPING in setting.notes
+        is_switch = note.BOOL_OR_MAPPING in setting.notes
         if value is UNREAD:
             return UNREAD
         if value is None:
@@ -73,12 +74,13 @@ class Reader(Report):
                 error = WrongError("has nothing below it and stays off", fix, "true")
                 self._remember(path, None, error, WARNING)
             return setting.default
-        if is_switch and not isinstance(value, dict | list):
-            if (is_on := SWITCHES.get(tidy(str(value)).lower())) is not None:
-                return setting.type() if is_on else None
-        elif not is_switch and setting.kind == "object" and setting.optional and not value:
+        if is_switch:
+            text = "" if isinstance(value, dict | list) else tidy(str(value)).lower()
+            if text in SWITCHES:
+                return setting.type() if SWITCHES[text] else None
+        elif setting.members and setting.optional and not value:
             return None
-        if isinstance(value, str) and not visible(value) and MAY_BE_EMPTY not in setting.notes:
+        if isinstance(value, str) and not visible(value) and note.MAY_BE_EMPTY not in setting.notes:
             if setting.optional or setting.default in ("", ()):
                 return setting.default
             fix = f"give a value, or remove the key to use {show(str(setting.default))}"
@@ -100,7 +102,8 @@ class Reader(Report):
                 self._remember(path, value, date, WARNING)
             return single(value, setting, is_secret=self.is_secret(path))
         except WrongError as error:
-            return self._unread(path, SECRET_TEXT if setting.is_never_shown else value, error)
+            is_hidden = any(note.NEVER_SHOWN in one.notes for one in (setting, *setting.members))
+            return self._unread(path, SECRET_TEXT if is_hidden else value, error)
 
     def _list(self, path: str, value: Any, entry: Setting) -> Any:
         if isinstance(value, list):
@@ -110,16 +113,15 @@ class Reader(Report):
         if any(one is UNREAD for one in found):
             # The indexes of the others would be wrong in messages to come.
             return UNREAD
-        return tuple(dict.fromkeys(found) if UNIQUE in entry.notes else found)
+        return tuple(dict.fromkeys(found) if note.UNIQUE in entry.notes else found)
 
     def _mapping(self, path: str, value: Any, setting: Setting) -> Any:
-        if is_dataclass(setting.type):
-            if isinstance(value, dict):
-                return self.record(path, value, cast(type, setting.type))
-            keys = ", ".join(one.key for one in settings_of(cast(type, setting.type)))
-            raise WrongError("is not a mapping", f"give it the keys {keys}")
         if not isinstance(value, dict):
-            raise WrongError("is not a mapping", "write NAME: VALUE pairs")
+            keys = ", ".join(one.key for one in setting.members)
+            fix = f"give it the keys {keys}" if keys else "write NAME: VALUE pairs"
+            raise WrongError("is not a mapping", fix)
+        if setting.members:
+            return self.record(path, value, setting.type)
         if setting.entry.type is Any:
             return value
         found = {}

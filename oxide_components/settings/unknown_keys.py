@@ -2,8 +2,7 @@
 
 import difflib
 import re
-from collections.abc import Iterator
-from dataclasses import is_dataclass
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from oxide_components.errors import Problem, inside, remove_command, set_command, show
@@ -59,16 +58,15 @@ def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
     """Report a key that the mapping at `above` does not have. Returns its key that is meant, unless that is unknown or stands elsewhere."""
     name, path = (key, inside(above, key)) if above else (key.partition("[")[0], key)
     reason, hidden = "is set for a key that does not exist", "a value"
-    settings = dict(_walk(kind))
+    settings = dict(_walk(settings_of(kind)))
     if (right := _meant(bare(name), settings, _OTHER_NAMES.get(kind.__name__, {}))) is None:
         known = ", ".join(setting.key for setting in settings_of(kind))
         fix = f"use {known}" if above else "docs/configuration.md lists all keys"
         if "token" in bare(key) and not above:
             fix = f"Hetzner's token is {TOKEN}"
             if reader.from_stack:
-                fix += (
-                    f": {remove_command(key, whole=True)}, then {set_command(TOKEN, secret=True)}"
-                )
+                again = set_command(TOKEN, secret=True)
+                fix += f": {remove_command(key, whole=True)}, then {again}"
         reader.add(Problem(path, hidden, reason, fix))
         return None
     where, setting = f"{above}.{right}" if above else right, settings[right]
@@ -99,8 +97,7 @@ def _meant(name: str, settings: dict[str, Setting], other_names: dict[str, str])
     return paths.get(name)
 
 
-def _walk(kind: Any, above: str = "") -> Iterator[tuple[str, Setting]]:
-    for setting in settings_of(kind):
+def _walk(settings: Iterable[Setting], above: str = "") -> Iterator[tuple[str, Setting]]:
+    for setting in settings:
         yield above + setting.key, setting
-        if is_dataclass(setting.type):
-            yield from _walk(setting.type, f"{above}{setting.key}.")
+        yield from _walk(setting.members, f"{above}{setting.key}.")
