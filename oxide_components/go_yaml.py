@@ -130,7 +130,7 @@ def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
 
 
 def compose_all(text: str | bytes) -> list[yaml.Node]:
-    """All documents of a text as nodes, which know their places and whether a text is plain. Raises YAMLError."""
+    """All documents of a text as nodes, which know their positions and whether a text is plain. Raises YAMLError."""
     return list(yaml.compose_all(text, _Loader))
 
 

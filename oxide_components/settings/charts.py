@@ -75,7 +75,7 @@ class Chart(Part):
 
     @property
     def address(self) -> str | None:
-        """Helm repository to ask; None where the chart names its place itself."""
+        """Helm repository to ask; None where the chart is a path or a reference."""
         return None if "/" in self.chart else self.repository or self.official
 
 

@@ -49,7 +49,7 @@ def known(value: Callable[[], _T], otherwise: _T = UNREAD) -> _T:
 
 
 def check(found_by: Callable[_Asked, Iterator[Problem]]) -> Callable[_Asked, Iterator[Problem]]:
-    """A check that ends where it needs a value that could not be read. Those that call it go on."""
+    """A check that ends where it needs a value that could not be read. Those that call it continue."""
 
     @wraps(found_by)
     def until_unread(*args: _Asked.args, **options: _Asked.kwargs) -> Iterator[Problem]:
