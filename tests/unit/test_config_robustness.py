@@ -247,3 +247,14 @@ def error_of(values: dict[str, str]) -> ConfigError | None:
     except ConfigError as error:
         return error
     return None
+
+
+def test_a_bucket_that_cannot_be_read_does_not_show_its_key() -> None:
+    error = error_of(raw({"backup.bucket": "{secretKey: planted, prefix: .inf}"}))
+
+    assert error is not None
+    assert "planted" not in str(error)
+
+
+def test_an_unknown_key_without_a_value_gets_no_command_that_sets_none() -> None:
+    assert "`pulumi config set --path 'backup.bucket'`" in str(error_of({"s3": "null"}))
