@@ -5,8 +5,10 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from oxide_components import go_yaml
 from oxide_components.engine.progress import comes_true, log_progress, log_warning
 from oxide_components.errors import OxideError
+from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.cordon import back_on_failure, cordon, drain_if_possible, put_back
@@ -34,73 +36,50 @@ _one_at_a_time = threading.Lock()
 class ClusterNode:
     """One node under change, with everything around it."""
 
-    is_down = False
-    """It has gone down since it was taken out of service."""
-
-    boots_other = False
-    """Talos may start a different system than the running one with its next boot."""
-
     def __init__(
-        self,
-        talosctl: Talosctl,
-        props: OneNode,
-        *,
-        is_new: bool = False,
-        is_unfinished: bool = False,
+        self, talosctl: Talosctl, props: OneNode, *, is_unfinished: bool, is_new: bool = False
     ) -> None:
-        """
-        Args:
-            is_new: The server is new under this name, so that nothing runs on it yet.
-            is_unfinished: The last run has waited for this node already, and in vain.
-        """
-        self.is_new, self.is_unfinished = is_new, is_unfinished
-        self.name, self.urn, self.control_planes = props.node_name, props.urn, props.control_planes
-        self.talosctl = talosctl
+        self.talosctl, self.props = talosctl, props
+        self.name, self.urn = props.node_name, props.urn
         self.api = KubernetesApi(props.kubeconfig)
-        self.machine = TalosNode(talosctl, self.name, props.private_address, self.control_planes)
+        self.machine = TalosNode(talosctl, self.name, props.private_address, props.control_planes)
         self.gate = Gate(talosctl, self.api, props, self.machine)
-        self.props = props
-        self.timeout = props.node_timeout
+        self.is_new = is_new
+        """The server is new under this name, so that nothing runs on it yet."""
+        self.is_unfinished = is_unfinished
+        """The last run has waited for this node already, and in vain."""
+        self.went_down = False
+        """It has gone down for a restart in this turn."""
         self._boot_id = ""
-        """What the node's kubelet has to report before it counts as well. Empty until it is known."""
+        """The last boot that was seen, which its kubelet has to report before the node is healthy. Empty until one is known."""
 
-    def wait_for_others(self, *, goes_down: bool, timeout: float | None = None) -> None:
-        """
-        Wait until the others are well enough for this node to be touched.
+    @property
+    def endpoint(self) -> Endpoint:
+        """The node among the control planes."""
+        return next(node for node in self.props.control_planes if node.name == self.name)
 
-        Args:
-            goes_down: The node will restart.
-            timeout: Seconds that they may take. Default: long enough for those whose turn it is.
-
-        Raises:
-            OxideError: They are not in time; nothing was touched.
-        """
-        name, pool, most = self.name, self.props.pool, self.props.max_unavailable
-        patience = GATE_TIMEOUT
-        if most > 1 and not self.props.is_control_plane:
-            # Of several at a time, one may have to wait for another's whole turn.
-            patience += STEP_TIMEOUT + self.props.drain_timeout + 2 * self.timeout
-        timeout = patience if timeout is None else timeout
-        if self.props.is_control_plane:
+    def wait_for_others(self, *, goes_down: bool, waits: bool = True) -> None:
+        """Wait until the others are healthy enough for this node to be touched, or to restart if it `goes_down`."""
+        name, props, most = self.name, self.props, self.props.max_unavailable
+        timeout = GATE_TIMEOUT if waits else 0
+        if props.is_control_plane:
             self.gate.before_control_plane(name, goes_down=goes_down, timeout=timeout)
         elif not self.is_new:
-            # Nothing runs on a new worker yet.
-            self.gate.before_worker(name, pool, most, goes_down=goes_down, timeout=timeout)
+            if waits and most > 1:
+                # Of several at a time, one may have to wait for another's whole turn.
+                timeout += STEP_TIMEOUT + props.drain_timeout + 2 * props.node_timeout
+            self.gate.before_worker(name, props.pool, most, goes_down=goes_down, timeout=timeout)
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
         """
         Cordon and drain the node, and take it off the API's load balancer, for a restart inside. Afterwards the caller has to `finish` it.
 
-        Where something fails before it `is_down`, it is put back at once.
-
-        Raises:
-            OxideError: Not possible in time; the node takes pods as before.
+        Where something fails before it `went_down`, it is put back at once.
         """
-        self.is_down = False
 
         def undo() -> None:
-            if not self.is_down:
+            if not self.went_down:
                 self.put_back()
 
         with back_on_failure(self.urn, self.name, undo):
@@ -124,7 +103,7 @@ class ClusterNode:
         # Of two that look at the same time, each would see the other in service.
         with _one_at_a_time:
             try:
-                self.wait_for_others(goes_down=True, timeout=0)
+                self.wait_for_others(goes_down=True, waits=False)
             except OxideError:
                 return False
             cordon(self.api, self.name)
@@ -132,44 +111,36 @@ class ClusterNode:
 
     def restart(self) -> None:
         """Reboot the node and wait until it has booted."""
-        boot = self.last_boot()
+        self.note_boot()
         self.say("reboots")
         self.machine.reboot()
-        self.is_down = True
-        self.wait_booted(boot)
+        self.went_down = True
+        self.wait_booted()
 
-    def last_boot(self) -> str:
-        """
-        Boot id of a node that is about to go down.
+    def note_boot(self) -> None:
+        """Find out with which boot a node runs that is about to go down."""
+        wait_for(f"{self.name} to tell its boot", self.urn, ANSWER_TIMEOUT, self._read_boot)
 
-        Raises:
-            OxideError: The node does not tell for `ANSWER_TIMEOUT`.
-        """
-        found = ""
+    def _read_boot(self) -> None:
+        self._boot_id = self.machine.boot_id()
 
-        def reason() -> None:
-            nonlocal found
-            found = self.machine.boot_id()
-
-        wait_for(f"{self.name} to tell its boot", self.urn, ANSWER_TIMEOUT, reason)
-        return found
-
-    def wait_booted(self, before: str) -> None:
-        """Wait until the node runs with another boot id than `before`."""
+    def wait_booted(self) -> None:
+        """Wait until the node runs with a different boot than the last one that was seen."""
+        before = self._boot_id
 
         def reason() -> str | None:
-            self._boot_id = self.machine.boot_id()
+            self._read_boot()
             return None if self._boot_id != before else "has not restarted yet"
 
         try:
-            wait_for(f"{self.name} to boot", self.urn, self.timeout, reason)
+            wait_for(f"{self.name} to boot", self.urn, self.props.node_timeout, reason)
         except OxideError as error:
-            raise OxideError(f"{error}. {self._fix}") from None
+            raise self._silent(str(error)) from None
 
     def wait_up(self) -> None:
         """Wait until it is known with which boot the node runs."""
         if not self._boot_id:
-            self.wait_booted("")
+            self.wait_booted()
 
     def version(self) -> str:
         """Talos version that the node runs. Where its kubelet has told since the boot that is known to run, it is not asked."""
@@ -179,6 +150,24 @@ class ClusterNode:
         self.wait_answer()
         return self.machine.version()
 
+    def schematic(self) -> str:
+        """Schematic of the node's image; empty for one that is not from the Image Factory."""
+        try:
+            documents = go_yaml.load_all(self.machine.ask("get", "extensions", "-o", "yaml"))
+        except go_yaml.YAMLError:
+            raise OxideError(f"{self.name} has not answered with its extensions") from None
+        for document in documents:
+            metadata = ((document or {}).get("spec") or {}).get("metadata") or {}
+            if metadata.get("name") == "schematic":
+                return str(metadata.get("version", ""))
+        return ""
+
+    def has_api(self) -> bool:
+        with suppress(ApiUnavailableError):
+            self.api.node(self.name)
+            return True
+        return False
+
     def node(self) -> KubeNode | None:
         """The Node object; None also where the API does not tell, as before the repair of the only control plane."""
         with suppress(ApiUnavailableError):
@@ -187,27 +176,20 @@ class ClusterNode:
 
     def put_back(self) -> None:
         """Let the node take pods again, if Oxide has cordoned it, and a control plane requests."""
-        # In this order: whatever Hetzner answers, a node that is well is of use.
+        # In this order: whatever Hetzner answers, a healthy node is of use.
         try:
             put_back(self.api, self.name)
         finally:
-            self.join_load_balancer()
+            # Which control planes have left is not recorded: each run finds out, however the last one ended.
+            if self._set_target(on=True):
+                self.say(f"is behind load balancer {self.props.load_balancer} again")
 
     def leave_load_balancer(self) -> None:
-        """Send no more requests to this control plane through the load balancer, where there is one."""
-        if self._serves(on=False):
+        if self._set_target(on=False):
             self.say(f"leaves load balancer {self.props.load_balancer}")
 
-    def join_load_balancer(self) -> None:
-        """
-        Make sure that this control plane is behind the load balancer, where there is one.
-
-        Which control planes have left is not recorded: each run finds out, however the last one ended.
-        """
-        if self._serves(on=True):
-            self.say(f"is behind load balancer {self.props.load_balancer} again")
-
-    def _serves(self, *, on: bool) -> bool:
+    def _set_target(self, *, on: bool) -> bool:
+        """Let the API's load balancer, where there is one, send requests to this control plane or not; whether that was needed."""
         props = self.props
         if not props.is_control_plane or not props.load_balancer:
             return False
@@ -215,20 +197,16 @@ class ClusterNode:
         return hetzner_api.serve(props.cluster_name, props.load_balancer, server, on=on)
 
     def finish(self) -> None:
-        """Wait until the node is well, then let it take pods again."""
+        """Wait until the node is healthy, then let it take pods again."""
         # An earlier run may have restarted it, and the Node object still shows how it was before.
         self.wait_up()
-        self.gate.after(self.name, self.timeout, self._boot_id, is_new=self.is_new)
+        self.gate.after(self.name, self.props.node_timeout, self._boot_id, is_new=self.is_new)
         self.put_back()
 
     def clear_stale_member(self) -> None:
         """Remove what an earlier server of this name has left in etcd; the new one cannot join beside it."""
-        me = next(node for node in self.control_planes if node.name == self.name)
-        others = [
-            node
-            for node in self.control_planes
-            if node.name not in (self.name, *self.props.skip_nodes)
-        ]
+        me, left_out = self.endpoint, (self.name, *self.props.skip_nodes)
+        others = [node for node in self.props.control_planes if node.name not in left_out]
         first_seen: dict[str, float] = {}
 
         def reason() -> str | None:
@@ -241,35 +219,29 @@ class ClusterNode:
             if not member.name and now < first_seen.setdefault(member.id, now) + JOIN_PATIENCE:
                 return "its member of etcd has not started"
             if reasons := etcd.unhealthy_reasons(self.talosctl, others):
-                return (
-                    f"the etcd member of its earlier server cannot be removed: {'; '.join(reasons)}"
-                )
+                why = "; ".join(reasons)
+                return f"the etcd member of its earlier server cannot be removed: {why}"
             log_warning(self.urn, f"{self.name}: the etcd member of its earlier server is removed")
             etcd.remove_member(self.talosctl, others[0], member)
             return None
 
         if others:
-            wait_for(f"{self.name} to join etcd", self.urn, self.timeout, reason)
+            wait_for(f"{self.name} to join etcd", self.urn, self.props.node_timeout, reason)
 
     def answers_within(self, seconds: float) -> bool:
-        """Whether the node answers in that time."""
-
         def answers() -> bool:
-            if (reason := self._silent_reason()) is not None:
-                self.say(f"does not answer: {reason}")
-            return reason is None
+            try:
+                if self.is_new:
+                    # Of a new server this is needed anyway.
+                    self._read_boot()
+                else:
+                    self.machine.ask("version")
+            except TalosError as error:
+                self.say(f"does not answer: {error}")
+                return False
+            return True
 
         return comes_true(answers, seconds)
-
-    def _silent_reason(self) -> str | None:
-        if not self.is_new:
-            return self.machine.silent_reason()
-        try:
-            # Of a new server this is needed anyway.
-            self._boot_id = self.machine.boot_id()
-        except TalosError as error:
-            return str(error)
-        return None
 
     def wait_answer(self) -> None:
         """Wait until the node answers. One that an earlier run has taken out may be restarting: it gets the rest of a restart's time."""
@@ -277,20 +249,16 @@ class ClusterNode:
             return
         node = self.node()
         if node and node.is_marked:
-            rest = self.timeout - max(node.not_ready_for, ANSWER_TIMEOUT)
+            rest = self.props.node_timeout - max(node.not_ready_for, ANSWER_TIMEOUT)
             if rest > 0 and self.answers_within(rest):
                 return
         reason = self.machine.silent_reason()
-        raise OxideError(
-            f"{self.name} does not answer and cannot be changed: {reason}. {self._fix}"
-        )
+        raise self._silent(f"{self.name} does not answer and cannot be changed: {reason}")
 
-    @property
-    def _fix(self) -> str:
-        """What an operator can do about a node that does not answer."""
-        return (
-            f"Its console at Hetzner may tell why. A reset may bring it back (`hcloud server reset {self.props.server_id}`), else it can "
-            "be replaced (docs/troubleshooting.md) or left alone (rollout.skipNodes)"
+    def _silent(self, reason: str) -> OxideError:
+        return OxideError(
+            f"{reason}. Its console at Hetzner may tell why. A reset may bring it back (`hcloud server reset {self.props.server_id}`), "
+            "else it can be replaced (docs/troubleshooting.md) or left alone (rollout.skipNodes)"
         )
 
     def say(self, text: str) -> None:

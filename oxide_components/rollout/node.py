@@ -1,6 +1,7 @@
 """A node of the cluster, as opposed to the server it runs on: Ready, serving if it is a control plane, on its server type and Talos version."""
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -17,11 +18,14 @@ from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.settings.upgrade_steps import talos_step_problem
+from oxide_components.talos.talosctl import Talosctl
 
-from . import server_type, talos_upgrade
+from . import server_type
 from .announcement import Effect, announce
 from .cluster_node import ClusterNode
 from .inputs import OneNode, Rollout, failure, one_node
+from .server_type import TypeChange
+from .talos_upgrade import System, TalosUpgrade
 
 BOOT_PATIENCE = 60.0
 """Seconds without an answer after which Hetzner is asked whether a new node's server runs at all: one that has left is off."""
@@ -68,6 +72,10 @@ class NodeProps(OneNode):
     boots_other: bool | None = None
     """Whether an unfinished node may start a different Talos with its next boot. None where a run was cut off, so that nobody knows."""
 
+    @property
+    def system(self) -> System:
+        return System(self.talos_version, self.schematic_id)
+
 
 class NodeLifeCycle(LifeCycle[NodeProps]):
     """Brings the node into the cluster, on every new server that carries its name, and gives it its server type and its Talos version."""
@@ -76,24 +84,14 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
     tells_changes = True
 
     def check(self, _olds: NodeProps | None, news: NodeProps) -> Iterable[str]:
-        """Refuse a server type that the existing server can never have."""
-        if news.is_skipped:
-            return []
         problem = server_type.architecture_problem(news, news.made_as, news.server_type)
-        return [problem] if problem else []
+        return [problem] if problem and not news.is_skipped else []
 
     def diff(self, olds: NodeProps, news: NodeProps) -> bool:
-        """
-        A new server under the same name is a new node; another server type is a change of the old one.
-
-        Raises:
-            OxideError: Talos cannot take the step, or the node runs another version than the recorded one, and the stack does not
-                say which is meant. Or its server can never have the wanted type.
-        """
+        """Announce what changes. Refuses a version or a server type that the existing node cannot get."""
         # A refresh compares without a program: nobody wants anything, and `recover` may be about to finish an upgrade.
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
-            if problem := _version_problem(olds, news):
-                raise OxideError(problem)
+            _check_step(olds.talos_version, news)
             if olds.server_type != news.server_type and is_known(news.server_type):
                 client = hetzner_api.client(server_type.PREVIEW_PATIENCE)
                 server_type.preview(client, news, news.server_type)
@@ -110,36 +108,27 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         return effect != Effect.WAITING
 
     def create(self, props: NodeProps) -> NodeProps:
-        """Wait for the node."""
-        return _as_wanted(props, None)
+        return _Turn(props, None).take()
 
     def update(self, olds: NodeProps, news: NodeProps) -> NodeProps:
-        """Wait for the node on its new server, or change the type or the Talos version of the one that it has."""
-        return _as_wanted(news, olds)
+        return _Turn(news, olds).take()
 
     def delete(self, props: NodeProps) -> None:
-        """Do nothing. Raises OxideError while the node has yet to leave the cluster."""
         departures.refuse_deletion(props.node_name)
 
     def read(self, props: NodeProps) -> NodeProps:
         """Record the Talos version that the node shows, and whether a run was cut off at it; silent nodes stay as recorded."""
-        if props.lacks:
-            # A refresh renews what the state tells of the server.
-            props = replace(props, lacks=Lacking())
+        # A refresh renews what the state tells of the server.
+        props = replace(props, lacks=Lacking())
         if props.is_skipped:
             return props
-        try:
-            node = KubernetesApi(props.kubeconfig, timeout=5).node(props.node_name)
-            if node is None:
-                return props
-            return replace(
-                props,
-                talos_version=node.talos_version or props.talos_version,
-                pending=node.is_left_out or props.pending,
-            )
-        except Exception:
-            # A refresh has to work with a broken cluster, too.
-            return props
+        # A refresh has to work with a broken cluster, too.
+        with suppress(Exception):
+            if node := KubernetesApi(props.kubeconfig, timeout=5).node(props.node_name):
+                version = node.talos_version or props.talos_version
+                pending = node.is_left_out or props.pending
+                return replace(props, talos_version=version, pending=pending)
+        return props
 
 
 class Node(Resource[NodeProps], life_cycle=NodeLifeCycle):
@@ -159,35 +148,32 @@ class Node(Resource[NodeProps], life_cycle=NodeLifeCycle):
     ) -> "Node":
         """Declare a node of a program."""
         lacks = node.get("lacks", pulumi.Output.from_input(Lacking()))
-        return cls(
-            name,
-            NodeProps(
-                **vars(one_node(node, rollout, takes_snapshots=True)),
-                server_type=later(node["server_type"]),
-                made_as=later(node["server"].server_type),
-                server_urn=later(node["server"].urn),
-                lacks=later(lacks.apply(written)),
-                talos_version=system.talos_version,
-                schematic_id=system.schematic_id,
-                is_chosen=system.talos_is_chosen,
-                held=system.held(node),
-            ),
-            opts,
+        properties = NodeProps(
+            **vars(one_node(node, rollout, takes_snapshots=True)),
+            server_type=later(node["server_type"]),
+            made_as=later(node["server"].server_type),
+            server_urn=later(node["server"].urn),
+            lacks=later(lacks.apply(written)),
+            talos_version=system.talos_version,
+            schematic_id=system.schematic_id,
+            is_chosen=system.talos_is_chosen,
+            held=system.held(node),
         )
+        return cls(name, properties, opts)
 
 
-def _version_problem(olds: NodeProps, news: NodeProps) -> str | None:
-    """Why the node cannot go from the version that it runs, which the check does not know, to the wanted one; None if it can."""
-    before, after = olds.talos_version, news.talos_version
+def _check_step(before: str, news: NodeProps) -> None:
+    """Refuse a version that the node cannot reach from the one that it runs, which `check` does not know."""
+    after = news.talos_version
     if before == after or not is_known(after):
-        return None
-    if news.is_chosen:
-        problem = talos_step_problem(before, after, runs_etcd=news.is_control_plane)
-        return problem and f"talosVersion: {news.node_name}: {problem}"
-    return (
-        f"talosVersion is not set: {news.node_name} runs {before}, and the last run wanted {after}. Set the version that all "
-        f"nodes are to have: `pulumi config set talosVersion {before}` goes back, {after} goes on"
-    )
+        return
+    if not news.is_chosen:
+        raise OxideError(
+            f"talosVersion is not set: {news.node_name} runs {before}, and the last run wanted {after}. Set the version that all "
+            f"nodes are to have: `pulumi config set talosVersion {before}` goes back, {after} goes on"
+        )
+    if problem := talos_step_problem(before, after, runs_etcd=news.is_control_plane):
+        raise OxideError(f"talosVersion: {news.node_name}: {problem}")
 
 
 def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
@@ -214,104 +200,97 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
         yield upgrade, Effect.REBOOTED
 
 
-def _as_wanted(props: NodeProps, olds: NodeProps | None) -> NodeProps:
-    """Have a node, new or old, on the wanted type and version; what is recorded then."""
-    if props.is_skipped:
-        return _unfinished(props, olds)
-    is_new = olds is None or olds.server_id != props.server_id
-    is_unfinished = olds is not None and bool(olds.pending) and not is_new
-    unfinished = _unfinished(props, olds)
-    here = None
-    try:
-        if props.lacks:
-            say = partial(log_warning, props.urn)
-            address = give_back(props.server_id, props.lacks, props.private_address, say)
-            props = replace(props, private_address=address)
-        if not _is_in_place(props, olds):
-            with props.locked() as talosctl:
-                here = ClusterNode(talosctl, props, is_new=is_new, is_unfinished=is_unfinished)
-                here.boots_other = is_unfinished and unfinished.boots_other is not False
-                props = _bring(here, props, olds)
-    except OxideError as error:
-        reason = failure(error)
-        if is_new:
-            reason += (
-                ". A server that was made with a wrong config does not see the corrected one; replace it: "
-                f"pulumi up --replace '{props.server_urn}'"
-            )
-        unfinished = replace(unfinished, private_address=props.private_address)
-        if here:
-            unfinished = replace(unfinished, boots_other=here.boots_other)
-        raise UnfinishedError(reason, unfinished) from None
-    return replace(props, pending=False)
+class _Turn:
+    """One node on its way from what is recorded to what is wanted, with at most one drain and one restart."""
 
+    def __init__(self, wanted: NodeProps, recorded: NodeProps | None) -> None:
+        self.wanted, self.recorded = wanted, recorded
+        self.is_new = recorded is None or recorded.server_id != wanted.server_id
+        self.had = recorded if recorded and not self.is_new else wanted
+        """The type and the system that the server has had. A new one counts as created as it is wanted."""
+        self.talos: TalosUpgrade | None = None
 
-def _unfinished(props: NodeProps, olds: NodeProps | None) -> NodeProps:
-    """What is recorded until the node has got there: on the same server, the type and the system that it has had."""
-    if olds and olds.server_id == props.server_id:
-        kept = replace(props, server_type=olds.server_type, boots_other=olds.boots_other)
-        props = _as_before(kept, olds)
-    return replace(props, pending=True)
+    def take(self) -> NodeProps:
+        """Bring the node there, and return what is recorded then."""
+        wanted = self.wanted
+        if wanted.is_skipped:
+            return self._unfinished()
+        try:
+            if wanted.lacks:
+                say = partial(log_warning, wanted.urn)
+                address = give_back(wanted.server_id, wanted.lacks, wanted.private_address, say)
+                self.wanted = replace(wanted, private_address=address)
+            if self._concerns_node():
+                with wanted.locked() as talosctl:
+                    self._change(talosctl)
+        except OxideError as error:
+            reason = failure(error)
+            if self.is_new:
+                reason += (
+                    ". A server that was made with a wrong config does not see the corrected one; replace it: "
+                    f"pulumi up --replace '{wanted.server_urn}'"
+                )
+            raise UnfinishedError(reason, self._unfinished()) from None
+        return replace(self.wanted, pending=False)
 
+    def _change(self, talosctl: Talosctl) -> None:
+        """Give the node its Talos and its server type, and wait until it is healthy."""
+        wanted, had = self.wanted, self.had
+        is_unfinished = not self.is_new and bool(had.pending)
+        node = ClusterNode(talosctl, wanted, is_new=self.is_new, is_unfinished=is_unfinished)
+        is_held = bool(wanted.held) and not self.is_new
+        self.talos = talos = TalosUpgrade(
+            node,
+            had.system if is_held else wanted.system,
+            needs_schematic=had.schematic_id != wanted.schematic_id,
+            boots_other=is_unfinished and had.boots_other is not False,
+        )
+        new_type = self._start(node)
+        if is_held:
+            # The upgrade is still to come, unless the node has got it in a run in which only its type was refused.
+            running = talos.revert_leftover()
+            self.wanted = replace(wanted, talos_version=running, schematic_id=had.schematic_id)
+        else:
+            if self.recorded and self.recorded.talos_version == wanted.talos_version:
+                talos.revert_leftover()
+            talos.run(new_type.restart if new_type else node.restart)
+        if new_type and not node.went_down:
+            with node.out_of_service():
+                new_type.restart()
+        node.finish()
 
-def _is_in_place(props: NodeProps, olds: NodeProps | None) -> bool:
-    """Whether nothing is left to do, as far as that is known without a look at the node itself."""
-    is_same = olds is not None and olds.server_id == props.server_id and not olds.pending
-    # Of a firewall, labels and a name, the node has noticed nothing.
-    only_lacked = bool(props.lacks) and not props.lacks.subnet_id
-    return is_same and only_lacked and _unfinished(props, olds) == replace(props, pending=True)
+    def _start(self, node: ClusterNode) -> TypeChange | None:
+        """Have the server run, with nothing in the way of its etcd. Returns the change of its type, where that needs a restart."""
+        wanted, new_type = self.wanted, None
+        if wanted.is_control_plane and node.is_new:
+            node.clear_stale_member()
+        is_as_created = self.recorded is None and wanted.made_as == wanted.server_type
+        # If such a server answers, it runs with the wanted type; that spares the question to Hetzner.
+        if not (is_as_created and node.answers_within(BOOT_PATIENCE)):
+            new_type = server_type.open_change(node, wanted.server_type)
+        if wanted.is_control_plane and node.is_unfinished:
+            # A dead node says so here, once its power has been looked at.
+            node.wait_answer()
+            node.clear_stale_member()
+        if node.is_new:
+            # Until the new server reports, the Node object shows how its predecessor was.
+            node.wait_up()
+        return new_type
 
+    def _concerns_node(self) -> bool:
+        """False where its server has only got a firewall, labels or a name back, of which the node has noticed nothing."""
+        wanted, had = self.wanted, self.had
+        if self.is_new or had.pending or not wanted.lacks or wanted.lacks.subnet_id:
+            return True
+        return (had.server_type, had.system) != (wanted.server_type, wanted.system)
 
-def _bring(here: ClusterNode, props: NodeProps, olds: NodeProps | None) -> NodeProps:
-    """Make a node what it is meant to be, with one drain and one restart, and wait until it is healthy; what it is then."""
-    if props.is_control_plane and here.is_new:
-        here.clear_stale_member()
-    # A plain reboot, unless the server type changes, too.
-    restart = here.restart
-    # A new server that answers runs, with the type that it was made with; that spares the question.
-    if olds or props.made_as != props.server_type or not here.answers_within(BOOT_PATIENCE):
-        restart = server_type.restart_with(here, props.server_id, props.server_type) or restart
-    if props.is_control_plane and here.is_unfinished:
-        # A dead node says so here, once its power has been looked at.
-        here.wait_answer()
-        here.clear_stale_member()
-    if here.is_new:
-        # Until the new server reports, the Node object shows how its predecessor was.
-        here.wait_up()
-    props = _change(here, props, olds, restart)
-    here.finish()
-    return props
-
-
-def _change(
-    here: ClusterNode, props: NodeProps, olds: NodeProps | None, restart: Callable[[], None]
-) -> NodeProps:
-    """
-    Give a running node its server type and its Talos version; what it is then.
-
-    Args:
-        restart: Restarts it, with its new type where it gets one.
-    """
-    gets_other_type, is_held = restart != here.restart, bool(props.held) and not here.is_new
-    if olds and is_held:
-        # Recorded as before, so that the upgrade is still to come.
-        props = _as_before(props, olds)
-    if olds and olds.talos_version == props.talos_version and talos_upgrade.may_boot_other(here):
-        running = talos_upgrade.stay(here, props.talos_version, props.schematic_id)
-        # Another version may run already, where only its type was refused.
-        props = replace(props, talos_version=running) if is_held else props
-    # A new node keeps the schematic of the image that it was made from, until the setting changes.
-    is_other = olds is not None and not here.is_new and olds.schematic_id != props.schematic_id
-    wanted = props.talos_version, props.schematic_id
-    has_restarted = not is_held and talos_upgrade.ensure(
-        here, *wanted, has_to_match=is_other, restart=restart
-    )
-    if gets_other_type and not has_restarted:
-        with here.out_of_service():
-            restart()
-    return props
-
-
-def _as_before(props: NodeProps, olds: NodeProps) -> NodeProps:
-    """The same with the system that the node has had."""
-    return replace(props, talos_version=olds.talos_version, schematic_id=olds.schematic_id)
+    def _unfinished(self) -> NodeProps:
+        """What is recorded until the node has got there: the type and the system that it has had."""
+        return replace(
+            self.wanted,
+            server_type=self.had.server_type,
+            talos_version=self.had.talos_version,
+            schematic_id=self.had.schematic_id,
+            boots_other=(self.talos or self.had).boots_other,
+            pending=True,
+        )

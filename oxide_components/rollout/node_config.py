@@ -197,7 +197,7 @@ def _configured(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeCon
                 and power(props.cluster_name, here.name, on=True)
             ):
                 # The removal of its pool had begun, and was given up.
-                here.wait_booted("")
+                here.wait_up()
             _apply(here, wanted, unpack(recorded), has_old_taints=has_old_taints)
     except OxideError as error:
         raise UnfinishedError(failure(error), unfinished) from None
@@ -248,7 +248,7 @@ def _apply(here: ClusterNode, config: str, recorded: str, *, has_old_taints: boo
             here.restart()
     time.sleep(SETTLE)
     if any(key.startswith(OF_THE_KUBELET) for key in keys):
-        here.gate.kubelet_reports(here.name, here.timeout, last_report)
+        here.gate.kubelet_reports(here.name, here.props.node_timeout, last_report)
     here.finish()
 
 

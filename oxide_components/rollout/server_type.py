@@ -1,13 +1,12 @@
-"""Another server type for an existing node. The provider would power every server off hard, and all of them together."""
+"""A different server type for an existing node. The provider would power every server off hard, and all of them together."""
 
 import time
-from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import partial
 
 from hcloud import APIException, Client
-from hcloud.actions import ActionFailedException, ActionTimeoutException, BoundAction
+from hcloud.actions import ActionFailedException, ActionTimeoutException
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer
 
@@ -60,10 +59,8 @@ def architecture_problem(node: OneNode, made_as: str, wanted: str) -> str | None
             f"raise {_generation(node)} by one together with it: new workers of that type take over, then the old ones leave. Or set a type "
             f"for {before}"
         )
-    return (
-        f"{key}: {wanted}: {node.node_name} runs on {before}, and no server changes its architecture ({wanted} has {after}); "
-        f"{fix}"
-    )
+    reason = f"runs on {before}, and no server changes its architecture ({wanted} has {after})"
+    return f"{key}: {wanted}: {node.node_name} {reason}; {fix}"
 
 
 def _generation(node: OneNode) -> str:
@@ -73,12 +70,7 @@ def _generation(node: OneNode) -> str:
 
 
 def preview(client: Client, node: OneNode, wanted: str) -> None:
-    """
-    Tell before the run what it would meet. A type that is sold out may be free again by then.
-
-    Raises:
-        OxideError: The server can never have the wanted type.
-    """
+    """Refuse a type that the server can never have. One that is sold out gets a warning: it may be free again for the run."""
     if time.monotonic() < _silent_until.get(node.cluster_name, float("-inf")):
         return
     try:
@@ -105,10 +97,8 @@ def _obstacles(client: Client, server: BoundServer, wanted: str, node: OneNode) 
         fix = "set a type with that much"
         if not node.is_control_plane:
             fix += f", or raise {_generation(node)} by one as well, so that new workers take over"
-        return (
-            f"{wanted} has a disk of {kind.disk} GB, and the server's has {server.primary_disk_size} GB, which never shrinks; {fix}",
-            "",
-        )
+        sizes = f"a disk of {kind.disk} GB, and the server's has {server.primary_disk_size} GB"
+        return f"{wanted} has {sizes}, which never shrinks; {fix}", ""
     here = server.location.name
     offer = next((one for one in kind.locations or () if one.location.name == here), None)
     if offer is None:
@@ -117,103 +107,99 @@ def _obstacles(client: Client, server: BoundServer, wanted: str, node: OneNode) 
     if end is not None and end <= datetime.now(UTC):
         return f"{wanted} is not to be had in {here} since {end:%Y-%m-%d}; set another type", ""
     if offer.available is False:
-        return "", (
-            f"{wanted} is sold out in {here} right now. Wait, or set {server.server_type.name} again for as long"
-        )
+        fix = f"Wait, or set {server.server_type.name} again for as long"
+        return "", f"{wanted} is sold out in {here} right now. {fix}"
     return "", ""
 
 
-def restart_with(here: ClusterNode, server_id: str, wanted: str) -> Callable[[], None] | None:
-    """
-    What restarts the node with the wanted type, once it is out of service; None where it runs with that.
+@dataclass
+class TypeChange:
+    """The change of one server's type. The disk keeps its size, so that the change can be reverted."""
 
-    A server that is off gets its type and starts at once. The disk keeps its size, so that the way back stays open.
+    node: ClusterNode
+    server: BoundServer
+    wanted: str
 
-    Raises:
-        OxideError: Hetzner refuses. The server runs with the old type.
-    """
-    with explained(here.name):
+    def restart(self) -> None:
+        """Restart a node that is out of service with the wanted type."""
+        with explained(self.node.name):
+            self.node.note_boot()
+            # Refused, it runs on; if it went down all the same, the next run starts it.
+            self._shut_down()
+            self.change_and_start()
+
+    def change_and_start(self) -> None:
+        """Change the type of a server that is off, and start it; with the old one where the new one is not to be had."""
+        node, refused = self.node, (APIException, ActionFailedException)
+
+        def back_in_service() -> None:
+            self.start()
+            node.finish()
+
+        node.say(f"{self.server.server_type.name} -> {self.wanted}")
+        with back_on_failure(node.urn, node.name, back_in_service, refused):
+            self._change()
+        self.start()
+
+    def start(self) -> None:
+        # After a change of its type, Hetzner has started the server already.
+        self.server.reload()
+        if self.server.status == "off":
+            self.node.say("starts")
+            self.server.power_on().wait_until_finished()
+        self.node.wait_booted()
+
+    def _shut_down(self) -> None:
+        node, server = self.node, self.server
+        node.say("shuts down")
+        server.shutdown()
+        node.went_down = True
+
+        def is_off() -> bool:
+            server.reload()
+            return bool(server.status == "off")
+
+        if not comes_true(is_off, SHUTDOWN_TIMEOUT):
+            text = f"has not shut down within {SHUTDOWN_TIMEOUT:.0f} s; its power is cut"
+            log_warning(node.urn, f"{node.name} {text}")
+            server.power_off().wait_until_finished()
+
+    def _change(self) -> None:
+        """Ctrl-C is heard once a minute: most changes are through by then, and the server is off until it starts again."""
+        action = self.server.change_type(ServerType(name=self.wanted), upgrade_disk=False)
+        for _ in range(0, STEP_TIMEOUT, _CHANGE_TIME):
+            with suppress(ActionTimeoutException):
+                # One poll in a second.
+                action.wait_until_finished(max_retries=_CHANGE_TIME)
+                return
+            if is_interrupted():
+                raise OxideError(
+                    f"{self.node.name}: interrupted while Hetzner changes its type; it is off until the next `pulumi up`"
+                )
+        # Nothing can be done with a server that Hetzner works on for longer.
+        raise ActionTimeoutException(action)
+
+
+def open_change(node: ClusterNode, wanted: str) -> TypeChange | None:
+    """The change that a running server needs, if any. One that is off gets its type and starts at once, with the old one if Hetzner refuses."""
+    with explained(node.name):
         client = hetzner_api.client()
-        server = client.servers.get_by_id(int(server_id))
-        is_off, obstacle = server.status == "off", ""
-        if server.server_type.name != wanted:
-            obstacle = next(filter(None, _obstacles(client, server, wanted, here.props)), "")
-            if not obstacle and not is_off:
-                here.wait_answer()
-                return partial(_restart, here, server, wanted)
-            if not obstacle:
-                _change(here, server, wanted, before="")
-                return None
-        if is_off:
-            _start(here, server, before="")
-        if not obstacle:
+        server = client.servers.get_by_id(int(node.props.server_id))
+        change, is_off = TypeChange(node, server, wanted), server.status == "off"
+        if server.server_type.name == wanted:
+            if is_off:
+                change.start()
             return None
-        # What an earlier run has taken out goes on with the type that it has.
-        is_out = is_off or here.is_unfinished
-        with back_on_failure(here.urn, here.name, lambda: here.finish() if is_out else None):
-            raise OxideError(f"{here.name} stays {server.server_type.name}: {obstacle}")
-
-
-def _restart(here: ClusterNode, server: BoundServer, wanted: str) -> None:
-    with explained(here.name):
-        before = here.last_boot()
-        # Refused, it runs on; if it went down all the same, the next run starts it.
-        _shut_down(here, server)
-        _change(here, server, wanted, before)
-
-
-def _change(here: ClusterNode, server: BoundServer, wanted: str, before: str) -> None:
-    """Change the type of a server that is off, and start it; with the old one where the new one is not to be had."""
-    here.say(f"{server.server_type.name} -> {wanted}")
-    refused = (APIException, ActionFailedException)
-    with back_on_failure(here.urn, here.name, lambda: _go_on(here, server, before), refused):
-        action = server.change_type(ServerType(name=wanted), upgrade_disk=False)
-        _wait_changed(here, action)
-    _start(here, server, before)
-
-
-def _wait_changed(here: ClusterNode, action: BoundAction) -> None:
-    """Wait for the change. Ctrl-C is heard once a minute: most changes are through by then, and the server is off until it starts again."""
-    for _ in range(0, STEP_TIMEOUT, _CHANGE_TIME):
-        with suppress(ActionTimeoutException):
-            # One poll in a second.
-            action.wait_until_finished(max_retries=_CHANGE_TIME)
-            return
-        if is_interrupted():
-            raise OxideError(
-                f"{here.name}: interrupted while Hetzner changes its type; it is off until the next `pulumi up`"
-            )
-    # Nothing can be done with a server that Hetzner works on for longer.
-    raise ActionTimeoutException(action)
-
-
-def _go_on(here: ClusterNode, server: BoundServer, before: str) -> None:
-    """Put a server back whose change was refused: as it was, it is of use; the error tells the rest."""
-    _start(here, server, before)
-    here.finish()
-
-
-def _shut_down(here: ClusterNode, server: BoundServer) -> None:
-    here.say("shuts down")
-    server.shutdown()
-    here.is_down = True
-
-    def is_off() -> bool:
-        server.reload()
-        return bool(server.status == "off")
-
-    if not comes_true(is_off, SHUTDOWN_TIMEOUT):
-        log_warning(
-            here.urn,
-            f"{here.name} has not shut down within {SHUTDOWN_TIMEOUT:.0f} s; its power is cut",
-        )
-        server.power_off().wait_until_finished()
-
-
-def _start(here: ClusterNode, server: BoundServer, before: str) -> None:
-    # After a change of its type, Hetzner has started the server already.
-    server.reload()
-    if server.status == "off":
-        here.say("starts")
-        server.power_on().wait_until_finished()
-    here.wait_booted(before)
+        lasting, passing = _obstacles(client, server, wanted, node.props)
+        if obstacle := lasting or passing:
+            if is_off:
+                change.start()
+            # What an earlier run has taken out continues with the type that it has.
+            is_out = is_off or node.is_unfinished
+            with back_on_failure(node.urn, node.name, lambda: node.finish() if is_out else None):
+                raise OxideError(f"{node.name} stays {server.server_type.name}: {obstacle}")
+        if is_off:
+            change.change_and_start()
+            return None
+        node.wait_answer()
+        return change

@@ -1,15 +1,14 @@
 """A different Talos version, or schematic, for an existing node. docs/operations.md, Upgrades, draws the steps."""
 
-from collections.abc import Callable
-from dataclasses import replace
-from typing import Final
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
 
-from oxide_components import go_yaml
 from oxide_components.engine.progress import wait_until
 from oxide_components.errors import OxideError, set_command
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.versions import etcd_of
-from oxide_components.kubernetes.api import ApiUnavailableError
 from oxide_components.kubernetes.cordon import back_on_failure
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.settings.upgrade_steps import talos_with_etcd, talosctl_problem
@@ -26,253 +25,195 @@ _BUSY: Final = "another installation/upgrade is already in progress"
 """Talos' answer while an installer runs."""
 
 
-def ensure(
-    here: ClusterNode,
-    version: str,
-    schematic: str,
-    *,
-    has_to_match: bool,
-    restart: Callable[[], None],
-) -> bool:
+class System(NamedTuple):
+    """What Talos installs and boots."""
+
+    version: str
+    schematic: str
+
+
+@dataclass
+class TalosUpgrade:
     """
-    Make the node run a Talos version; nothing to do is the common case. Where the new one does not boot, Talos starts the old one again.
+    Brings one node to the wanted system.
 
-    Args:
-        has_to_match: Whether another schematic alone is a reason. Otherwise the node keeps what it was made with until its next upgrade.
-        restart: Restarts the node.
-
-    Returns:
-        Whether it has restarted. Then it is still out of service, and the caller finishes it.
-
-    Raises:
-        OxideError: The node keeps its version, or has not come back.
+    A boot loader has two slots. An installation takes the one that is not to boot next, and where that does not boot, Talos falls back to
+    the other. No API tells what the slots hold, so where that is in doubt, the running system is installed again.
     """
-    running = here.version()
-    is_left_behind = _is_left_behind(here, running, version)
-    if running == version and (not has_to_match or schematic == _schematic(here)):
-        if here.is_unfinished:
-            # It may have failed on the way to another version, for which etcd has got ready.
-            _admit_to_etcd(here, version)
-            _rename_flag(here)
-        return False
-    if problem := talosctl_problem(here.talosctl.client_version(), version):
-        raise OxideError(problem)
-    _rename_flag(here)
-    before = _schematic(here) or schematic
-    if is_left_behind and not _has_api(here):
-        # Without its etcd there is no cluster: nothing to take a snapshot of, and nobody to drain the node.
-        here.say(f"installs Talos {version} over {running}, whose etcd is too old for its data")
-        _install(here, version, schematic)
-        restart()
-    else:
-        _prepare_etcd(here, version)
-        is_resumed = may_boot_other(here)
-        with here.out_of_service():
-            here.say(f"installs Talos {version} over {running}")
-            old, new = (running, before), (version, schematic)
-            _install_and_restart(here, old, new, restart, is_resumed=is_resumed)
-    here.boots_other = False
-    now = here.machine.version()
-    if now != version or (has_to_match and schematic != _schematic(here)):
-        here.finish()
-        raise OxideError(
-            f"{here.name} did not boot Talos {version} and has gone back to {now} by itself "
-            f"(`talosctl -n {here.props.private_address} dmesg` may tell why)"
-        )
-    return True
 
+    node: ClusterNode
+    wanted: System
+    needs_schematic: bool
+    """Whether a different schematic alone is a reason. Otherwise the node keeps that of its image until its next upgrade."""
+    boots_other: bool
+    """Whether the node may boot a different system than it runs. It is recorded after a failure, for the next run."""
 
-def may_boot_other(here: ClusterNode) -> bool:
-    """Whether an earlier run may have installed something that was never booted."""
-    node = here.node()
-    return here.boots_other or (node is not None and node.is_marked)
-
-
-def stay(here: ClusterNode, version: str, schematic: str) -> str:
-    """
-    Have a node that runs the wanted version boot that again: an earlier run, which has left it unfinished, may have installed another one.
-
-    Args:
-        schematic: That of nodes whose image does not tell its own.
-
-    Returns:
-        The version that it runs.
-
-    Raises:
-        OxideError: That is not certain yet. The node is in service.
-    """
-    running = here.version()
-    if running != version:
-        return running
-    with back_on_failure(here.urn, here.name, here.finish):
-        try:
-            _install(here, running, _schematic(here) or schematic)
-        except OxideError as error:
+    def run(self, restart: Callable[[], None]) -> None:
+        """Upgrade the node unless it runs the wanted system. After an upgrade it is still out of service, and the caller finishes it."""
+        node, version = self.node, self.wanted.version
+        running = node.version()
+        is_etcd_too_old = self._is_etcd_too_old(running)
+        if self._is_wanted(running):
+            if node.is_unfinished:
+                # It may have failed on the way to a different version, for which etcd was prepared.
+                self._admit_to_etcd()
+                self._rename_flag()
+            return
+        if problem := talosctl_problem(node.talosctl.client_version(), version):
+            raise OxideError(problem)
+        self._rename_flag()
+        old = self._system(running)
+        if is_etcd_too_old and not node.has_api():
+            # Without its etcd there is no cluster: nothing to take a snapshot of, and no API to drain the node.
+            node.say(f"installs Talos {version} over {running}, whose etcd is too old for its data")
+            self._install(self.wanted)
+            restart()
+        else:
+            self._prepare_etcd()
+            is_resumed = self._is_in_doubt()
+            with node.out_of_service():
+                self._install_over(old, is_resumed=is_resumed)
+                self._restart_or_revert(old, restart)
+        self.boots_other = False
+        if not self._is_wanted(now := node.machine.version()):
+            node.finish()
             raise OxideError(
-                f"{here.name} may start another Talos than {running} with its next reboot, because {running} could not be installed "
-                f"again: {error}"
-            ) from None
-    here.boots_other = False
-    return running
+                f"{node.name} did not boot Talos {version} and has gone back to {now} by itself "
+                f"(`talosctl -n {node.props.private_address} dmesg` may tell why)"
+            )
 
+    def revert_leftover(self) -> str:
+        """Have a node that runs the wanted version boot it again, whatever an earlier run has installed. Returns the version that it runs."""
+        node = self.node
+        running = node.version() if self._is_in_doubt() else None
+        if running == self.wanted.version:
+            with back_on_failure(node.urn, node.name, node.finish):
+                risk = f"{node.name} may start another Talos than {running} with its next reboot"
+                with self._installing_again(running, risk):
+                    self._install(self._system(running))
+        return running or self.wanted.version
 
-def _rename_flag(here: ClusterNode) -> None:
-    """Have the controller manager of a control plane start on each Talos version. All else of a new config comes after the upgrade."""
-    if not here.props.is_control_plane:
-        return
-    config = here.machine.config()
-    renamed = config.replace(f"{OLD_MASK_SIZE_FLAG}:", f"{MASK_SIZE_FLAG}:")
-    if renamed != config:
-        here.machine.apply(renamed)
+    def _prepare_etcd(self) -> None:
+        """Have an etcd that is ready for the wanted version, and a snapshot that either version can read."""
+        node = self.node
+        if not node.props.is_control_plane:
+            return
+        # Not during an election, and not while a member is down.
+        node.wait_for_others(goes_down=True)
+        # First, because on a downgrade etcd converts its data, which either version can be restored from then.
+        what = f"etcd to be ready for Talos {self.wanted.version}"
+        wait_for(what, node.urn, GATE_TIMEOUT, self._admit_to_etcd)
+        # The others are healthy. Where its own etcd does not run, a node would be silent for as long as a snapshot may take.
+        others_first = sorted(node.props.control_planes, key=lambda one: one.name == node.name)
+        etcd_snapshot.take_once(node.talosctl, replace(node.props, control_planes=others_first))
 
-
-def _prepare_etcd(here: ClusterNode, version: str) -> None:
-    """Have a snapshot of etcd that either version can read, and an etcd that is ready for the new one."""
-    if not here.props.is_control_plane:
-        return
-    # Not during an election, and not while a member is down.
-    here.wait_for_others(goes_down=True)
-    # First, because on a downgrade etcd converts its data, which either version can be restored from then.
-    what = f"etcd to be ready for Talos {version}"
-    wait_for(what, here.urn, GATE_TIMEOUT, lambda: _admit_to_etcd(here, version))
-    # The others are healthy. Where its own etcd does not run, a node would be silent for as long as a snapshot may take.
-    others_first = sorted(here.control_planes, key=lambda node: node.name == here.name)
-    etcd_snapshot.take_once(here.talosctl, replace(here.props, control_planes=others_first))
-
-
-_System = tuple[str, str]
-"""Version and schematic."""
-
-
-def _install_and_restart(
-    here: ClusterNode,
-    old: _System,
-    new: _System,
-    restart: Callable[[], None],
-    *,
-    is_resumed: bool,
-) -> None:
-    """
-    Have a node that is out of service restart into a new system; where it does not get so far, it goes on with the old one.
-
-    Args:
-        is_resumed: Whether an earlier run may have installed something.
-    """
-    try:
-        if is_resumed:
-            # Boot loaders have two slots, and an installation takes the one that is not to boot next. If an earlier run has
-            # installed something that was never booted, that is the running system's slot, and nothing would be left to fall
-            # back to. No API of Talos tells, so the running system is put back first.
-            here.boots_other = True
-            _install(here, *old)
-            here.boots_other = False
-        _install(here, *new)
-        here.boots_other = True
-    except OxideError as error:
-        reason = f"{here.name} keeps Talos {old[0]}: {error}"
-        # Of Ctrl-C, the node knows nothing.
-        here.boots_other |= is_lost(error) or not isinstance(error, TalosError)
-        if is_lost(error):
-            # Talos goes on by itself.
-            _undo(here, old, new, reason)
-        raise OxideError(reason) from None
-    try:
-        # An installation takes minutes, in which another node may have died.
-        here.wait_for_others(goes_down=True)
-        restart()
-    except OxideError as error:
-        if not here.is_down:
-            _undo(here, old, new, str(error))
-        raise
-
-
-def _undo(here: ClusterNode, old: _System, new: _System, reason: str) -> None:
-    """Have the node boot the old system again. Otherwise its next restart, whatever it is for, would be the upgrade."""
-    try:
-        _install(here, *old)
-        here.boots_other = False
-    except OxideError as failure:
-        raise OxideError(
-            f"{reason}. Talos {new[0]} may be installed and start with the next reboot of {here.name}, because {old[0]} could not be "
-            f"installed again: {failure}"
-        ) from None
-
-
-def _is_left_behind(here: ClusterNode, running: str, version: str) -> bool:
-    """
-    Whether the node's etcd does not start because its data belongs to a newer one, as after a downgrade of Talos alone.
-
-    Raises:
-        OxideError: It is, and the wanted version would not change that.
-    """
-    if not (here.props.is_control_plane and here.is_unfinished):
-        return False
-    itself = next(node for node in here.control_planes if node.name == here.name)
-    needed = etcd.left_behind_by(here.talosctl, itself)
-    if needed is None:
-        return False
-    brings = etcd_of(version)
-    if brings is None or brings >= needed:
-        return True
-    newer = talos_with_etcd(needed)
-    fix = (
-        f"Run {set_command('talosVersion', newer)}"
-        if newer
-        else "Update Oxide, set a newer talosVersion"
-    )
-    raise OxideError(
-        f"etcd of {here.name} does not start: its data belongs to etcd {needed}, and Talos {running} has an older one. "
-        f"{fix} and `pulumi up`; from there {version} can be reached"
-    )
-
-
-def _has_api(here: ClusterNode) -> bool:
-    try:
-        here.api.node(here.name)
-    except ApiUnavailableError:
-        return False
-    return True
-
-
-def _admit_to_etcd(here: ClusterNode, version: str) -> str | None:
-    """Have etcd admit a control plane with the etcd of a Talos version; why it does not yet."""
-    minor = etcd_of(version)
-    if minor is None or not here.props.is_control_plane:
-        return None
-    return etcd.admit(here.talosctl, here.control_planes, minor)
-
-
-def _install(here: ClusterNode, version: str, schematic: str) -> None:
-    """Install what the node boots next."""
-    image = installer_image(schematic, version)
-
-    def reason() -> str | None:
+    def _install_over(self, old: System, *, is_resumed: bool) -> None:
+        """Install the wanted system; where that fails, the node keeps the old one."""
+        self.node.say(f"installs Talos {self.wanted.version} over {old.version}")
         try:
-            here.machine.run("upgrade", f"--image={image}", "--no-reboot", timeout=STEP_TIMEOUT)
-        except TalosError as error:
-            # What a killed run has begun goes on without it.
-            if _BUSY in str(error) + error.output:
-                return _BUSY
+            if is_resumed:
+                # If an earlier run has installed something that was never booted, the running system's slot would be overwritten.
+                self.boots_other = True
+                self._install(old)
+                self.boots_other = False
+            self._install(self.wanted)
+            self.boots_other = True
+        except OxideError as error:
+            reason = f"{self.node.name} keeps Talos {old.version}: {error}"
+            # After a lost answer or Ctrl-C, Talos continues by itself.
+            self.boots_other |= is_lost(error) or not isinstance(error, TalosError)
+            if is_lost(error):
+                self._revert(old, reason)
+            raise OxideError(reason) from None
+
+    def _restart_or_revert(self, old: System, restart: Callable[[], None]) -> None:
+        try:
+            # An installation takes minutes, in which another node may have died.
+            self.node.wait_for_others(goes_down=True)
+            restart()
+        except OxideError as error:
+            if not self.node.went_down:
+                self._revert(old, str(error))
             raise
+
+    def _revert(self, old: System, reason: str) -> None:
+        """Without this, the node's next restart, whatever it is for, would be the upgrade."""
+        risk = f"Talos {self.wanted.version} may be installed and start with the next reboot of {self.node.name}"
+        with self._installing_again(old.version, f"{reason}. {risk}"):
+            self._install(old)
+
+    @contextmanager
+    def _installing_again(self, running: str, risk: str) -> Iterator[None]:
+        try:
+            yield
         except OxideError as error:
-            # The next run installs both systems again, because it cannot tell which one is in which slot.
-            raise OxideError(
-                f"{error}. Talos may finish the installation of {version}, which then starts with the next reboot of {here.name}"
-            ) from None
-        return None
+            reason = f"{risk}, because {running} could not be installed again: {error}"
+            raise OxideError(reason) from None
+        self.boots_other = False
 
-    wait_until(f"{here.name} to end an installation", here.urn, STEP_TIMEOUT, reason)
+    def _install(self, system: System) -> None:
+        """Install what the node boots next."""
+        node, image = self.node, installer_image(system.schematic, system.version)
 
+        def reason() -> str | None:
+            try:
+                node.machine.run("upgrade", f"--image={image}", "--no-reboot", timeout=STEP_TIMEOUT)
+            except TalosError as error:
+                # What a killed run has begun continues without it.
+                if _BUSY in str(error) + error.output:
+                    return _BUSY
+                raise
+            except OxideError as error:
+                raise OxideError(
+                    f"{error}. Talos may finish the installation of {system.version}, which then starts with the next reboot of {node.name}"
+                ) from None
+            return None
 
-def _schematic(here: ClusterNode) -> str:
-    """Schematic that the node's image was made from; empty for one that was not made by the Image Factory."""
-    answer = here.machine.ask("get", "extensions", "-o", "yaml")
-    try:
-        documents = go_yaml.load_all(answer)
-    except go_yaml.YAMLError:
-        raise OxideError(f"{here.name} has not answered with its extensions") from None
-    for document in documents:
-        metadata = ((document or {}).get("spec") or {}).get("metadata") or {}
-        if metadata.get("name") == "schematic":
-            return str(metadata.get("version", ""))
-    return ""
+        wait_until(f"{node.name} to end an installation", node.urn, STEP_TIMEOUT, reason)
+
+    def _is_in_doubt(self) -> bool:
+        """Whether an earlier run may have installed something that was never booted. One that was killed has left only its cordon."""
+        found = self.node.node()
+        return self.boots_other or (found is not None and found.is_marked)
+
+    def _is_wanted(self, running: str) -> bool:
+        if running != self.wanted.version:
+            return False
+        return not self.needs_schematic or self.node.schematic() == self.wanted.schematic
+
+    def _system(self, running: str) -> System:
+        return System(running, self.node.schematic() or self.wanted.schematic)
+
+    def _rename_flag(self) -> None:
+        """Have the controller manager of a control plane start on each Talos version. All else of a new config comes after the upgrade."""
+        if self.node.props.is_control_plane:
+            config = self.node.machine.config()
+            renamed = config.replace(f"{OLD_MASK_SIZE_FLAG}:", f"{MASK_SIZE_FLAG}:")
+            if renamed != config:
+                self.node.machine.apply(renamed)
+
+    def _admit_to_etcd(self) -> str | None:
+        """Have etcd admit a control plane with the wanted version; why it does not yet."""
+        minor = etcd_of(self.wanted.version)
+        if minor is None or not self.node.props.is_control_plane:
+            return None
+        return etcd.admit(self.node.talosctl, self.node.props.control_planes, minor)
+
+    def _is_etcd_too_old(self, running: str) -> bool:
+        """Whether the node's data belongs to a newer etcd, as after a downgrade of Talos alone. Refuses a version that does not help."""
+        node, version = self.node, self.wanted.version
+        if not (node.props.is_control_plane and node.is_unfinished):
+            return False
+        needed = etcd.left_behind_by(node.talosctl, node.endpoint)
+        if needed is None:
+            return False
+        brings = etcd_of(version)
+        if brings is None or brings >= needed:
+            return True
+        fix = "Update Oxide, set a newer talosVersion"
+        if newer := talos_with_etcd(needed):
+            fix = f"Run {set_command('talosVersion', newer)}"
+        raise OxideError(
+            f"etcd of {node.name} does not start: its data belongs to etcd {needed}, and Talos {running} has an older one. "
+            f"{fix} and `pulumi up`; from there {version} can be reached"
+        )
