@@ -1,6 +1,5 @@
 """A snapshot of etcd, taken before an upgrade: the last way back when everything else fails."""
 
-import os
 import tempfile
 import time
 from collections.abc import Sequence
@@ -9,8 +8,7 @@ from pathlib import Path
 from oxide_components.engine.progress import log_info, log_progress
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.settings import etcd_snapshots
-from oxide_components.settings.etcd_snapshots import snapshot_problem
+from oxide_components.settings.etcd_snapshots import Bucket, snapshot_problem
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 from . import object_storage
@@ -24,12 +22,7 @@ _taken: set[str] = set()
 
 
 def take_once(talosctl: Talosctl, props: Rollout) -> None:
-    """
-    Keep a snapshot of etcd as `<cluster>-<UTC time>.db`, once in a run: in a file that only its owner can read, in a bucket, or both.
-
-    Raises:
-        OxideError: No control plane gives one, or it cannot be kept; then nothing may be changed.
-    """
+    """Keep a snapshot of etcd as `<cluster>-<UTC time>.db`, once in a run: in a file that only its owner can read, in a bucket, or both."""
     cluster, urn = props.cluster_name, props.urn
     directory, bucket = props.etcd_snapshot_directory or "", props.etcd_snapshot_bucket
     if cluster in _taken or not (directory or bucket):
@@ -47,7 +40,7 @@ def take_once(talosctl: Talosctl, props: Rollout) -> None:
             places.append(str(file))
         if bucket:
             log_progress(urn, f"uploads the snapshot of etcd to {bucket['endpoint']}")
-            places.append(_uploaded(_encrypted(file, bucket, Path(passing)), bucket))
+            places.append(_upload(file, bucket, Path(passing)))
     _taken.add(cluster)
     log_info(urn, f"etcd snapshot: {', '.join(places)}")
 
@@ -62,18 +55,13 @@ def make_directory(directory: str) -> None:
         ) from None
 
 
-def _encrypted(file: Path, bucket: etcd_snapshots.Bucket, directory: Path) -> Path:
-    """What the bucket gets: the file itself, unless there is a key to encrypt it for."""
-    if not (key := bucket.get("age_public_key")):
-        return file
-    import pyrage
+def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
+    """Keep a snapshot in the bucket, encrypted where that has a key; returns its address."""
+    if key := bucket.get("age_public_key"):
+        import pyrage
 
-    encrypted = directory / f"{file.name}.age"
-    pyrage.encrypt_file(str(file), str(encrypted), [pyrage.x25519.Recipient.from_str(key)])
-    return encrypted
-
-
-def _uploaded(file: Path, bucket: etcd_snapshots.Bucket) -> str:
+        plain, file = file, scratch / f"{file.name}.age"
+        pyrage.encrypt_file(str(plain), str(file), [pyrage.x25519.Recipient.from_str(key)])
     try:
         return object_storage.keep(file, bucket)
     except OxideError as error:
@@ -92,7 +80,7 @@ def take(talosctl: Talosctl, control_planes: Sequence[Endpoint], file: Path) -> 
         except TalosError as error:
             reasons.append(str(error))
             continue
-        os.chmod(file, 0o600)
+        file.chmod(0o600)
         if not (problem := snapshot_problem(str(file))):
             return ""
         reasons.append(f"what {node.name} has given {problem}")

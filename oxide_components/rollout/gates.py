@@ -46,14 +46,10 @@ _TALOS_MARKS = "talos.dev/"
 
 class Gate:
     """
-    Checks of one cluster around the change of one node.
+    Checks of one cluster around the change of one node, whose Talos API is `machine`. Skipped nodes are known to be broken.
 
     A reason that a check returns, or an API that does not answer, is waited for; every other OxideError refuses at once. When time is
     up, the error names the check that failed.
-
-    Args:
-        cluster: What the change is told. Nodes that it skips are known to be broken.
-        machine: The node under change, where it is a worker.
     """
 
     def __init__(
@@ -64,10 +60,11 @@ class Gate:
         machine: TalosNode | None = None,
     ) -> None:
         self._talosctl, self._api, self._urn = talosctl, api, cluster.urn
-        self._control_planes, self._skipped = cluster.control_planes, cluster.skip_nodes
+        self._control_planes = {node.name: node for node in cluster.control_planes}
+        self._skipped = cluster.skip_nodes
         self._machines = {
-            node.name: TalosNode(talosctl, node.name, node.private_address, self._control_planes)
-            for node in self._control_planes
+            name: TalosNode(talosctl, name, node.private_address, cluster.control_planes)
+            for name, node in self._control_planes.items()
         }
         if machine is not None:
             self._machines[machine.name] = machine
@@ -77,29 +74,25 @@ class Gate:
     def before_control_plane(
         self, name: str, *, goes_down: bool, timeout: float = GATE_TIMEOUT
     ) -> None:
-        """
-        Wait until every other control plane is well.
-
-        Args:
-            goes_down: The node will restart, so that etcd has to do without its vote.
-        """
-        others = [node for node in self._control_planes if node.name != name]
+        """Wait until every other control plane is healthy. If the node `goes_down`, etcd has to do without its vote."""
+        others = [node for node in self._control_planes.values() if node.name != name]
         relied_on = [node for node in others if node.name not in self._skipped]
 
         def reason() -> str | None:
             for node in relied_on:
-                if (why := self._unhealthy_reason(node)) is not None:
-                    return why
-            if reasons := etcd.unhealthy_reasons(self._talosctl, relied_on):
-                return f"etcd: {'; '.join(reasons)}"
+                if why := not_ready_reason(self._node(node.name)):
+                    return f"node {node.name} {why}"
+                if (why := self._api_reason(node)) is not None:
+                    return f"the Kubernetes API of {node.name}: {why}"
+            if why := self._etcd_reason(relied_on):
+                return why
             return self._quorum_reason(relied_on) if goes_down and others else None
 
         def revive() -> None:
             for node in relied_on:
                 self._revive(node.name)
 
-        what = f"the other control planes before {name}"
-        wait_for(what, self._urn, timeout, reason, revive)
+        wait_for(f"the other control planes before {name}", self._urn, timeout, reason, revive)
 
     def before_worker(
         self,
@@ -110,12 +103,7 @@ class Gate:
         goes_down: bool = True,
         timeout: float = GATE_TIMEOUT,
     ) -> None:
-        """
-        Wait until no more than `most` - 1 other workers of the pool are out of service.
-
-        Args:
-            goes_down: The node will restart, so that its pods need a place.
-        """
+        """Wait until fewer than `most` other workers of the pool are out of service. If the node `goes_down`, its pods need a place."""
 
         def reason() -> str | None:
             nodes = self._api.list_nodes()
@@ -128,19 +116,14 @@ class Gate:
             ]
             if len(out) < most:
                 return self._no_place_reason(name, nodes) if goes_down else None
-            names = _names(out, ", ")
+            names = ", ".join(node.name for node in out)
             why = f"{names} of pool {pool} not in service (at most {most} at a time)"
             return why + _uncordon_hint(out)
 
         wait_for(f"the other workers before {name}", self._urn, timeout, reason)
 
     def after(
-        self,
-        name: str,
-        timeout: float,
-        boot_id: str | None = None,
-        *,
-        is_new: bool = False,
+        self, name: str, timeout: float, boot_id: str | None = None, *, is_new: bool = False
     ) -> None:
         """
         Wait until a node is Ready, has a network, and, as a control plane, serves: its own API, its static pods as its config says, etcd.
@@ -149,7 +132,6 @@ class Gate:
             boot_id: What its kubelet has to report: for some time, a restarted node looks as Ready as it was.
             is_new: The node has yet to register, and may take its time.
         """
-        found = [node for node in self._control_planes if node.name == name]
 
         def reason() -> str | None:
             node = self._api.node(name) if is_new else self._node(name)
@@ -157,9 +139,7 @@ class Gate:
                 return not_ready_reason(node)
             if boot_id is not None and node.boot_id != boot_id:
                 return "its kubelet has not reported since the restart"
-            if node.no_network_reason:
-                return node.no_network_reason
-            return self._not_serving_reason(found[0]) if found else None
+            return node.no_network_reason or self._not_serving_reason(name)
 
         def revive() -> None:
             nonlocal boot_id
@@ -169,23 +149,12 @@ class Gate:
 
         wait_for(name, self._urn, timeout, reason, revive)
 
-    def _not_serving_reason(self, node: Endpoint) -> str | None:
-        why = self._api.not_ready_reason(server_url(node.public_address))
-        if why is None:
-            why = self._outdated_reason(node)
-        if why is None and (reasons := etcd.unhealthy_reasons(self._talosctl, [node])):
-            why = f"etcd: {'; '.join(reasons)}"
-        return why
-
     def kubelet_reports(self, name: str, timeout: float, last: str | None) -> None:
         """
-        Wait until the node's kubelet runs with its new settings.
+        Wait until the node's kubelet runs with its new settings. `last` is when it had reported the node's state before the change.
 
         A broken kubelet leaves its node Ready for most of a minute. If the kubelet starts again and again and takes a lease each time, the node
         even stays Ready.
-
-        Args:
-            last: When it had reported the node's state before the change.
         """
         leases: list[str | None] = []
 
@@ -205,8 +174,7 @@ class Gate:
 
         Nothing but a boot starts its etcd, which has no vote as long as it is down. A node in service keeps its pods.
         """
-        machine = self._machines.get(name)
-        node = next((one for one in self._control_planes if one.name == name), None)
+        machine, node = self._machines.get(name), self._control_planes.get(name)
         with suppress(TalosError):
             if machine:
                 revive_kubelet(machine, self._urn)
@@ -226,9 +194,7 @@ class Gate:
         return False
 
     def _node(self, name: str) -> KubeNode | None:
-        """
-        The Node object. Where somebody has deleted it, the node's kubelet is restarted, because it registers only when it starts.
-        """
+        """The Node object. Where it has been deleted, the node's kubelet is restarted, because it registers only when it starts."""
         found = self._api.node(name)
         if found is not None:
             self._missing.pop(name, None)
@@ -236,10 +202,8 @@ class Gate:
         now, machine = time.monotonic(), self._machines.get(name)
         if machine and now - self._missing.setdefault(name, now) >= REGISTRATION_TIMEOUT:
             machine.run("service", "kubelet", "restart")
-            log_warning(
-                self._urn,
-                f"{name} had no Node object in Kubernetes; its kubelet was restarted, which creates one",
-            )
+            done = "its kubelet was restarted, which creates one"
+            log_warning(self._urn, f"{name} had no Node object in Kubernetes; {done}")
             # Once: a kubelet that does not register now has another reason.
             self._missing[name] = math.inf
         return None
@@ -253,17 +217,22 @@ class Gate:
         back = places_for_pods_of([node.back for node in nodes if node.is_taken_out], mine, leaving)
         if not back:
             return None
-        return (
-            f"no other node takes its pods until {_names(back, ', ')} is back{_uncordon_hint(back)}"
-        )
+        names = ", ".join(node.name for node in back)
+        return f"no other node takes its pods until {names} is back{_uncordon_hint(back)}"
 
-    def _unhealthy_reason(self, node: Endpoint) -> str | None:
-        name = node.name
-        if (why := not_ready_reason(self._node(name))) is not None:
-            return f"node {name} {why}"
-        if (why := self._api.not_ready_reason(server_url(node.public_address))) is not None:
-            return f"the Kubernetes API of {name}: {why}"
-        return None
+    def _not_serving_reason(self, name: str) -> str | None:
+        if (node := self._control_planes.get(name)) is None:
+            return None
+        if (why := self._api_reason(node)) is not None:
+            return why
+        return self._outdated_reason(node) or self._etcd_reason([node])
+
+    def _api_reason(self, node: Endpoint) -> str | None:
+        return self._api.not_ready_reason(server_url(node.public_address))
+
+    def _etcd_reason(self, nodes: Sequence[Endpoint]) -> str | None:
+        reasons = etcd.unhealthy_reasons(self._talosctl, nodes)
+        return f"etcd: {'; '.join(reasons)}" if reasons else None
 
     def _quorum_reason(self, relied_on: Sequence[Endpoint]) -> str | None:
         """Why etcd could not do without one more member; `relied_on` are all well."""
@@ -300,14 +269,10 @@ class Gate:
         return None
 
 
-def _names(nodes: Sequence[KubeNode], separator: str) -> str:
-    return separator.join(node.name for node in nodes)
-
-
 def _uncordon_hint(out: Sequence[KubeNode]) -> str:
     """What to do about nodes that are well: a run that failed has left them so, and their own turn comes after another's."""
-    ready = [node for node in out if node.is_ready]
-    return f"; if no person works on it, `kubectl uncordon {_names(ready, ' ')}`" if ready else ""
+    ready = " ".join(node.name for node in out if node.is_ready)
+    return f"; if no person works on it, `kubectl uncordon {ready}`" if ready else ""
 
 
 def _runs_on(leases: Sequence[str | None]) -> bool:

@@ -54,12 +54,7 @@ class OneNode(Rollout):
 
 
 def one_node(node: NodeInfo, rollout: Rollout, *, takes_snapshots: bool = False) -> OneNode:
-    """
-    A node of a program.
-
-    Args:
-        takes_snapshots: Whether a snapshot of etcd precedes some of its changes. Only a control plane has any.
-    """
+    """A node of a program. Only a control plane whose resource `takes_snapshots` of etcd is told where they are kept."""
     if not takes_snapshots or node["role"] != naming.ROLE_CONTROL_PLANE:
         rollout = replace(rollout, etcd_snapshot_directory=None, etcd_snapshot_bucket=None)
     return OneNode(

@@ -1,6 +1,7 @@
 """The Kubernetes version of a cluster: moved by talosctl, component by component, once all nodes are there."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import quote
 
@@ -53,13 +54,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
     tells_changes = True
 
     def diff(self, olds: KubernetesVersionProps, news: KubernetesVersionProps) -> bool:
-        """
-        Another version, or one that has not been reached.
-
-        Raises:
-            OxideError: Kubernetes cannot take the step, or the cluster runs another version than the recorded one, and the stack
-                does not say which is meant.
-        """
+        """Announce a version that has not been reached. Refuses one that the cluster cannot get."""
         before, after = olds.version, news.version
         if before != after and not news.is_chosen:
             raise OxideError(
@@ -84,66 +79,49 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         return not news.held
 
     def create(self, props: KubernetesVersionProps) -> KubernetesVersionProps:
-        """New nodes have the wanted version; components with another version are moved."""
-        return _upgraded(props, props.version)
+        return self.update(props, props)
 
     def update(
         self, olds: KubernetesVersionProps, news: KubernetesVersionProps
     ) -> KubernetesVersionProps:
-        """Move the cluster to the version."""
-        return _upgraded(news, olds.version)
+        unfinished = replace(news, version=olds.version, pending=True)
+        try:
+            behind = _upgrade(news)
+        except OxideError as error:
+            reason = f"{error}. Components that have moved stay so. Repair what is named and run `pulumi up` again, which goes on from there"
+            raise UnfinishedError(reason, unfinished) from None
+        left_out = [name for name in behind if name in news.skip_nodes]
+        if left_out != behind:
+            # One that waits has reached nothing, and may be reverted.
+            return replace(unfinished, left_out=left_out)
+        return replace(news, pending=False, left_out=left_out)
 
     def read(self, props: KubernetesVersionProps) -> KubernetesVersionProps:
-        """
-        Mark the version as not reached where a node runs another, as one does that came back with its first config.
-
-        A silent cluster stays as recorded.
-        """
-        try:
+        """Mark the version as not reached where a node runs a different one, as after it came back with its first config."""
+        # A refresh has to work with a broken cluster, too.
+        with suppress(Exception):
             api = KubernetesApi(props.kubeconfig, timeout=5)
             behind = _others(api, props, api.list_nodes())
-        except Exception:
-            # A refresh has to work with a broken cluster, too.
-            return props
-        left_out = {*props.skip_nodes, *(props.left_out or ())}
-        return props if set(behind) <= left_out else replace(props, pending=True)
+            if not set(behind) <= {*props.skip_nodes, *(props.left_out or ())}:
+                return replace(props, pending=True)
+        return props
 
 
 class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesVersionLifeCycle):
     """The Kubernetes version that a cluster runs."""
 
 
-def _upgraded(props: KubernetesVersionProps, reached: str) -> KubernetesVersionProps:
-    """Move the cluster to the version; what is recorded then. `reached` is the version that it has had."""
-    try:
-        behind = _upgrade(props)
-    except OxideError as error:
-        reason = f"{error}. Components that have moved stay so. Repair what is named and run `pulumi up` again, which goes on from there"
-        raise UnfinishedError(reason, replace(props, version=reached, pending=True)) from None
-    is_behind = not set(behind) <= set(props.skip_nodes)
-    return replace(
-        props,
-        # One that waits has reached nothing, and may be taken back.
-        version=reached if is_behind else props.version,
-        pending=is_behind,
-        left_out=[name for name in behind if name in props.skip_nodes],
-    )
-
-
 def _upgrade(props: KubernetesVersionProps) -> list[str]:
     """Upgrade, and return what does not run the version afterwards: what waits, and nodes that are skipped."""
-    version, urn = props.version, props.urn
-    first = props.control_planes[0]
+    version, first, skipped = props.version, props.control_planes[0], set(props.skip_nodes)
     api = KubernetesApi(props.kubeconfig)
     nodes = api.list_nodes()
-    skipped = set(props.skip_nodes)
     behind = _others(api, props, nodes)
     if set(behind) <= skipped or props.held:
         return behind
     # An unfinished upgrade can be taken back until the last of them has moved. talosctl then refuses, and names no way out.
-    versions = filter(
-        None, (parse(tag[1:]) for tags in _control_plane(api, nodes).values() for tag in tags)
-    )
+    tags = set().union(*_control_plane(api, nodes).values())
+    versions = [found for tag in tags if (found := parse(tag[1:]))]
     oldest = min(versions, key=lambda one: one.numbers, default=None)
     if oldest and (problem := kubernetes_step_problem(str(oldest), version)):
         raise OxideError(f"kubernetesVersion: {problem}")
@@ -167,7 +145,7 @@ def _upgrade(props: KubernetesVersionProps) -> list[str]:
             node=first.private_address,
             endpoint=first.public_address,
             timeout=float(UPGRADE_TIMEOUT_PER_NODE * len(nodes)),
-            progress=lambda line: log_progress(urn, line),
+            progress=lambda line: log_progress(props.urn, line),
         )
     behind = _others(api, props, api.list_nodes())
     if missed := [name for name in behind if name not in skipped]:

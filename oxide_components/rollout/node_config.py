@@ -2,7 +2,8 @@
 
 import re
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 import pulumi
@@ -85,11 +86,9 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
                 if path not in had:
                     yield f"{name}: {path} {reason}; {fix}"
         if before and olds and olds.server_id == news.server_id:
-            fix = (
-                "give the patch to the configPatches of a new pool, or raise the pool's generation"
-                if worker
-                else "only new control planes can have it"
-            )
+            fix = "only new control planes can have it"
+            if worker:
+                fix = "give the patch to the configPatches of a new pool, or raise the pool's generation"
             for reason in fixed_changes(before, after):
                 yield f"{name}: {reason} while the server exists; {fix}"
 
@@ -108,28 +107,26 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
             announce(news.urn, what or "goes on: it does not run with its config yet", effect)
         if any(key.startswith(OF_MANIFESTS) for key in keys):
             # Until `talosctl upgrade-k8s` compares them.
-            log_warning(
-                news.urn,
-                "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist",
-            )
+            text = "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist"
+            log_warning(news.urn, text)
         return is_open
 
     def create(self, props: NodeConfigProps) -> NodeConfigProps:
-        """Make sure that the node has booted with this config."""
-        return _configured(props, None)
+        return _configure(props, None)
 
     def update(self, olds: NodeConfigProps, news: NodeConfigProps) -> NodeConfigProps:
-        """Give the node its config."""
-        return _configured(news, olds)
+        return _configure(news, olds)
 
     def delete(self, props: NodeConfigProps) -> None:
-        """Do nothing. Raises OxideError while the node has yet to leave the cluster."""
         departures.refuse_deletion(props.node_name)
 
     def read(self, props: NodeConfigProps) -> NodeConfigProps:
         """Mark the node as open where it runs with another config than the recorded one; silent nodes stay as recorded."""
-        is_open = not props.is_skipped and _has_drifted(props)
-        return replace(props, pending=True) if is_open else props
+        # A refresh has to work with a broken cluster, too.
+        with suppress(Exception):
+            if props.machine_configuration and not props.is_skipped and _has_drifted(props):
+                return replace(props, pending=True)
+        return props
 
 
 class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
@@ -167,20 +164,18 @@ def _difference(olds: NodeConfigProps, news: NodeConfigProps) -> tuple[list[str]
     if is_unnoticed(keys):
         return keys, ""
     # Those that need the reboot come first.
-    what = summary(list(dict.fromkeys([*keys_for_reboot(keys, news), *keys])))
-    return keys, what
+    return keys, summary(list(dict.fromkeys([*keys_for_reboot(keys, news), *keys])))
 
 
-def _configured(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeConfigProps:
+def _configure(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeConfigProps:
     """Give the node its config; what is recorded then."""
     unfinished = replace(props, pending=True)
     recorded = olds.machine_configuration if olds else ""
-    has_old_taints = (
-        olds is not None and not props.is_control_plane and olds.server_id != props.server_id
-    )
-    if olds and has_old_taints:
+    has_old_taints = False
+    if olds and olds.server_id != props.server_id and not props.is_control_plane:
         # The kubelet of the new server finds the Node object of its predecessor, and leaves its taints alone. As long as they are
         # there, the config stays on record that has made them.
+        has_old_taints = True
         unfinished = replace(unfinished, server_id=olds.server_id, machine_configuration=recorded)
     if props.is_skipped:
         # It still tells which taints of the node were Oxide's.
@@ -188,108 +183,84 @@ def _configured(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeCon
     wanted = unpack(props.machine_configuration)
     try:
         with props.locked() as talosctl:
-            here = ClusterNode(talosctl, props, is_unfinished=bool(olds and olds.pending))
-            if olds is None and _runs_with(here, wanted):
-                return replace(props, pending=False)
-            if (
-                olds is None
-                and not here.answers_within(0)
-                and power(props.cluster_name, here.name, on=True)
-            ):
-                # The removal of its pool had begun, and was given up.
-                here.wait_up()
-            _apply(here, wanted, unpack(recorded), has_old_taints=has_old_taints)
+            node = ClusterNode(talosctl, props, is_unfinished=bool(olds and olds.pending))
+            if olds is None:
+                if _runs_with(node, wanted):
+                    return replace(props, pending=False)
+                if not node.answers_within(0) and power(props.cluster_name, node.name, on=True):
+                    # The removal of its pool had begun, and was given up.
+                    node.wait_up()
+            _apply(node, wanted, unpack(recorded), has_old_taints=has_old_taints)
     except OxideError as error:
         raise UnfinishedError(failure(error), unfinished) from None
     return replace(props, pending=False)
 
 
-def _apply(here: ClusterNode, config: str, recorded: str, *, has_old_taints: bool) -> None:
-    """
-    Make an existing node run with a config.
-
-    Args:
-        recorded: The config that it had; empty where nobody knows.
-        has_old_taints: Whether its Node object is that of an earlier server, and may still have its taints.
-    """
-    live = _live(here)
+def _apply(node: ClusterNode, config: str, recorded: str, *, has_old_taints: bool) -> None:
+    """Have an existing node run with a config. `recorded` is the one that it had, empty where that is unknown."""
+    live = _live(node)
     wanted = with_versions_of(live, config)
     keys = changed_keys(live, wanted)
-    # After an unfinished change, the next boot may still bring what has been staged: only another config takes that back.
-    runs_with_it = not keys and not here.is_unfinished
-    is_untouched = not (here.is_unfinished or has_old_taints)
-    if keys and is_untouched and is_unnoticed(keys) and here.machine.apply(wanted):
+    # After an unfinished change, the next boot may still bring what has been staged: only another config reverts that.
+    is_open = bool(keys) or node.is_unfinished
+    is_untouched = not (node.is_unfinished or has_old_taints)
+    if keys and is_untouched and is_unnoticed(keys) and node.machine.apply(wanted):
         return
-    if not runs_with_it:
-        here.wait_for_others(goes_down=False)
-        here.say(f"applying {summary(keys) or 'its config'}")
-    if not here.props.is_control_plane:
+    if is_open:
+        node.wait_for_others(goes_down=False)
+        node.say(f"applying {summary(keys) or 'its config'}")
+    if not node.props.is_control_plane:
         # First, because afterwards the node's config no longer tells which taints were ours.
-        taints.replace(
-            here.api,
-            here.name,
-            here.urn,
-            before=[live, recorded or live],
-            after=wanted,
-            certain=not has_old_taints,
-        )
-    if runs_with_it:
-        here.finish()
-        return
-    last_report = node.reported_at if (node := here.node()) else None
-    needs_reboot = bool(keys_for_reboot(keys, here.props))
-    # A node that reboots serves until it is drained.
-    if not needs_reboot and any(key.startswith(OF_THE_API_SERVER) for key in keys):
-        here.leave_load_balancer()
-    # Staged, the node shows until its boot that it has yet to come, whatever becomes of this run.
-    if needs_reboot or not _applied(here, wanted):
-        with here.out_of_service():
-            here.machine.apply(wanted, staged=True)
-            here.restart()
+        had, certain = [live, recorded or live], not has_old_taints
+        taints.replace(node.api, node.name, node.urn, before=had, after=wanted, certain=certain)
+    if is_open:
+        _hand_over(node, wanted, keys)
+    node.finish()
+
+
+def _hand_over(node: ClusterNode, config: str, keys: Sequence[str]) -> None:
+    """Apply a config in service, or with a drain and a reboot where its changed keys or Talos ask for that."""
+    last_report = found.reported_at if (found := node.node()) else None
+    needs_reboot = bool(keys_for_reboot(keys, node.props))
+    if not needs_reboot:
+        if any(key.startswith(OF_THE_API_SERVER) for key in keys):
+            node.leave_load_balancer()
+        # A node that refuses its config serves as before.
+        with back_on_failure(node.urn, node.name, node.put_back):
+            needs_reboot = not node.machine.apply(config)
+    if needs_reboot:
+        with node.out_of_service():
+            # Staged, the node shows until its boot that it has yet to come, whatever becomes of this run.
+            node.machine.apply(config, staged=True)
+            node.restart()
     time.sleep(SETTLE)
     if any(key.startswith(OF_THE_KUBELET) for key in keys):
-        here.gate.kubelet_reports(here.name, here.props.node_timeout, last_report)
-    here.finish()
+        node.gate.kubelet_reports(node.name, node.props.node_timeout, last_report)
 
 
-def _runs_with(here: ClusterNode, config: str) -> bool:
+def _runs_with(node: ClusterNode, config: str) -> bool:
     """Whether a new node has booted with its config, and no run was cut off at it since."""
-    node = here.node()
-    try:
-        return node is not None and not node.is_left_out and here.machine.config() == config
-    except TalosError:
-        return False
+    found = node.node()
+    with suppress(TalosError):
+        return found is not None and not found.is_left_out and node.machine.config() == config
+    return False
 
 
-def _live(here: ClusterNode) -> str:
-    try:
-        return here.machine.config()
-    except TalosError:
-        # It may be restarting, which is worth a wait.
-        here.wait_answer()
-        return here.machine.config()
-
-
-def _applied(here: ClusterNode, config: str) -> bool:
-    """Hand the node its config; False when it needs a reboot. A node that refuses it serves as before."""
-    with back_on_failure(here.urn, here.name, here.put_back):
-        return here.machine.apply(config)
+def _live(node: ClusterNode) -> str:
+    with suppress(TalosError):
+        return node.machine.config()
+    # It may be restarting, which is worth a wait.
+    node.wait_answer()
+    return node.machine.config()
 
 
 def _has_drifted(props: NodeConfigProps) -> bool:
     """Whether the node runs with another config, has no Node object any more, or is still cordoned by a change that was cut off."""
-    if not props.machine_configuration:
-        return False
-    try:
-        node = KubernetesApi(props.kubeconfig, timeout=5).node(props.node_name)
-        if node is None or node.is_left_out:
-            return True
-        live = _config_of(props, props.node_name, props.private_address)
-        wanted = unpack(props.machine_configuration)
-        return bool(changed_keys(live, with_versions_of(live, wanted)))
-    except Exception:
-        # A refresh has to work with a broken cluster, too.
-        return False
+    node = KubernetesApi(props.kubeconfig, timeout=5).node(props.node_name)
+    if node is None or node.is_left_out:
+        return True
+    live = _config_of(props, props.node_name, props.private_address)
+    return bool(changed_keys(live, with_versions_of(live, unpack(props.machine_configuration))))
 
 
 def _config_of_pool(props: OneNode) -> str | None:

@@ -17,15 +17,9 @@ _ATTEMPTS = 3
 
 def keep(file: Path, bucket: Bucket) -> str:
     """
-    Upload a file under its own name, and make sure that the storage has all of it.
+    Upload a file under its own name, make sure that the storage has all of it, and return its address, s3://BUCKET/KEY.
 
     One request, so that the storage compares the checksum of the whole; it takes up to 5 GiB that way.
-
-    Returns:
-        Its address, s3://BUCKET/KEY.
-
-    Raises:
-        OxideError: It is not there; the text says why, and never a key.
     """
     key = "/".join(part for part in (bucket["prefix"], file.name) if part)
     address = f"s3://{bucket['name']}/{key}"
@@ -78,7 +72,7 @@ def _parts(address: str) -> tuple[str, str]:
 
 @contextmanager
 def _client(bucket: Bucket, address: str) -> Iterator[Any]:
-    """A client whose errors name the address."""
+    """A client whose errors name the address, and never a key."""
     # Half a second that only a run with an object storage has to spend.
     import boto3
     from botocore.config import Config

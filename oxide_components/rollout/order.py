@@ -29,7 +29,7 @@ def nodes_as_wanted(
     leaves_with: tuple[Sequence[PlannedNode], pulumi.Resource] | None = None,
 ) -> list[pulumi.Resource]:
     """
-    Declare what every node is meant to be.
+    Declare what every node is meant to be, and return the ends of the chains: what needs finished nodes waits for them.
 
     First all nodes are there, on their server types and Talos versions. Then workers leave that others replace, then
     Kubernetes moves, then all nodes get their configs.
@@ -39,18 +39,13 @@ def nodes_as_wanted(
         after: What has to be done before.
         leaves_with: For a pool that its cluster outlives: its workers, which leave when the pool is deleted, and the resource
             without which there is no cluster any more.
-
-    Returns:
-        What everything else waits for that needs finished nodes: the ends of the chains.
     """
-    at_once = rollout.max_unavailable
-    turns = _turns(stages, at_once)
+    turns = _turns(stages, rollout.max_unavailable)
     nodes: dict[str, Node] = {}
     for node, before in turns:
         name = node["resource_name"]
-        options = scope.options(
-            depends_on=[node["server"], *([nodes[before]] if before else after)]
-        )
+        earlier = [nodes[before]] if before else after
+        options = scope.options(depends_on=[node["server"], *earlier])
         nodes[name] = Node.of(name, node, rollout, system, options)
     pool, cluster = leaves_with or ((), None)
     finished: pulumi.Resource = ReplacedWorkers(
@@ -112,7 +107,4 @@ def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_
     workers = [node for pool in pools for node in pool]
     names = [None, *(node["resource_name"] for node in control_planes)]
     places = [*names[-1:] * workers_at_once, *(node["resource_name"] for node in workers)]
-    return [
-        *zip(control_planes, names, strict=False),
-        *zip(workers, places, strict=False),
-    ]
+    return [*zip(control_planes, names, strict=False), *zip(workers, places, strict=False)]

@@ -23,8 +23,6 @@ from oxide_components.settings.user_files import private_keys
 from . import object_storage
 from .etcd_snapshot import make_directory
 
-_ENCRYPTED = ".age"
-
 _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
 """How upgrades and scheduled backups name a snapshot: by the cluster and the time."""
 
@@ -34,9 +32,6 @@ def snapshot_file(backup: BackupSettings) -> str | None:
     The file that `backup.restoreFrom` stands for; None without that setting.
 
     What comes from a storage or is encrypted is kept in `backup.directory`, or its default where that is empty, and fetched once.
-
-    Raises:
-        OxideError: It cannot be had or opened, or is no whole snapshot.
     """
     source, bucket = backup.restore_from, bucket_of(backup.bucket)
     if source is None:
@@ -51,7 +46,7 @@ def snapshot_file(backup: BackupSettings) -> str | None:
         content = object_storage.identity(source, bucket).encode() if bucket else b""
     # Another snapshot may have this name: of another cluster, or of another day.
     digest = hashlib.sha256(content).hexdigest()[:12]
-    name = f"{source.rpartition('/')[2].removesuffix(_ENCRYPTED)}-{digest}"
+    name = f"{source.rpartition('/')[2].removesuffix('.age')}-{digest}"
     # Anywhere else git would see it.
     directory = backup.directory or BackupSettings().directory
     file = Path(directory) / name

@@ -20,14 +20,9 @@ def replace(
     certain: bool = True,
 ) -> None:
     """
-    Give a node the taints of a machine config in place of those of others; foreign taints stay.
+    Give a node the taints of the config `after` in place of those of the configs `before`; foreign taints stay.
 
-    Args:
-        before: Configs that it has or may have had.
-        certain: Whether it has the taints of one of these; not so where its Node object was an earlier server's.
-
-    Raises:
-        OxideError: The Node object keeps changing, or the API does not answer.
+    Where its Node object was an earlier server's, it is not `certain` that it has the taints of one of these.
     """
     new = taints_of(after)
     earlier = [taints_of(config) for config in before]
