@@ -23,27 +23,45 @@ from oxide_components.settings.machine_config_patches import ineffective
 from oxide_components.talos.config_diff import (
     changed_keys,
     documents_by_name,
+    reboot_keys,
     summary,
     with_versions_of,
 )
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
-from oxide_components.talos.volume_changes import fixed_changes
+from oxide_components.talos.volume_changes import fixed_changes, waits_for_boot
 
 from . import taints
 from .announcement import Effect, announce
 from .cluster_node import ClusterNode
-from .config_keys import (
-    OF_MANIFESTS,
-    OF_THE_API_SERVER,
-    OF_THE_KUBELET,
-    is_unnoticed,
-    keys_for_reboot,
-)
 from .inputs import OneNode, Rollout, failure, one_node
 
 SETTLE = 2.0
 """Seconds that Talos gets to hand a new config on to its services before their health is asked for."""
+
+_ETCD = "cluster.etcd"
+
+_OF_THE_INSTALLER = "machine.install"
+"""Part of a config that no running service reads."""
+
+OF_THE_KUBELET = (
+    "machine.kubelet",
+    "cluster.network",
+    "cluster.externalCloudProvider",
+    "cluster.allowSchedulingOnControlPlanes",
+)
+"""Keys with which Talos restarts the kubelet."""
+
+OF_THE_API_SERVER = (
+    "cluster.apiServer",
+    "cluster.ca",
+    "cluster.aggregatorCA",
+    "cluster.serviceAccount",
+)
+"""Keys with which Talos restarts the API server."""
+
+OF_MANIFESTS = ("cluster.inlineManifests", "cluster.extraManifests", "cluster.coreDNS")
+"""Keys from which Talos creates objects in the cluster."""
 
 
 @record
@@ -165,6 +183,23 @@ def _difference(olds: NodeConfigProps, news: NodeConfigProps) -> tuple[list[str]
         return keys, ""
     # Those that need the reboot come first.
     return keys, summary(list(dict.fromkeys([*keys_for_reboot(keys, news), *keys])))
+
+
+def is_unnoticed(keys: Sequence[str]) -> bool:
+    """Whether nothing that runs on a node reads any of these keys, as after each upgrade of Talos."""
+    return all(key.startswith(_OF_THE_INSTALLER) for key in keys)
+
+
+def keys_for_reboot(keys: Sequence[str], node: OneNode) -> list[str]:
+    """
+    Keys for which the node reboots.
+
+    Talos takes those of etcd and of volumes over at once, and reads them at the next boot only. From 1.14 on it does so with all others, too.
+    """
+    found = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
+    if node.is_control_plane:
+        found += [key for key in keys if key == _ETCD or key.startswith(f"{_ETCD}.")]
+    return found
 
 
 def _configure(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeConfigProps:
