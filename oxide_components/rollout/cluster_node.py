@@ -28,7 +28,7 @@ JOIN_PATIENCE = 180.0
 """Seconds that a member may be without a name once it was seen: etcd knows it, and it is yet to start. After that it counts as abandoned."""
 
 STEP_TIMEOUT = 1800
-"""Seconds that the longest step of a turn may take: pulling and installing Talos (talosctl's own limit), or another server type."""
+"""Seconds that the longest step of a turn may take: pulling and installing Talos (talosctl's own limit), or a different server type."""
 
 _one_at_a_time = threading.Lock()
 
@@ -59,7 +59,7 @@ class ClusterNode:
         return next(node for node in self.props.control_planes if node.name == self.name)
 
     def wait_for_others(self, *, goes_down: bool, waits: bool = True) -> None:
-        """Wait until the others are healthy enough for this node to be touched, or to restart if it `goes_down`."""
+        """Wait until the others are healthy enough for this node to be touched, or to restart if it `goes_down`. A new worker runs nothing yet."""
         name, props, most = self.name, self.props, self.props.max_unavailable
         timeout = GATE_TIMEOUT if waits else 0
         if props.is_control_plane:

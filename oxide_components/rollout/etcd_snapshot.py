@@ -46,7 +46,7 @@ def take_once(talosctl: Talosctl, props: Rollout) -> None:
 
 
 def make_directory(directory: str) -> None:
-    """Make `backup.directory`, which only its owner can enter."""
+    """Create `backup.directory`, which only its owner can enter."""
     try:
         Path(directory).mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:

@@ -30,7 +30,7 @@ from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 from .inputs import Rollout
 
 GATE_TIMEOUT = 300.0
-"""Seconds that the other nodes may take to be well before one is touched."""
+"""Seconds that the other nodes may take to be healthy before one is touched."""
 
 REGISTRATION_TIMEOUT = 20.0
 """Seconds that the Node object of an existing node may be missing before its kubelet is restarted."""
@@ -235,7 +235,7 @@ class Gate:
         return f"etcd: {'; '.join(reasons)}" if reasons else None
 
     def _quorum_reason(self, relied_on: Sequence[Endpoint]) -> str | None:
-        """Why etcd could not do without one more member; `relied_on` are all well."""
+        """Why etcd could not do without one more member; `relied_on` are all healthy."""
         found = etcd.members(self._talosctl, relied_on[0]) if relied_on else []
         quorum = etcd.quorum_of(found, relied_on)
         if relied_on and quorum.holds:
@@ -270,7 +270,7 @@ class Gate:
 
 
 def _uncordon_hint(out: Sequence[KubeNode]) -> str:
-    """What to do about nodes that are well: a run that failed has left them so, and their own turn comes after another's."""
+    """What to do about nodes that are healthy: a run that failed has left them so, and their own turn comes after another's."""
     ready = " ".join(node.name for node in out if node.is_ready)
     return f"; if no person works on it, `kubectl uncordon {ready}`" if ready else ""
 

@@ -19,7 +19,7 @@ class Rollout(LeavingAccess):
     max_unavailable: int = 1
     """How many workers of a pool may be out of service at a time."""
     node_timeout: float = 900
-    """Seconds that a node may take to be healthy after it was made, changed or restarted: image pulls on Hetzner's slow days included."""
+    """Seconds that a node may take to be healthy after it was created, changed or restarted: image pulls on Hetzner's slow days included."""
     skip_nodes: Sequence[str] = ()
     """Names of nodes that are left alone."""
     etcd_snapshot_directory: str | None = None
@@ -69,7 +69,7 @@ def one_node(node: NodeInfo, rollout: Rollout, *, takes_snapshots: bool = False)
 
 
 def failure(error: OxideError) -> str:
-    """What a failed change says: the reason, and how it goes on."""
+    """What a failed change says: the reason, and how to resume."""
     return (
         f"{error}. No node after it is touched. Correct the setting or repair the node, then run `pulumi up` again, which "
         "goes on here"

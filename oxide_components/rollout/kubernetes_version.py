@@ -49,7 +49,7 @@ class KubernetesVersionProps(Rollout):
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
-    """Runs `talosctl upgrade-k8s` where a node's kubelet or an API server has another version; it goes on where it was cut off."""
+    """Runs `talosctl upgrade-k8s` where a node's kubelet or an API server has a different version; it resumes where it was cut off."""
 
     tells_changes = True
 
@@ -68,8 +68,8 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             # Talos and Cilium move first, and carry the running Kubernetes meanwhile.
             if problem := order_problem(before, news.talos_version, news.cilium_version):
                 raise OxideError(problem)
-        is_mended = not set(olds.left_out or ()) <= set(news.skip_nodes)
-        if before == after and not olds.pending and not is_mended:
+        is_unskipped = not set(olds.left_out or ()) <= set(news.skip_nodes)
+        if before == after and not olds.pending and not is_unskipped:
             return False
         what = f"Kubernetes {before} -> {after}" if before != after else f"Kubernetes {after}"
         if news.held:
@@ -119,7 +119,7 @@ def _upgrade(props: KubernetesVersionProps) -> list[str]:
     behind = _others(api, props, nodes)
     if set(behind) <= skipped or props.held:
         return behind
-    # An unfinished upgrade can be taken back until the last of them has moved. talosctl then refuses, and names no way out.
+    # An unfinished upgrade can be reverted until the last of them has moved. talosctl then refuses, and names no fix.
     tags = set().union(*_control_plane(api, nodes).values())
     versions = [found for tag in tags if (found := parse(tag[1:]))]
     oldest = min(versions, key=lambda one: one.numbers, default=None)
@@ -166,7 +166,7 @@ def _others(
         and NODE_GROUP_LABEL not in node.labels
     ]
     pods = [name for name, tags in _control_plane(api, nodes).items() if tags - {version}]
-    # Skipped nodes that have never joined may do so with an old version, whichever they were made with.
+    # Skipped nodes that have never joined may do so with an old version, whichever they were created with.
     absent = sorted(set(props.skip_nodes) - {node.name for node in nodes})
     return [*pods, *kubelets, *absent]
 

@@ -38,7 +38,6 @@ class WantedSystem:
     talos_version: str
     """Talos version, such as v1.13.9."""
     schematic_id: str
-    """Image Factory schematic."""
     kubernetes_version: str | None = None
     """Kubernetes version without v. None where it is none of these nodes' business."""
     cilium_version: str = ""
@@ -57,16 +56,16 @@ class NodeProps(OneNode):
 
     server_type: str
     made_as: str = ""
-    """Server type with which the server was made."""
+    """Server type with which the server was created."""
     server_urn: str = ""
     lacks: Lacking = field(default_factory=Lacking)
-    """What the server lacks of what it was to be made with, as far as the state knows."""
+    """What the server lacks of what it was to be created with, as far as the state knows."""
     talos_version: str
     schematic_id: str = ""
     is_chosen: bool = True
     """Whether somebody has set the Talos version."""
     held: str = ""
-    """Setting for which the node waits with another version."""
+    """Setting for which the node waits with a different version."""
     pending: bool | None = None
     """Whether the node is not yet what it is meant to be."""
     boots_other: bool | None = None
@@ -248,11 +247,11 @@ class _Turn:
         new_type = self._start(node)
         if is_held:
             # The upgrade is still to come, unless the node has got it in a run in which only its type was refused.
-            running = talos.revert_leftover()
+            running = talos.revert_unbooted()
             self.wanted = replace(wanted, talos_version=running, schematic_id=had.schematic_id)
         else:
             if self.recorded and self.recorded.talos_version == wanted.talos_version:
-                talos.revert_leftover()
+                talos.revert_unbooted()
             talos.run(new_type.restart if new_type else node.restart)
         if new_type and not node.went_down:
             with node.out_of_service():
@@ -267,7 +266,7 @@ class _Turn:
         is_as_created = self.recorded is None and wanted.made_as == wanted.server_type
         # If such a server answers, it runs with the wanted type; that spares the question to Hetzner.
         if not (is_as_created and node.answers_within(BOOT_PATIENCE)):
-            new_type = server_type.open_change(node, wanted.server_type)
+            new_type = server_type.prepare(node, wanted.server_type)
         if wanted.is_control_plane and node.is_unfinished:
             # A dead node says so here, once its power has been looked at.
             node.wait_answer()

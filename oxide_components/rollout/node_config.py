@@ -39,12 +39,10 @@ from .inputs import OneNode, Rollout, failure, one_node
 SETTLE = 2.0
 """Seconds that Talos gets to hand a new config on to its services before their health is asked for."""
 
-_ETCD = "cluster.etcd"
-
 _OF_THE_INSTALLER = "machine.install"
 """Part of a config that no running service reads."""
 
-OF_THE_KUBELET = (
+_OF_THE_KUBELET = (
     "machine.kubelet",
     "cluster.network",
     "cluster.externalCloudProvider",
@@ -52,7 +50,7 @@ OF_THE_KUBELET = (
 )
 """Keys with which Talos restarts the kubelet."""
 
-OF_THE_API_SERVER = (
+_OF_THE_API_SERVER = (
     "cluster.apiServer",
     "cluster.ca",
     "cluster.aggregatorCA",
@@ -60,7 +58,7 @@ OF_THE_API_SERVER = (
 )
 """Keys with which Talos restarts the API server."""
 
-OF_MANIFESTS = ("cluster.inlineManifests", "cluster.extraManifests", "cluster.coreDNS")
+_OF_MANIFESTS = ("cluster.inlineManifests", "cluster.extraManifests", "cluster.coreDNS")
 """Keys from which Talos creates objects in the cluster."""
 
 
@@ -120,10 +118,10 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
                 announce(news.urn, what, Effect.WAITING)
             return False
         if what or olds.pending:
-            needs_reboot = bool(olds.pending or keys_for_reboot(keys, news))
+            needs_reboot = bool(olds.pending or _keys_for_reboot(keys, news))
             effect = Effect.REBOOTED if needs_reboot else Effect.SERVING
             announce(news.urn, what or "goes on: it does not run with its config yet", effect)
-        if any(key.startswith(OF_MANIFESTS) for key in keys):
+        if any(key.startswith(_OF_MANIFESTS) for key in keys):
             # Until `talosctl upgrade-k8s` compares them.
             text = "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist"
             log_warning(news.urn, text)
@@ -139,7 +137,7 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         departures.refuse_deletion(props.node_name)
 
     def read(self, props: NodeConfigProps) -> NodeConfigProps:
-        """Mark the node as open where it runs with another config than the recorded one; silent nodes stay as recorded."""
+        """Mark the node as open where it runs with a different config than the recorded one; silent nodes stay as recorded."""
         # A refresh has to work with a broken cluster, too.
         with suppress(Exception):
             if props.machine_configuration and not props.is_skipped and _has_drifted(props):
@@ -179,18 +177,18 @@ def _difference(olds: NodeConfigProps, news: NodeConfigProps) -> tuple[list[str]
         # The common case of every preview, and reading configs is slow.
         return [], ""
     keys = changed_keys(before, with_versions_of(before, after))
-    if is_unnoticed(keys):
+    if _is_unnoticed(keys):
         return keys, ""
     # Those that need the reboot come first.
-    return keys, summary(list(dict.fromkeys([*keys_for_reboot(keys, news), *keys])))
+    return keys, summary(list(dict.fromkeys([*_keys_for_reboot(keys, news), *keys])))
 
 
-def is_unnoticed(keys: Sequence[str]) -> bool:
+def _is_unnoticed(keys: Sequence[str]) -> bool:
     """Whether nothing that runs on a node reads any of these keys, as after each upgrade of Talos."""
     return all(key.startswith(_OF_THE_INSTALLER) for key in keys)
 
 
-def keys_for_reboot(keys: Sequence[str], node: OneNode) -> list[str]:
+def _keys_for_reboot(keys: Sequence[str], node: OneNode) -> list[str]:
     """
     Keys for which the node reboots.
 
@@ -198,7 +196,7 @@ def keys_for_reboot(keys: Sequence[str], node: OneNode) -> list[str]:
     """
     found = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
     if node.is_control_plane:
-        found += [key for key in keys if key == _ETCD or key.startswith(f"{_ETCD}.")]
+        found += [key for key in keys if f"{key}.".startswith("cluster.etcd.")]
     return found
 
 
@@ -209,7 +207,7 @@ def _configure(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeConf
     has_old_taints = False
     if olds and olds.server_id != props.server_id and not props.is_control_plane:
         # The kubelet of the new server finds the Node object of its predecessor, and leaves its taints alone. As long as they are
-        # there, the config stays on record that has made them.
+        # there, the config stays on record that has created them.
         has_old_taints = True
         unfinished = replace(unfinished, server_id=olds.server_id, machine_configuration=recorded)
     if props.is_skipped:
@@ -239,7 +237,7 @@ def _apply(node: ClusterNode, config: str, recorded: str, *, has_old_taints: boo
     # After an unfinished change, the next boot may still bring what has been staged: only another config reverts that.
     is_open = bool(keys) or node.is_unfinished
     is_untouched = not (node.is_unfinished or has_old_taints)
-    if keys and is_untouched and is_unnoticed(keys) and node.machine.apply(wanted):
+    if keys and is_untouched and _is_unnoticed(keys) and node.machine.apply(wanted):
         return
     if is_open:
         node.wait_for_others(goes_down=False)
@@ -256,9 +254,9 @@ def _apply(node: ClusterNode, config: str, recorded: str, *, has_old_taints: boo
 def _hand_over(node: ClusterNode, config: str, keys: Sequence[str]) -> None:
     """Apply a config in service, or with a drain and a reboot where its changed keys or Talos ask for that."""
     last_report = found.reported_at if (found := node.node()) else None
-    needs_reboot = bool(keys_for_reboot(keys, node.props))
+    needs_reboot = bool(_keys_for_reboot(keys, node.props))
     if not needs_reboot:
-        if any(key.startswith(OF_THE_API_SERVER) for key in keys):
+        if any(key.startswith(_OF_THE_API_SERVER) for key in keys):
             node.leave_load_balancer()
         # A node that refuses its config serves as before.
         with back_on_failure(node.urn, node.name, node.put_back):
@@ -269,7 +267,7 @@ def _hand_over(node: ClusterNode, config: str, keys: Sequence[str]) -> None:
             node.machine.apply(config, staged=True)
             node.restart()
     time.sleep(SETTLE)
-    if any(key.startswith(OF_THE_KUBELET) for key in keys):
+    if any(key.startswith(_OF_THE_KUBELET) for key in keys):
         node.gate.kubelet_reports(node.name, node.props.node_timeout, last_report)
 
 
@@ -290,7 +288,7 @@ def _live(node: ClusterNode) -> str:
 
 
 def _has_drifted(props: NodeConfigProps) -> bool:
-    """Whether the node runs with another config, has no Node object any more, or is still cordoned by a change that was cut off."""
+    """Whether the node runs with a different config, has no Node object any more, or is still cordoned by a change that was cut off."""
     node = KubernetesApi(props.kubeconfig, timeout=5).node(props.node_name)
     if node is None or node.is_left_out:
         return True
@@ -306,7 +304,7 @@ def _config_of_pool(props: OneNode) -> str | None:
             if names.fullmatch(node.name):
                 return _config_of(props, node.name, node.internal_address)
     except Exception:
-        # A preview of a new cluster knows no credentials, and one of a broken cluster has to go on.
+        # A preview of a new cluster knows no credentials, and one of a broken cluster has to continue.
         return None
     return ""
 

@@ -30,7 +30,7 @@ _CHANGE_TIME = 60
 """Seconds within which Hetzner has changed most types."""
 
 PREVIEW_PATIENCE = 5.0
-"""Seconds that Hetzner may take to tell a preview whether a server can have another type."""
+"""Seconds that Hetzner may take to tell a preview whether a server can have a different type."""
 
 _SILENCE = 300.0
 """Seconds for which previews do not ask Hetzner again after it has not answered."""
@@ -40,7 +40,7 @@ _silent_until: dict[str, float] = {}
 
 
 def architecture_problem(node: OneNode, made_as: str, wanted: str) -> str | None:
-    """Why an existing server cannot have the wanted type, as its name tells; None if it can, or is yet to be made."""
+    """Why an existing server cannot have the wanted type, as its name tells; None if it can, or is yet to be created."""
     if not (made_as and is_known(made_as) and is_known(wanted)):
         return None
     before, after = server_type_architecture(made_as), server_type_architecture(wanted)
@@ -180,7 +180,7 @@ class TypeChange:
         raise ActionTimeoutException(action)
 
 
-def open_change(node: ClusterNode, wanted: str) -> TypeChange | None:
+def prepare(node: ClusterNode, wanted: str) -> TypeChange | None:
     """The change that a running server needs, if any. One that is off gets its type and starts at once, with the old one if Hetzner refuses."""
     with explained(node.name):
         client = hetzner_api.client()

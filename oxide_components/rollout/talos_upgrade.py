@@ -1,4 +1,8 @@
-"""A different Talos version, or schematic, for an existing node. docs/operations.md, Upgrades, draws the steps."""
+"""
+A different Talos version, or schematic, for an existing node.
+
+Snapshot of etcd, drain, installation, restart, with gates between them. `node` then waits until the node is healthy, and uncordons it.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -82,7 +86,7 @@ class TalosUpgrade:
                 f"(`talosctl -n {node.props.private_address} dmesg` may tell why)"
             )
 
-    def revert_leftover(self) -> str:
+    def revert_unbooted(self) -> str:
         """Have a node that runs the wanted version boot it again, whatever an earlier run has installed. Returns the version that it runs."""
         node = self.node
         running = node.version() if self._is_in_doubt() else None
