@@ -1,9 +1,10 @@
-"""One Talos server at Hetzner, with the options that keep a changed setting from ever replacing it."""
+"""Talos servers at Hetzner, with the options that keep a changed setting from ever replacing one."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
-from typing import NamedTuple
+from typing import Any
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -13,6 +14,7 @@ from oxide_components.engine.dependencies import fact
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import USER_DATA_LIMIT, packed
+from oxide_components.facts.nodes import PlannedNode
 
 from .attachment import Lacking
 from .ownership import with_stack, with_uid
@@ -40,109 +42,138 @@ Oxide's own, the node's life cycle gives back.
 """
 
 
-Link = tuple[str | None, str | None, str | None]
-"""Subnet, address and MAC address of a server in one of its networks, as the state has them."""
+@dataclass(frozen=True, kw_only=True)
+class ServerPool:
+    """Declares the servers of the control planes, or of one pool of workers, from what they have in common."""
 
+    name: str
+    """Name of `parent`, the component, with which the names of its resources begin."""
+    parent: pulumi.Resource
+    opts: pulumi.ResourceOptions | None
+    """Options of `parent`."""
+    cluster: pulumi.Input[str]
+    uid: pulumi.Input[str | None]
+    """Uid of the cluster. New servers have it as a label already: see `ownership`."""
+    generation: int = 1
+    server_type: pulumi.Input[str]
+    image: pulumi.Input[str]
+    subnet_id: pulumi.Input[str]
+    firewall_ids: pulumi.Input[Sequence[pulumi.Input[int]]]
+    public: pulumi.Input[bool]
+    ipv6: pulumi.Input[bool]
+    rdns: str | None
+    _groups: dict[int, hcloud.PlacementGroup] = field(default_factory=dict)
 
-class TalosServer(NamedTuple):
-    """One server, and what the state tells of it."""
+    def resource_name(self, node: PlannedNode) -> str:
+        return f"{naming.generation_name(self.name, self.generation)}-{node.index}"
 
-    server: hcloud.Server
-    private_address: pulumi.Output[str]
-    """Its address in the cluster's network; empty while the state does not know one."""
-    lacks: pulumi.Output[Lacking]
-    """What it lacks of what it was to be made with, after a failed creation or because somebody has taken it away."""
+    def primary_ip(self, node: PlannedNode, *, protect: bool) -> hcloud.PrimaryIp:
+        """An address that stays when its server goes, so that a replaced control plane has its old one."""
+        # The address belongs to the server, which stays where it is. Protection at Hetzner is people's business.
+        ignored = ["location", "delete_protection"]
+        return hcloud.PrimaryIp(
+            f"{self.resource_name(node)}-ipv4",
+            name=f"{node.name}-ipv4",
+            type="ipv4",
+            auto_delete=False,
+            location=node.location,
+            labels=self._labels(node),
+            opts=child_options(self.parent, self.opts, protect=protect, ignore_changes=ignored),
+        )
 
+    def server(
+        self,
+        node: PlannedNode,
+        config: pulumi.Output[str],
+        primary_ip: hcloud.PrimaryIp | None,
+        opts: pulumi.ResourceOptions | None,
+    ) -> hcloud.Server:
+        """A server that boots straight into its machine config. Hetzner chooses the addresses that are not given."""
+        group_id = self._group(node).id.apply(int)
+        network = hcloud.ServerNetworkArgs(
+            subnet_id=self.subnet_id, ip=node.private_address or None
+        )
+        public_net = hcloud.ServerPublicNetArgs(
+            ipv4_enabled=self.public,
+            ipv4=primary_ip.id.apply(int) if primary_ip else None,
+            ipv6_enabled=computed(lambda public, ipv6: public and ipv6, self.public, self.ipv6),
+        )
+        server = hcloud.Server(
+            self.resource_name(node),
+            name=node.name,
+            server_type=self.server_type,
+            location=node.location,
+            image=fact(self.image),
+            user_data=fact(config.apply(with_run_error(user_data))),
+            networks=[network],
+            public_nets=[public_net],
+            firewall_ids=self._firewalls(),
+            placement_group_id=group_id,
+            # A larger disk could never shrink again, and a node keeps nothing on it that needs the room.
+            keep_disk=True,
+            labels=computed(with_stack, self._labels(node)),
+            opts=child_options(
+                self.parent,
+                opts,
+                ignore_changes=[*_AT_CREATION_ONLY, *_LEFT_ALONE],
+                # Names and fixed addresses are unique: the old server has to go first.
+                delete_before_replace=True,
+                additional_secret_outputs=["userData"],
+            ),
+        )
+        later_of(_tell_group, server, node.name, server.id, server.placement_group_id, group_id)
+        return server
 
-def talos_server(
-    logical_name: str,
-    *,
-    name: pulumi.Input[str],
-    server_type: pulumi.Input[str],
-    location: pulumi.Input[str],
-    image: pulumi.Input[str],
-    machine_configuration: pulumi.Output[str],
-    subnet_id: pulumi.Input[str],
-    private_address: str | None,
-    public: pulumi.Input[bool],
-    public_ipv4_id: pulumi.Input[int] | None,
-    ipv6: pulumi.Input[bool],
-    firewall_ids: pulumi.Input[Sequence[pulumi.Input[int]]],
-    placement_group_id: pulumi.Input[int],
-    labels: pulumi.Input[Mapping[str, str]],
-    uid: pulumi.Input[str | None],
-    parent: pulumi.Resource,
-    parent_opts: pulumi.ResourceOptions | None,
-) -> TalosServer:
-    """
-    Declare one server that boots straight into its machine config.
+    def private_address(self, server: hcloud.Server) -> pulumi.Output[str]:
+        """A server's address in the cluster's network, from the state or else from Hetzner; empty where neither knows one."""
 
-    Args:
-        private_address: Fixed address in the subnet. None lets Hetzner choose.
-        public: Whether it has public addresses. Without, Hetzner takes no firewall for it.
-        public_ipv4_id: Primary IP that outlives the server. None makes one with the server.
-        ipv6: Whether it has a public IPv6 network beside the IPv4 address.
-        uid: Uid of the cluster. New servers have it as a label already: see `ownership`.
-    """
-    labels = computed(with_stack, labels)
-    own_firewalls = computed(lambda ids, ok: list(ids) if ok else [], firewall_ids, public)
-    server = hcloud.Server(
-        logical_name,
-        name=name,
-        server_type=server_type,
-        location=location,
-        image=fact(image),
-        user_data=fact(machine_configuration.apply(with_run_error(user_data))),
-        networks=[hcloud.ServerNetworkArgs(subnet_id=subnet_id, ip=private_address)],
-        public_nets=[
-            hcloud.ServerPublicNetArgs(
-                ipv4_enabled=public,
-                ipv4=public_ipv4_id,
-                ipv6_enabled=computed(lambda one, other: one and other, public, ipv6),
+        def address(networks: Any, subnet_id: str, id_: str) -> Any:
+            if recorded := _address_in(networks or (), subnet_id):
+                return recorded
+            # The provider brings no network into a state that has none, not with a refresh either.
+            opts = pulumi.InvokeOptions(parent=self.parent)
+            shown = hcloud.get_server_output(id=int(id_), opts=opts).recover(lambda _error: None)
+            return shown.apply(lambda one: _address_in(one.networks, subnet_id) if one else "")
+
+        return later_of(address, server.networks, self.subnet_id, server.id)
+
+    def lacks(
+        self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
+    ) -> pulumi.Output[Lacking]:
+        """What the state misses of a server with this private address: after a failed creation, or because it was taken away."""
+        labels = computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
+        wanted = (self.subnet_id, self._firewalls(), labels, node.name)
+        return later_of(_lacking, address, server.firewall_ids, server.labels, server.name, *wanted)
+
+    def _group(self, node: PlannedNode) -> hcloud.PlacementGroup:
+        """The spread group that a node shares with up to nine others, so that one failing host takes one of them."""
+        number, generation = naming.group_index(node.index), self.generation
+        if number not in self._groups:
+            name = computed(
+                naming.placement_group_name, self.cluster, node.pool, number, generation
             )
-        ],
-        firewall_ids=own_firewalls,
-        placement_group_id=placement_group_id,
-        # A larger disk could never shrink again, and a node keeps nothing on it that needs the room.
-        keep_disk=True,
-        labels=labels,
-        opts=child_options(
-            parent,
-            parent_opts,
-            ignore_changes=[*_AT_CREATION_ONLY, *_LEFT_ALONE],
-            # Names and fixed addresses are unique: the old server has to go first.
-            delete_before_replace=True,
-            additional_secret_outputs=["userData"],
-        ),
-    )
-    later_of(
-        partial(_tell_group, server), name, server.id, server.placement_group_id, placement_group_id
-    )
-    links = _links(server, subnet_id, parent)
-    return TalosServer(
-        server,
-        later_of(_address_in, links, subnet_id),
-        later_of(
-            _lacking,
-            links,
-            server.firewall_ids,
-            server.labels,
-            server.name,
-            subnet_id,
-            own_firewalls,
-            computed(with_uid, labels, uid),
-            name,
-        ),
-    )
+            self._groups[number] = hcloud.PlacementGroup(
+                f"{naming.generation_name(self.name, generation)}-group-{number}",
+                name=name,
+                type="spread",
+                labels=computed(
+                    partial(naming.labels, role=node.role, pool=node.pool), self.cluster
+                ),
+                opts=child_options(self.parent, self.opts),
+            )
+        return self._groups[number]
+
+    def _labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
+        labels = partial(naming.labels, role=node.role, pool=node.pool, index=node.index)
+        return computed(partial(labels, generation=self.generation), self.cluster)
+
+    def _firewalls(self) -> pulumi.Input[Sequence[int]]:
+        """Hetzner takes none for a server without public addresses."""
+        return computed(lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public)
 
 
 def user_data(machine_configuration: str) -> str:
-    """
-    The config as user_data: as it is, or packed where it is too long.
-
-    Raises:
-        OxideError: It is too long even packed.
-    """
+    """The config as it is, or packed where it is too long. OxideError where it is too long even then."""
     if len(machine_configuration.encode()) <= USER_DATA_LIMIT:
         return machine_configuration
     text = packed(machine_configuration)
@@ -152,27 +183,6 @@ def user_data(machine_configuration: str) -> str:
         f"a machine config is {len(text)} bytes packed and Hetzner takes {USER_DATA_LIMIT}; "
         "shorten talos.patches or a pool's configPatches"
     )
-
-
-def _links(
-    server: hcloud.Server, subnet_id: pulumi.Input[str], parent: pulumi.Resource
-) -> pulumi.Output[list[Link]]:
-    """Where the server is, from the state. Hetzner is asked where that does not know the cluster's network."""
-
-    def completed(
-        networks: Sequence[hcloud.outputs.ServerNetwork] | None, subnet: str, id_: str
-    ) -> list[Link] | pulumi.Output[list[Link]]:
-        found: list[Link] = [(one.subnet_id, one.ip, one.mac_address) for one in networks or ()]
-        if _address_in(found, subnet):
-            return found
-        # The provider brings no network into a state that has none, not with a refresh either.
-        shown = hcloud.get_server_output(id=int(id_), opts=pulumi.InvokeOptions(parent=parent))
-        links: pulumi.Output[list[Link]] = shown.recover(lambda _error: None).apply(
-            lambda one: [(None, link.ip, link.mac_address) for link in one.networks] if one else []
-        )
-        return links
-
-    return later_of(completed, server.networks, subnet_id, server.id)
 
 
 def _tell_group(server: hcloud.Server, name: str, id_: str, there: int | None, own: int) -> None:
@@ -185,22 +195,22 @@ def _tell_group(server: hcloud.Server, name: str, id_: str, there: int | None, o
         )
 
 
-def _address_in(links: Sequence[Link], subnet_id: str) -> str:
-    """Address of a server in the cluster's network. It may be in others, in any order."""
+def _address_in(networks: Sequence[Any], subnet_id: str) -> str:
+    """Address of a server in the cluster's network. It may be in others, in any order; a look-up names no subnets."""
     ip_range = subnet_id.partition("-")[2]
-    for subnet, address, mac_address in links:
+    for one in networks:
         # Of a creation that failed half-way the state has what was planned, without a MAC address.
-        if (
-            address
-            and mac_address != ""
-            and (subnet == subnet_id or IPv4Address(address) in IPv4Network(ip_range))
+        if not one.ip or one.mac_address == "":
+            continue
+        if getattr(one, "subnet_id", None) == subnet_id or IPv4Address(one.ip) in IPv4Network(
+            ip_range
         ):
-            return address
+            return str(one.ip)
     return ""
 
 
 def _lacking(
-    links: Sequence[Link],
+    address: str,
     firewall_ids: Sequence[int] | None,
     labels: Mapping[str, str] | None,
     name: str,
@@ -211,32 +221,8 @@ def _lacking(
 ) -> Lacking:
     there = labels or {}
     return Lacking(
-        subnet_id="" if _address_in(links, subnet_id) else subnet_id,
+        subnet_id="" if address else subnet_id,
         firewall_ids=[id_ for id_ in own_firewalls if id_ not in (firewall_ids or ())],
         labels={key: value for key, value in own_labels.items() if there.get(key) != value},
         name="" if name == own_name else own_name,
     )
-
-
-def placement_groups(
-    name: str,
-    *,
-    cluster: pulumi.Input[str],
-    pool: str,
-    role: str,
-    count: int,
-    generation: int = 1,
-    parent: pulumi.Resource,
-    parent_opts: pulumi.ResourceOptions | None,
-) -> list[hcloud.PlacementGroup]:
-    """Spread groups for a pool, ten servers each, so that one failing host takes one server of a group."""
-    return [
-        hcloud.PlacementGroup(
-            f"{naming.generation_name(name, generation)}-group-{group}",
-            name=computed(naming.placement_group_name, cluster, pool, group, generation),
-            type="spread",
-            labels=computed(partial(naming.labels, role=role, pool=pool), cluster),
-            opts=child_options(parent, parent_opts),
-        )
-        for group in range(1, naming.group_count(count) + 1)
-    ]

@@ -1,12 +1,16 @@
-"""What control plane and worker pools of one cluster must agree on."""
+"""What control planes and workers have in common: the facts of their cluster, and how a node is declared from them."""
 
 from collections.abc import Sequence
 from typing import Any, NotRequired
 
 import pulumi
+import pulumi_hcloud as hcloud
 
 from oxide_components.engine.component import computed, later_of
 from oxide_components.engine.properties import typed, written
+from oxide_components.facts.nodes import PlannedNode
+from oxide_components.hetzner.reverse_dns import reverse_dns
+from oxide_components.hetzner.server import ServerPool
 from oxide_components.talos import provider_functions
 from oxide_components.talos.machine_config import (
     ClusterFacts,
@@ -17,6 +21,8 @@ from oxide_components.talos.machine_config import (
     worker_documents,
 )
 from oxide_components.talos.provider_functions import MachineSecrets
+
+from .node_info import NodeInfo
 
 
 class ClusterArgs(ClusterFacts):
@@ -38,19 +44,10 @@ def machine_configuration(
     machine_type: str,
     cluster: ClusterArgs,
     node: NodeFacts,
-    *,
     patches: Sequence[pulumi.Input[str]],
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
-    """
-    The whole machine config of one node (secret).
-
-    Args:
-        machine_type: controlplane or worker.
-        node: What the node adds, outputs among it.
-        patches: Patches of the role or pool, merged after those of the cluster.
-        parent: Component whose provider is used.
-    """
+    """The whole config of a controlplane or worker (secret). `node` may hold outputs; its `patches` follow those of the cluster."""
     documents = worker_documents if machine_type == "worker" else control_plane_documents
     # Neither secrets nor versions that the documents do not have: they would only be copied.
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
@@ -75,4 +72,50 @@ def machine_configuration(
             list(patches),
         ),
         parent=parent,
+    )
+
+
+def declare_node(
+    servers: ServerPool,
+    node: PlannedNode,
+    config: pulumi.Output[str],
+    opts: pulumi.ResourceOptions | None,
+    primary_ip: hcloud.PrimaryIp | None = None,
+) -> NodeInfo:
+    """Declare a node's server and its reverse DNS entries. They wait for what `opts` depends on."""
+    server = servers.server(node, config, primary_ip, opts)
+    private = servers.private_address(server)
+    lacks = servers.lacks(node, server, private)
+    if node.private_address:
+        # Fixed addresses are known before the server is, and do not depend on it.
+        private = pulumi.Output.from_input(node.private_address)
+        public = primary_ip.ip_address if primary_ip else pulumi.Output.from_input("")
+    else:
+        public = later_of(lambda ok, ipv4: ipv4 if ok else "", servers.public, server.ipv4_address)
+    names: list[pulumi.Resource] = []
+    if servers.rdns:
+        names = reverse_dns(
+            servers.resource_name(node),
+            template=servers.rdns,
+            server_name=node.name,
+            server=server,
+            primary_ip=primary_ip,
+            # Another program does not tell before its run.
+            ipv6=servers.ipv6 is True,
+            parent=servers.parent,
+            parent_opts=opts,
+        )
+    return NodeInfo(
+        resource_name=servers.resource_name(node),
+        name=node.name,
+        role=node.role,
+        pool=node.pool,
+        private_address=private,
+        public_address=public,
+        address=later_of(lambda one, other: one or other, public, private),
+        server=server,
+        names=names,
+        lacks=lacks,
+        server_type=servers.server_type,
+        machine_configuration=config,
     )

@@ -1,6 +1,7 @@
 """The control plane: its servers, the bootstrap of the cluster, and access to it."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -13,8 +14,7 @@ from oxide_components.engine.resource import with_own_provider
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.load_balancer import load_balancer_target
-from oxide_components.hetzner.reverse_dns import reverse_dns
-from oxide_components.hetzner.server import placement_groups, talos_server
+from oxide_components.hetzner.server import ServerPool
 from oxide_components.kubernetes.api_gate import ApiGate, ApiGateProps
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.talos.machine_config import NodeFacts
@@ -23,7 +23,7 @@ from oxide_components.talos.provider_functions import talosconfig
 from .api_hosts import balancer_address, certificate_patches, first_host, kubeconfig
 from .bootstrap import Bootstrap
 from .bootstrap_refusals import BootstrapNode, BootstrapProps, Way
-from .cluster_args import machine_configuration
+from .cluster_args import declare_node, machine_configuration
 from .control_plane_args import ControlPlaneArgs, refuse_wrong
 from .node_info import NodeInfo
 from .removal import DRAIN_TIMEOUT
@@ -77,7 +77,7 @@ class ControlPlane(pulumi.ComponentResource):
         opts = with_own_provider(name, opts)
         super().__init__(naming.TYPE_CONTROL_PLANE, name, {}, opts)
         cluster, balancer = args["cluster"], args.get("load_balancer")
-        addresses = cluster["control_plane_addresses"]
+        addresses, public = cluster["control_plane_addresses"], args.get("public", True)
         planned = [
             PlannedNode(
                 name=naming.server_name(cluster["name"], naming.CONTROL_PLANE_POOL, index),
@@ -89,19 +89,22 @@ class ControlPlane(pulumi.ComponentResource):
             for index in range(1, len(addresses) + 1)
         ]
         names = [node.name for node in planned]
-        groups = placement_groups(
-            name,
-            cluster=cluster["name"],
-            pool=naming.CONTROL_PLANE_POOL,
-            role=naming.ROLE_CONTROL_PLANE,
-            count=len(addresses),
+        servers = ServerPool(
+            name=name,
             parent=self,
-            parent_opts=opts,
+            opts=opts,
+            cluster=cluster["name"],
+            uid=cluster.get("uid"),
+            server_type=args["server_type"],
+            image=args["image_id"],
+            subnet_id=args["subnet_id"],
+            firewall_ids=args["firewall_ids"],
+            public=bool(public),
+            ipv6=args.get("ipv6", True),
+            rdns=args.get("rdns") if public else None,
         )
-        primary_ips: list[hcloud.PrimaryIp | None] = [
-            self._primary_ip(name, cluster["name"], opts, node, protect=protect and node.index == 1)
-            if args.get("public", True)
-            else None
+        primary_ips = [
+            servers.primary_ip(node, protect=protect and node.index == 1) if public else None
             for node in planned
         ]
         reached_at = [
@@ -135,10 +138,13 @@ class ControlPlane(pulumi.ComponentResource):
             child_options(self, opts, depends_on=list(after)),
         )
         ready = pulumi.ResourceOptions(depends_on=[self.roster])
-        self.nodes = [
-            self._node(name, args, ready, node, way, groups, primary_ip)
-            for node, way, primary_ip in zip(planned, self.endpoints, primary_ips, strict=True)
-        ]
+        patches = [*certificate_patches(balancer), *args.get("config_patches", ())]
+        self.nodes = []
+        for node, address, primary_ip in zip(planned, addresses, primary_ips, strict=True):
+            facts = NodeFacts(name=node.name, pool=node.pool, public=bool(public))
+            config = machine_configuration("controlplane", cluster, facts, patches, self)
+            fixed = replace(node, private_address=address)
+            self.nodes.append(declare_node(servers, fixed, config, ready, primary_ip))
         made = dict(zip(names, self.nodes, strict=True))
         server_of = {one: later(node["server"].id) for one, node in made.items()}
         lacks = pulumi.Output.all(**{one: node["lacks"] for one, node in made.items()})
@@ -191,7 +197,7 @@ class ControlPlane(pulumi.ComponentResource):
         if balancer:
             balancer_name = naming.api_load_balancer_name(cluster["name"])
             hosts = {balancer_name: balancer_address(balancer), **hosts}
-        first = first_host(reached_at[0], balancer, public=args.get("public", True))
+        first = first_host(reached_at[0], balancer, public=public)
         endpoint_host = pulumi.Output.from_input(cluster.get("api_hostname") or first)
         by_name = kubeconfig(raw.kubeconfig_raw, cluster["name"], hosts, endpoint_host)
         self.gate = ApiGate(
@@ -219,99 +225,3 @@ class ControlPlane(pulumi.ComponentResource):
                 "talosconfig": self.talosconfig,
             }
         )
-
-    def _primary_ip(
-        self,
-        name: str,
-        cluster: str,
-        opts: pulumi.ResourceOptions | None,
-        node: PlannedNode,
-        *,
-        protect: bool,
-    ) -> hcloud.PrimaryIp:
-        """An address that stays when its server goes, so that a replaced control plane has its old one."""
-        return hcloud.PrimaryIp(
-            f"{name}-{node.index}-ipv4",
-            name=f"{node.name}-ipv4",
-            type="ipv4",
-            auto_delete=False,
-            location=node.location,
-            labels=_labels(cluster, node),
-            # The address belongs to the server, which stays where it is. Protection at Hetzner is people's business.
-            opts=child_options(
-                self, opts, protect=protect, ignore_changes=["location", "delete_protection"]
-            ),
-        )
-
-    def _node(
-        self,
-        name: str,
-        args: ControlPlaneArgs,
-        opts: pulumi.ResourceOptions | None,
-        node: PlannedNode,
-        way: Endpoint,
-        groups: Sequence[hcloud.PlacementGroup],
-        primary_ip: hcloud.PrimaryIp | None,
-    ) -> NodeInfo:
-        cluster, logical_name = args["cluster"], f"{name}-{node.index}"
-        public = primary_ip is not None
-        reached_at = pulumi.Output.from_input(way.public_address)
-        config = machine_configuration(
-            "controlplane",
-            cluster,
-            NodeFacts(name=node.name, pool=node.pool, public=public),
-            patches=[
-                *certificate_patches(args.get("load_balancer")),
-                *args.get("config_patches", ()),
-            ],
-            parent=self,
-        )
-        made = talos_server(
-            logical_name,
-            name=node.name,
-            server_type=args["server_type"],
-            location=node.location,
-            image=args["image_id"],
-            machine_configuration=config,
-            subnet_id=args["subnet_id"],
-            private_address=way.private_address,
-            public=public,
-            public_ipv4_id=None if primary_ip is None else primary_ip.id.apply(int),
-            ipv6=args.get("ipv6", True),
-            firewall_ids=args["firewall_ids"],
-            placement_group_id=groups[naming.group_index(node.index) - 1].id.apply(int),
-            labels=_labels(cluster["name"], node),
-            uid=cluster.get("uid"),
-            parent=self,
-            parent_opts=opts,
-        )
-        names: list[pulumi.Resource] = []
-        if public and (template := args.get("rdns")):
-            names = reverse_dns(
-                logical_name,
-                template=template,
-                server_name=node.name,
-                server=made.server,
-                primary_ip=primary_ip,
-                ipv6=args.get("ipv6", True),
-                parent=self,
-                parent_opts=opts,
-            )
-        return NodeInfo(
-            resource_name=logical_name,
-            name=node.name,
-            role=node.role,
-            pool=node.pool,
-            private_address=pulumi.Output.from_input(way.private_address),
-            public_address=reached_at if public else pulumi.Output.from_input(""),
-            address=reached_at,
-            server=made.server,
-            names=names,
-            lacks=made.lacks,
-            server_type=args["server_type"],
-            machine_configuration=config,
-        )
-
-
-def _labels(cluster: str, node: PlannedNode) -> dict[str, str]:
-    return naming.labels(cluster, role=node.role, pool=node.pool, index=node.index)

@@ -2,23 +2,20 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import NotRequired, TypedDict
 
 import pulumi
-import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import computed, later_of
+from oxide_components.engine.component import computed
 from oxide_components.engine.properties import later
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.images import image_for
-from oxide_components.hetzner.reverse_dns import reverse_dns
-from oxide_components.hetzner.server import placement_groups, talos_server
+from oxide_components.hetzner.server import ServerPool
 from oxide_components.settings.schema import WorkerPoolConfig
 from oxide_components.talos.machine_config import NodeFacts
 
-from .cluster_args import machine_configuration
+from .cluster_args import declare_node, machine_configuration
 from .join import JoinArgs
 from .node_info import NodeInfo
 
@@ -65,20 +62,15 @@ def worker_configuration(
     join: JoinArgs, pool: WorkerPoolConfig, server_name: pulumi.Input[str], parent: pulumi.Resource
 ) -> pulumi.Output[str]:
     """Machine config of a worker (secret). An empty name is for all servers of an autoscaled pool."""
-    return machine_configuration(
-        "worker",
-        join,
-        NodeFacts(
-            name=later(server_name),
-            pool=pool.name,
-            public=later(join.get("public", True)),
-            labels=pool.labels,
-            annotations=pool.annotations,
-            taints=[vars(taint) for taint in pool.taints],
-        ),
-        patches=pool.config_patches,
-        parent=parent,
+    node = NodeFacts(
+        name=later(server_name),
+        pool=pool.name,
+        public=later(join.get("public", True)),
+        labels=pool.labels,
+        annotations=pool.annotations,
+        taints=[vars(taint) for taint in pool.taints],
     )
+    return machine_configuration("worker", join, node, pool.config_patches, parent)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -118,87 +110,28 @@ def declare_workers(
     name: str, plan: PlannedPool, parent: pulumi.Resource, opts: pulumi.ResourceOptions | None
 ) -> list[NodeInfo]:
     """Declare the servers of a pool, in index order. `name` and `opts` are those of `parent`, the pool's component."""
-    pool = plan.pool
-    groups = placement_groups(
-        name,
-        cluster=plan.join["name"],
-        pool=pool.name,
-        role=naming.ROLE_WORKER,
-        count=pool.size,
-        generation=pool.generation,
+    join, pool = plan.join, plan.pool
+    if not pool.size:
+        # It needs no image either.
+        return []
+    servers = ServerPool(
+        name=name,
         parent=parent,
-        parent_opts=opts,
+        opts=opts,
+        cluster=join["name"],
+        uid=join.get("uid"),
+        generation=pool.generation,
+        server_type=pool.server_type,
+        image=image_for(join["images"], pool.server_type),
+        subnet_id=join["subnet_id"],
+        firewall_ids=join["firewall_ids"],
+        public=join.get("public", True),
+        ipv6=join.get("ipv6", True),
+        rdns=plan.rdns,
     )
     after = pulumi.ResourceOptions(depends_on=[plan.roster] if plan.roster else None)
     ready = pulumi.ResourceOptions.merge(opts, after)
-    return [_declare_worker(name, plan, worker, groups, parent, ready) for worker in plan.nodes]
-
-
-def _declare_worker(
-    name: str,
-    plan: PlannedPool,
-    worker: PlannedNode,
-    groups: Sequence[hcloud.PlacementGroup],
-    parent: pulumi.Resource,
-    opts: pulumi.ResourceOptions | None,
-) -> NodeInfo:
-    join, pool, server_name = plan.join, plan.pool, worker.name
-    logical_name = f"{naming.generation_name(name, pool.generation)}-{worker.index}"
-    public, ipv6 = join.get("public", True), join.get("ipv6", True)
-    config = worker_configuration(join, pool, server_name, parent=parent)
-    labels = partial(
-        naming.labels,
-        role=naming.ROLE_WORKER,
-        pool=pool.name,
-        index=worker.index,
-        generation=pool.generation,
-    )
-    made = talos_server(
-        logical_name,
-        name=server_name,
-        server_type=pool.server_type,
-        location=worker.location,
-        image=image_for(join["images"], pool.server_type),
-        machine_configuration=config,
-        subnet_id=join["subnet_id"],
-        private_address=None,
-        public=public,
-        public_ipv4_id=None,
-        ipv6=ipv6,
-        firewall_ids=join["firewall_ids"],
-        placement_group_id=groups[naming.group_index(worker.index) - 1].id.apply(int),
-        labels=computed(labels, join["name"]),
-        uid=join.get("uid"),
-        parent=parent,
-        parent_opts=opts,
-    )
-    names: list[pulumi.Resource] = []
-    if plan.rdns:
-        names = reverse_dns(
-            logical_name,
-            template=plan.rdns,
-            server_name=server_name,
-            server=made.server,
-            primary_ip=None,
-            # Another program does not tell before its run.
-            ipv6=ipv6 is True,
-            parent=parent,
-            parent_opts=opts,
-        )
-    public_address = later_of(
-        lambda ok, address: address if ok else "", public, made.server.ipv4_address
-    )
-    return NodeInfo(
-        resource_name=logical_name,
-        name=server_name,
-        role=naming.ROLE_WORKER,
-        pool=pool.name,
-        private_address=made.private_address,
-        public_address=public_address,
-        address=later_of(lambda one, other: one or other, public_address, made.private_address),
-        server=made.server,
-        names=names,
-        lacks=made.lacks,
-        server_type=pool.server_type,
-        machine_configuration=config,
-    )
+    return [
+        declare_node(servers, node, worker_configuration(join, pool, node.name, parent), ready)
+        for node in plan.nodes
+    ]
