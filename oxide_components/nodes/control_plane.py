@@ -2,25 +2,25 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
 import pulumi
 import pulumi_hcloud as hcloud
 import pulumiverse_talos as talos
 
-from oxide_components.engine.component import child_options, secret_after, with_run_error
+from oxide_components.engine.component import child_options, later_of, secret_after, with_run_error
 from oxide_components.engine.dependencies import fact, waits_for
 from oxide_components.engine.properties import later, typed, written
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, PlannedNode
-from oxide_components.hetzner.load_balancer import load_balancer_target
+from oxide_components.hetzner.load_balancer import LoadBalancerAccess, load_balancer_target
 from oxide_components.hetzner.server import ServerPool
 from oxide_components.kubernetes.api_gate import ApiGate, ApiGateProps
-from oxide_components.kubernetes.kubeconfig import server_url
-from oxide_components.talos.machine_config import NodeFacts
+from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
+from oxide_components.talos.machine_config import NodeFacts, api_certificate_patch
 from oxide_components.talos.provider_functions import talosconfig
 
-from .api_hosts import balancer_address, certificate_patches, first_host, kubeconfig
 from .bootstrap import Bootstrap
 from .bootstrap_refusals import BootstrapNode, BootstrapProps, Way
 from .cluster_args import declare_node, machine_configuration
@@ -67,17 +67,12 @@ class ControlPlane(pulumi.ComponentResource):
         protect: bool = False,
         after: Sequence[pulumi.Resource] = (),
     ) -> None:
-        """
-        Declare the control plane.
-
-        Args:
-            after: What has to be there before the first server of the cluster, and stays until the last one is gone.
-        """
+        """`after` is what has to be there before the first server of the cluster, and stays until the last one is gone."""
         with_run_error(refuse_wrong)(name, args)
         opts = with_own_provider(name, opts)
         super().__init__(naming.TYPE_CONTROL_PLANE, name, {}, opts)
         cluster, balancer = args["cluster"], args.get("load_balancer")
-        addresses, public = cluster["control_plane_addresses"], args.get("public", True)
+        addresses, public = cluster["control_plane_addresses"], bool(args.get("public", True))
         planned = [
             PlannedNode(
                 name=naming.server_name(cluster["name"], naming.CONTROL_PLANE_POOL, index),
@@ -88,7 +83,6 @@ class ControlPlane(pulumi.ComponentResource):
             )
             for index in range(1, len(addresses) + 1)
         ]
-        names = [node.name for node in planned]
         servers = ServerPool(
             name=name,
             parent=self,
@@ -99,7 +93,7 @@ class ControlPlane(pulumi.ComponentResource):
             image=args["image_id"],
             subnet_id=args["subnet_id"],
             firewall_ids=args["firewall_ids"],
-            public=bool(public),
+            public=public,
             ipv6=args.get("ipv6", True),
             rdns=args.get("rdns") if public else None,
         )
@@ -107,72 +101,46 @@ class ControlPlane(pulumi.ComponentResource):
             servers.primary_ip(node, protect=protect and node.index == 1) if public else None
             for node in planned
         ]
-        reached_at = [
-            pulumi.Output.from_input(private) if primary_ip is None else primary_ip.ip_address
-            for primary_ip, private in zip(primary_ips, addresses, strict=True)
+        self.endpoints = [
+            Endpoint(
+                name=node.name,
+                private_address=address,
+                public_address=later(ip.ip_address if ip else pulumi.Output.from_input(address)),
+            )
+            for node, address, ip in zip(planned, addresses, primary_ips, strict=True)
         ]
         self.talosconfig = talosconfig(
             cluster_name=cluster["name"],
             client_configuration=args["client_configuration"],
-            endpoints=reached_at,
+            endpoints=[one.public_address for one in self.endpoints],
             nodes=addresses,
             parent=self,
         )
-        self.endpoints = [
-            Endpoint(name=server_name, private_address=private, public_address=later(reached))
-            for server_name, private, reached in zip(names, addresses, reached_at, strict=True)
-        ]
         self.ways_in = written(self.endpoints)
-        workers = [typed(PlannedNode, worker) for worker in args.get("workers", ())]
+        everyone = [*planned, *(typed(PlannedNode, one) for one in args.get("workers", ()))]
+        balancer_name = naming.api_load_balancer_name(cluster["name"]) if balancer else ""
         self.roster = Roster(
             f"{name}-roster",
             RosterProps(
                 cluster_name=cluster["name"],
-                nodes=[*planned, *workers],
+                nodes=everyone,
                 control_planes=self.endpoints,
                 talosconfig=later(self.talosconfig),
                 drain_timeout=args.get("drain_timeout", DRAIN_TIMEOUT),
-                load_balancer=naming.api_load_balancer_name(cluster["name"]) if balancer else "",
+                load_balancer=balancer_name,
                 autoscaled_pools=args.get("autoscaled_pools", ()),
             ),
             child_options(self, opts, depends_on=list(after)),
         )
         ready = pulumi.ResourceOptions(depends_on=[self.roster])
-        patches = [*certificate_patches(balancer), *args.get("config_patches", ())]
+        patches = [*_certificate_patches(balancer), *args.get("config_patches", ())]
         self.nodes = []
         for node, address, primary_ip in zip(planned, addresses, primary_ips, strict=True):
-            facts = NodeFacts(name=node.name, pool=node.pool, public=bool(public))
+            facts = NodeFacts(name=node.name, pool=node.pool, public=public)
             config = machine_configuration("controlplane", cluster, facts, patches, self)
             fixed = replace(node, private_address=address)
             self.nodes.append(declare_node(servers, fixed, config, ready, primary_ip))
-        made = dict(zip(names, self.nodes, strict=True))
-        server_of = {one: later(node["server"].id) for one, node in made.items()}
-        lacks = pulumi.Output.all(**{one: node["lacks"] for one, node in made.items()})
-        bootstrap = Bootstrap(
-            f"{name}-bootstrap",
-            BootstrapProps(
-                cluster_name=cluster["name"],
-                talosconfig=later(self.talosconfig),
-                control_planes=[
-                    BootstrapNode(**fact(vars(way)), server_id=server_of[way.name])
-                    for way in self.endpoints
-                ],
-                server_of=server_of,
-                way_to={
-                    one.name: Way(
-                        private_address=one.private_address, public_address=one.public_address
-                    )
-                    for one in self.endpoints
-                },
-                subnet_id=later(args["subnet_id"]),
-                outside=later(
-                    lacks.apply(lambda found: [one for one in found if found[one].subnet_id])
-                ),
-                restore_from=args.get("restore_from"),
-                moved_from=args.get("moved_from") or None,
-            ),
-            child_options(self, None, depends_on=[node["server"] for node in self.nodes]),
-        )
+        bootstrap = self._bootstrap(name, args)
         founded = pulumi.ResourceOptions(depends_on=waits_for([bootstrap]))
         self.targets = [
             load_balancer_target(
@@ -192,23 +160,23 @@ class ControlPlane(pulumi.ComponentResource):
             endpoint=fact(self.nodes[0]["address"]),
             opts=child_options(self, None, depends_on=[bootstrap]),
         )
-        hosts = dict(zip(names, reached_at, strict=True))
-        by_address = kubeconfig(raw.kubeconfig_raw, cluster["name"], hosts)
+        hosts = {one.name: node["address"] for one, node in zip(planned, self.nodes, strict=True)}
+        by_address = _kubeconfig(raw, cluster["name"], hosts)
+        first = self.nodes[0]["address"]
         if balancer:
-            balancer_name = naming.api_load_balancer_name(cluster["name"])
-            hosts = {balancer_name: balancer_address(balancer), **hosts}
-        first = first_host(reached_at[0], balancer, public=public)
+            inside = balancer["private_address"]
+            hosts = {balancer_name: _public_address(balancer, otherwise=inside), **hosts}
+            # People reach it first, unless it is only in a network that they are not in.
+            first = _public_address(balancer, otherwise=first if public else inside)
         endpoint_host = pulumi.Output.from_input(cluster.get("api_hostname") or first)
-        by_name = kubeconfig(raw.kubeconfig_raw, cluster["name"], hosts, endpoint_host)
+        by_name = _kubeconfig(raw, cluster["name"], hosts, endpoint_host)
         self.gate = ApiGate(
             f"{name}-api",
             ApiGateProps(
                 cluster_name=cluster["name"],
                 kubeconfig=later(by_address),
                 # Only then the cluster may have nodes that it is not meant to have.
-                nodes=[*names, *(worker.name for worker in workers)]
-                if args.get("restore_from")
-                else [],
+                nodes=[node.name for node in everyone] if args.get("restore_from") else [],
                 restore_from=args.get("restore_from"),
                 addons=args.get("addons", ()),
             ),
@@ -225,3 +193,62 @@ class ControlPlane(pulumi.ComponentResource):
                 "talosconfig": self.talosconfig,
             }
         )
+
+    def _bootstrap(self, name: str, args: ControlPlaneArgs) -> Bootstrap:
+        made = {one.name: node for one, node in zip(self.endpoints, self.nodes, strict=True)}
+        server_of = {one: later(node["server"].id) for one, node in made.items()}
+        lacks = pulumi.Output.all(**{one: node["lacks"] for one, node in made.items()})
+        outside = lacks.apply(lambda found: [one for one in found if found[one].subnet_id])
+        props = BootstrapProps(
+            cluster_name=args["cluster"]["name"],
+            talosconfig=later(self.talosconfig),
+            control_planes=[
+                BootstrapNode(**fact(vars(one)), server_id=server_of[one.name])
+                for one in self.endpoints
+            ],
+            server_of=server_of,
+            way_to={
+                one.name: Way(
+                    private_address=one.private_address, public_address=one.public_address
+                )
+                for one in self.endpoints
+            },
+            subnet_id=later(args["subnet_id"]),
+            outside=later(outside),
+            restore_from=args.get("restore_from"),
+            moved_from=args.get("moved_from") or None,
+        )
+        opts = child_options(self, None, depends_on=[node["server"] for node in self.nodes])
+        return Bootstrap(f"{name}-bootstrap", props, opts)
+
+
+def _certificate_patches(balancer: LoadBalancerAccess | None) -> list[pulumi.Input[str]]:
+    """Adds the load balancer's addresses to the API's certificate, where there is one."""
+    if balancer is None:
+        return []
+    private, public = balancer["private_address"], balancer["public_addresses"]
+    return [later_of(lambda found: api_certificate_patch([private, *found]), public)]
+
+
+def _public_address(
+    balancer: LoadBalancerAccess, otherwise: pulumi.Input[str]
+) -> pulumi.Output[str]:
+    found = balancer["public_addresses"]
+    return later_of(lambda public, other: public[0] if public else other, found, otherwise)
+
+
+def _kubeconfig(
+    raw: talos.cluster.Kubeconfig,
+    cluster_name: str,
+    hosts: Mapping[str, pulumi.Output[str]],
+    first: pulumi.Output[str] | None = None,
+) -> pulumi.Output[str]:
+    """Kubeconfig with a context for each of these addresses by name (secret); the current one uses `first`, or the first of them."""
+
+    def rewritten(values: Sequence[Any]) -> str:
+        text, host, addresses = values
+        return with_run_error(people_kubeconfig)(text, cluster_name, list(addresses.items()), host)
+
+    return pulumi.Output.secret(
+        pulumi.Output.all(raw.kubeconfig_raw, first, hosts).apply(rewritten)
+    )
