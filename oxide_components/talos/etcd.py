@@ -14,7 +14,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.facts.versions import Minor, parse
 
-from .services import Service, service_of
+from .node_api import Service, service_of
 from .talosctl import NoAnswerError, Talosctl, TalosError, ask
 
 DATA_DIRECTORY = "/var/lib/etcd"
