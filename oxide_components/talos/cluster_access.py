@@ -28,12 +28,7 @@ class ClusterAccess(Properties):
 
     @contextmanager
     def locked(self) -> Iterator[Talosctl]:
-        """
-        The cluster's Talos credentials in place, while no other run works on it.
-
-        Raises:
-            OxideError: Another run does not end.
-        """
+        """The cluster's Talos credentials in place, while no other run works on it. OxideError where another run does not end."""
         with cluster_lock(self._lock_key), Talosctl(self.talosconfig) as talosctl:
             yield talosctl
 

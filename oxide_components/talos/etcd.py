@@ -14,12 +14,10 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.facts.versions import Minor, parse
 
-from .node_api import Service, service_of
+from .node_api import service_of
 from .talosctl import NoAnswerError, Talosctl, TalosError, ask
 
-DATA_DIRECTORY = "/var/lib/etcd"
-"""Where Talos keeps etcd's data."""
-
+_DATA = "/var/lib/etcd"
 _DISK = "/var/lib"
 """A directory of the same disk (Talos' EPHEMERAL partition), which is never empty once it is mounted."""
 
@@ -52,12 +50,12 @@ class Member:
 
 def holds_data(talosctl: Talosctl, node: Endpoint) -> bool:
     """Whether a control plane's disk holds an etcd member, running or not. One that has not mounted it cannot tell: TalosError."""
-    found = _entries(talosctl, node, DATA_DIRECTORY)
+    found = _entries(talosctl, node, _DATA)
     if found is None:
-        # The Talos API answers before the disk is mounted, and goes on answering where it cannot be.
+        # The Talos API answers before the disk is mounted, and keeps answering where it cannot be.
         if not _entries(talosctl, node, _DISK):
             raise TalosError(f"{node.name} has not mounted its disk ({_DISK} is empty)")
-        found = _entries(talosctl, node, DATA_DIRECTORY)
+        found = _entries(talosctl, node, _DATA)
     return found is not None and "member" in found
 
 
@@ -73,17 +71,13 @@ def _entries(talosctl: Talosctl, node: Endpoint, directory: str) -> list[str] | 
     return [row[-1] for row in rows if row[-1] != "." and row != ["NODE", "NAME"]]
 
 
-def service(talosctl: Talosctl, node: Endpoint) -> Service:
-    """What Talos says of the etcd of a control plane."""
-    return service_of(ask(talosctl, node, "service", "etcd"))
-
-
 def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
     """What a control plane's own etcd answers to a question. Where none runs, Talos does not answer at all, but knows the service."""
     try:
         return ask(talosctl, node, "etcd", what, timeout=_USUAL_TIME)
     except NoAnswerError:
-        if not (found := service(talosctl, node)).is_running:
+        found = service_of(ask(talosctl, node, "service", "etcd"))
+        if not found.is_running:
             raise TalosError(f"etcd does not run on {node.name} ({found})") from None
     return ask(talosctl, node, "etcd", what)
 
@@ -124,7 +118,7 @@ def member_of(found: Sequence[Member], node: Endpoint | PlannedNode) -> Member |
 
 @dataclass(frozen=True, kw_only=True)
 class Quorum:
-    """Votes of some control planes that are well, among all that etcd counts."""
+    """Votes of some control planes that are healthy, among all that etcd counts."""
 
     members: int
     """Members that have a vote."""
@@ -138,17 +132,15 @@ class Quorum:
 
     @property
     def holds(self) -> bool:
-        """Whether etcd goes on with these alone."""
+        """Whether etcd continues with these alone."""
         return self.voting >= self.needed
 
 
 def quorum_of(found: Sequence[Member], nodes: Sequence[Endpoint]) -> Quorum:
     """What the members give these control planes; a learner has no vote yet."""
     voters = [member for member in found if not member.learner]
-    return Quorum(
-        members=len(voters),
-        voting=sum(member_of(voters, node) is not None for node in nodes),
-    )
+    voting = sum(member_of(voters, node) is not None for node in nodes)
+    return Quorum(members=len(voters), voting=voting)
 
 
 def remove_member(talosctl: Talosctl, via: Endpoint, member: Member) -> None:
@@ -158,13 +150,10 @@ def remove_member(talosctl: Talosctl, via: Endpoint, member: Member) -> None:
 
 def admit(talosctl: Talosctl, control_planes: Sequence[Endpoint], minor: Minor) -> str | None:
     """
-    Have etcd take members of this minor.
+    Have etcd take members of this minor, and say why none may start yet; None once one may.
 
     A cluster of etcd follows its oldest member to a newer minor by itself, and no older member starts in it any more. The way back
     has to be asked for while all members are there. Nothing is remembered: whatever another run has begun, etcd tells.
-
-    Returns:
-        Why no such member may start yet; None once one may.
     """
     silent, states = [], []
     for node in control_planes:
@@ -223,8 +212,7 @@ def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) ->
 
     Every one of them must be a healthy voting member, and all must follow the same leader.
     """
-    reasons = []
-    leaders = set()
+    reasons, leaders = [], set()
     for node in control_planes:
         try:
             row = _state(talosctl, node)

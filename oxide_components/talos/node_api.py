@@ -17,13 +17,11 @@ _REFUSED = re.compile(r"^error applying (new )?configuration: ")
 _LOST = re.compile(
     r"Unavailable|DeadlineExceeded|Canceled|EOF|no answer within|connection (reset|closed)"
 )
-BOOT_ID = "/proc/sys/kernel/random/boot_id"
-"""File of a node that is different after every boot; its kubelet reports it too."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Service:
-    """One service of one node."""
+    """One of Talos' own services on one node."""
 
     state: str
     event: str
@@ -61,9 +59,7 @@ class TalosNode:
     """
     The Talos API of one node. A call that the node refuses, or that no control plane gets to it, raises a TalosError.
 
-    Args:
-        address: Its private address.
-        control_planes: Ways to it. A control plane goes through the others first, which stay while it restarts.
+    `address` is its private one. A control plane is reached through the others first, which stay while it restarts.
     """
 
     def __init__(
@@ -93,12 +89,7 @@ class TalosNode:
             raise TalosError(f"{self.name} has not answered with a machine config") from None
 
     def apply(self, config: str, *, staged: bool = False) -> bool:
-        """
-        Hand the node a new machine config; a staged one takes effect with the next boot.
-
-        Returns:
-            False when the config needs a reboot and nothing was changed.
-        """
+        """Hand the node a config; a staged one takes effect with the next boot. False, and nothing changes, where it needs a reboot."""
         mode = "staged" if staged else "no-reboot"
         with self._talosctl.file(config) as file:
             try:
@@ -113,17 +104,15 @@ class TalosNode:
         return True
 
     def service(self, name: str) -> Service:
-        """What Talos says of one of its services."""
         return service_of(self.ask("service", name))
 
     def boot_id(self) -> str:
-        """What is different after every boot."""
-        return self.ask("read", BOOT_ID).strip()
+        """What is different after every boot; the node's kubelet reports it too."""
+        return self.ask("read", "/proc/sys/kernel/random/boot_id").strip()
 
     def version(self) -> str:
         """Talos version that the node runs, such as v1.13.9."""
-        answer = self.ask("version")
-        found = _TAG.search(answer.partition("Server:")[2])
+        found = _TAG.search(self.ask("version").partition("Server:")[2])
         if found is None:
             raise TalosError(f"{self.name} has not answered with its version")
         return found[1]
@@ -152,13 +141,11 @@ class TalosNode:
         error = TalosError(f"{self.name}: no control plane to go through")
         for way in self._ways:
             try:
-                answer = self._talosctl.run(
+                return way, self._talosctl.run(
                     *args, node=self._address, endpoint=way.public_address, timeout=timeout
                 )
             except TalosError as caught:
                 error = caught
-            else:
-                return way, answer
         raise error
 
 

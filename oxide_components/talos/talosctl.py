@@ -20,7 +20,6 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.settings.upgrade_steps import TALOSCTL_PAGE, talosctl_problem
 
 _running: set[subprocess.Popen[str]] = set()
-_running_lock = threading.Lock()
 _directories: set[tempfile.TemporaryDirectory[str]] = set()
 """Where credentials lie right now."""
 _MISSING = f"talosctl is not on PATH; install the version of your talosVersion ({TALOSCTL_PAGE}) and run `pulumi up` again"
@@ -84,7 +83,12 @@ class Talosctl:
 
     def client_version(self) -> str:
         """Version of talosctl itself, such as v1.13.0. TalosError if it does not tell."""
-        return _client_version(self._executable)
+        command = [self._executable, "version", "--client", "--short"]
+        code, output, _ = _run("talosctl version", command, 30)
+        found = _VERSION.search(output)
+        if code != 0 or found is None:
+            raise TalosError("talosctl does not tell its version")
+        return found[0]
 
     def generate(self, *args: str) -> str:
         """What `talosctl gen` prints, which asks no node. A refusal is a TalosError without any value of a file that it was given."""
@@ -103,33 +107,21 @@ class Talosctl:
         progress: Callable[[str], None] | None = None,
     ) -> str:
         """
-        Run one command against one node and return what it prints.
+        What one command prints, for the node at a private address, through the control plane at the public address `endpoint`.
 
-        Args:
-            args: Command and flags, without node, endpoint and credentials.
-            node: Private address of the node.
-            endpoint: Public address of the control plane that takes the call.
-            timeout: Seconds after which the call counts as failed.
-            progress: Gets every line as it is printed.
-
-        Raises:
-            TalosError: The call failed or did not end in time.
-            OxideError: The user has interrupted the run. The node may carry on with what it was asked for.
+        `progress` gets every line as it is printed. A call that fails or does not end in time is a TalosError. One that the user has
+        interrupted is an OxideError, and the node may continue with what it was asked for.
         """
-        command = [
-            self._executable,
-            f"--talosconfig={self._config_path}",
-            f"--nodes={node}",
-            f"--endpoints={endpoint}",
-            *args,
-        ]
+        target = [f"--nodes={node}", f"--endpoints={endpoint}"]
+        command = [self._executable, f"--talosconfig={self._config_path}", *target, *args]
         what = f"talosctl {args[0]} on {node}"
         code, output, errors = _run(what, command, timeout, progress)
         if code != 0:
             # The message names the node already, and so does talosctl from 1.14 on.
             address = re.compile(rf"(error [a-z ]*(from|on|to) node )?{re.escape(node)}: ")
             output, errors = address.sub("", output), address.sub("", errors)
-            reason = _last_line(errors) or _last_line(output) or f"exit code {code}"
+            said = errors.strip() or output.strip() or f"exit code {code}"
+            reason = said.splitlines()[-1].strip().removeprefix("error: ")
             raise TalosError(f"{what}: {reason}", output + errors)
         return output
 
@@ -144,27 +136,18 @@ def ask(talosctl: Talosctl, node: Endpoint, *args: str, timeout: float = 20) -> 
 @when_engine_is_gone
 def end_running() -> None:
     """End every talosctl that this process started, and remove its credentials."""
-    with _running_lock:
-        for process in _running:
-            process.kill()
+    for process in tuple(_running):
+        process.kill()
     for directory in tuple(_directories):
         directory.cleanup()
 
 
 @functools.cache
 def client_problem(talos_version: str) -> str | None:
-    """Why the talosctl on PATH cannot look after nodes of this version, with the way out; None if it can."""
-    executable = shutil.which("talosctl")
-    return talosctl_problem(_client_version(executable), talos_version) if executable else _MISSING
-
-
-def _client_version(executable: str) -> str:
-    what = "talosctl version"
-    code, output, _ = _run(what, [executable, "version", "--client", "--short"], 30)
-    found = _VERSION.search(output)
-    if code != 0 or found is None:
-        raise TalosError("talosctl does not tell its version")
-    return found[0]
+    """Why the talosctl on PATH cannot look after nodes of this version, with the fix; None if it can."""
+    if shutil.which("talosctl") is None:
+        return _MISSING
+    return talosctl_problem(Talosctl("").client_version(), talos_version)
 
 
 def _run(
@@ -182,8 +165,7 @@ def _run(
         text=True,
         errors="replace",
     ) as process:
-        with _running_lock:
-            _running.add(process)
+        _running.add(process)
         try:
             output, errors = (
                 _awaited(lambda seconds: process.communicate(timeout=seconds), timeout)
@@ -196,8 +178,7 @@ def _run(
                 raise OxideError(f"{what}: interrupted") from None
             raise NoAnswerError(f"{what}: no answer within {timeout:.0f} s") from None
         finally:
-            with _running_lock:
-                _running.discard(process)
+            _running.discard(process)
         return process.returncode, output, errors
 
 
@@ -234,8 +215,3 @@ def _followed(
     for thread in threads:
         thread.join(timeout=5)
     return "".join(said["stdout"]), "".join(said["stderr"])
-
-
-def _last_line(text: str) -> str:
-    lines = [line.strip() for line in text.splitlines() if line.strip()]
-    return lines[-1].removeprefix("error: ") if lines else ""
