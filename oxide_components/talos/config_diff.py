@@ -4,8 +4,6 @@ What differs between two machine configs, as paths without any value, because va
 A config is a text of several YAML documents: the main one, which has no kind, and others with apiVersion, kind and maybe a name.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -57,6 +55,8 @@ _COMPONENTS = (
     "cluster.scheduler",
     "cluster.proxy",
 )
+_TAGGED: Final = re.compile(r"(?P<name>[^@]*):(?P<tag>[^@:/]+)")
+"""An image with a tag; one that is pinned by digest has none to change."""
 
 
 def changed_keys(old: str, new: str) -> list[str]:
@@ -83,13 +83,10 @@ def reboot_keys(keys: Iterable[str]) -> list[str]:
 
     The rule is `CanApplyImmediate` of siderolabs/talos, internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go, which is
     the same in release-1.12 and release-1.13: everything in the main document but the keys above. Documents other than the main
-    one need no reboot. Talos 1.14 has no such rule: it takes every change, and services that run go on as they were started.
+    one need no reboot. Talos 1.14 has no such rule: it takes every change, and services that run stay as they were started.
     """
     return [
-        key
-        for key in keys
-        if any(_is_below(key, section) for section in _MAIN_SECTIONS)
-        and not any(_is_below(key, path) for path in _IMMEDIATE)
+        key for key in keys if _is_below(key, _MAIN_SECTIONS) and not _is_below(key, _IMMEDIATE)
     ]
 
 
@@ -181,8 +178,8 @@ def _canonical(value: Any) -> str:
     return json.dumps(value, sort_keys=True, default=str)
 
 
-def _is_below(key: str, path: str) -> bool:
-    return key == path or key.startswith((f"{path}.", f"{path}["))
+def _is_below(key: str, paths: Iterable[str]) -> bool:
+    return any(key == path or key.startswith((f"{path}.", f"{path}[")) for path in paths)
 
 
 def with_versions_of(live: str, wanted: str) -> str:
@@ -193,30 +190,16 @@ def with_versions_of(live: str, wanted: str) -> str:
     pulls of an upgrade. A changed registry or repository is kept.
     """
     documents = load_documents(wanted)
-    running = _components(load_documents(live))
+    main, running = _main(documents), _main(load_documents(live))
     changed = False
-    for key, component in _components(documents).items():
-        image = str(component.get("image") or "")
-        name, tag = _split(image)
-        _, running_tag = _split(str(running.get(key, {}).get("image") or ""))
-        if tag and running_tag and tag != running_tag:
-            component["image"] = f"{name}:{running_tag}"
+    for path in _COMPONENTS:
+        new = _TAGGED.fullmatch(str(value_at(main, f"{path}.image")))
+        old = _TAGGED.fullmatch(str(value_at(running, f"{path}.image")))
+        if new and old and new["tag"] != old["tag"]:
+            value_at(main, path)["image"] = f"{new['name']}:{old['tag']}"
             changed = True
-    if not changed:
-        return wanted
-    return go_yaml.dump_all(documents)
+    return go_yaml.dump_all(documents) if changed else wanted
 
 
-def _components(documents: Iterable[Any]) -> dict[str, dict[str, Any]]:
-    """The components' sections of the main document, the one without a kind."""
-    main = next((d for d in documents if isinstance(d, dict) and "kind" not in d), {})
-    found = {path: value_at(main, path) for path in _COMPONENTS}
-    return {path: value for path, value in found.items() if isinstance(value, dict)}
-
-
-def _split(image: str) -> tuple[str, str]:
-    """Name and tag of an image; one that is pinned by digest has no tag to change."""
-    if "@" in image:
-        return image, ""
-    name, colon, tag = image.rpartition(":")
-    return (name, tag) if colon and "/" not in tag else (image, "")
+def _main(documents: Iterable[Any]) -> dict[str, Any]:
+    return next((one for one in documents if isinstance(one, dict) and "kind" not in one), {})

@@ -5,8 +5,6 @@ Talos looks a volume up by its label before it reads how to create one (internal
 the same in 1.13 and 1.14). Of a volume that it finds it honours a larger size alone, and only with the next boot.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -86,13 +84,12 @@ def _changes(
     before, after = value_at(old, _MOST), value_at(new, _MOST)
     if before == after:
         return
-    wanted = (
-        f"{volume} cannot change from {before or 'the whole disk'} to {after or 'the whole disk'}"
-    )
+    whole = "the whole disk"
+    refusal = f"the size of {volume} cannot change from {before or whole} to {after or whole}"
     if after is not None and (before is None or not _is_larger(after, before)):
-        yield f"the size of {wanted}, because Talos makes no volume smaller"
+        yield f"{refusal}, because Talos makes no volume smaller"
     elif value_at(new, "provisioning.grow") not in ((True, None) if grows else (True,)):
-        yield f"the size of {wanted} without provisioning.grow"
+        yield f"{refusal} without provisioning.grow"
 
 
 def _no_room(volume: str, new: Mapping[str, Any], system: Mapping[str, Any]) -> Iterator[str]:
