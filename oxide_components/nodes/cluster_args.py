@@ -53,11 +53,12 @@ def machine_configuration(
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
     own = written(node)
 
-    def patch(*known: Any) -> str:
+    def all_patches(of_all: Sequence[str], of_pool: Sequence[str], *known: Any) -> list[str]:
         of_cluster: Any = dict(zip(facts, known, strict=False))
         of_node = dict(zip(own, known[len(facts) :], strict=True))
-        return to_patch(documents(of_cluster, typed(NodeFacts, of_node)))
+        return [to_patch(documents(of_cluster, typed(NodeFacts, of_node))), *of_all, *of_pool]
 
+    given = cluster.get("config_patches", []), list(patches)
     return provider_functions.machine_configuration(
         machine_type=machine_type,
         cluster_name=cluster["name"],
@@ -65,12 +66,7 @@ def machine_configuration(
         machine_secrets=cluster["machine_secrets"],
         config_contract=cluster["config_contract"],
         kubernetes_version=cluster["kubernetes_version"],
-        patches=later_of(
-            lambda own, of_all, of_pool: [own, *of_all, *of_pool],
-            later_of(patch, *facts.values(), *own.values()),
-            cluster.get("config_patches", []),
-            list(patches),
-        ),
+        patches=later_of(all_patches, *given, *facts.values(), *own.values()),
         parent=parent,
     )
 

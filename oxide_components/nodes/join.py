@@ -61,10 +61,5 @@ def separate_fields(join: pulumi.Input[JoinArgs]) -> JoinArgs:
     whole: pulumi.Output[Any] = pulumi.Output.from_input(join)
     keys = JoinArgs.__required_keys__ | JoinArgs.__optional_keys__
     fields = {key: whole.apply(methodcaller("get", key)) for key in keys}
-    return cast(
-        JoinArgs,
-        {
-            key: field if key in _CREDENTIALS else pulumi.Output.unsecret(field)
-            for key, field in fields.items()
-        },
-    )
+    shown = {key: pulumi.Output.unsecret(fields[key]) for key in keys - _CREDENTIALS}
+    return cast(JoinArgs, fields | shown)

@@ -34,7 +34,6 @@ MASK_SIZE_FLAG = "node-cidr-mask-size-ipv4"
 RESOLVERS = ("185.12.64.1", "185.12.64.2")
 """Hetzner's own recursive name servers."""
 
-
 ETCD_BACKUP_ROLE = "os:etcd:backup"
 """Role in Talos that may take snapshots of etcd, and see its members."""
 
@@ -126,9 +125,7 @@ def worker_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
     machine = _machine(cluster, node)
     if node.taints:
         # A worker's kubelet may set taints only while it registers (NodeRestriction).
-        machine["kubelet"]["extraConfig"] = {
-            "registerWithTaints": [dict(taint) for taint in node.taints]
-        }
+        machine["kubelet"]["extraConfig"] = {"registerWithTaints": list(map(dict, node.taints))}
     return _documents(cluster, node, machine)
 
 
@@ -138,17 +135,13 @@ def to_patch(documents: Sequence[Document]) -> str:
 
 
 def _machine(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:
+    image = installer_image(cluster["schematic_id"], later(cluster["talos_version"]))
+    subnets = [cluster["control_subnet_cidr"], cluster["worker_subnet_cidr"]]
     machine: dict[str, Any] = {
         "certSANs": _certificate_names(cluster),
-        "install": {
-            "image": installer_image(cluster["schematic_id"], later(cluster["talos_version"]))
-        },
-        "kubelet": {
-            # Without it a kubelet may register the public address, which its peers cannot reach.
-            "nodeIP": {
-                "validSubnets": [cluster["control_subnet_cidr"], cluster["worker_subnet_cidr"]]
-            }
-        },
+        "install": {"image": image},
+        # Without it a kubelet may register the public address, which its peers cannot reach.
+        "kubelet": {"nodeIP": {"validSubnets": subnets}},
         "nodeLabels": {POOL_NODE_LABEL: node.pool, **node.labels},
         "features": {
             "kubePrism": {"enabled": True, "port": KUBEPRISM_PORT},
@@ -181,26 +174,6 @@ def _documents(
     if cluster.get("external_cloud_provider"):
         # Talos gives the flag to kubelets and to the controller manager.
         main["cluster"]["externalCloudProvider"] = {"enabled": True}
-    # One explicit link document switches Talos' default DHCP off for every link, so all are given.
-    links = [
-        _document("LinkConfig", name="eth0", up=True, routes=[METADATA_ROUTE]),
-        _document("DHCPv4Config", name="eth0"),
-        _document("LinkConfig", name="eth1", up=True, mtu=PRIVATE_NETWORK_MTU),
-        _document("DHCPv4Config", name="eth1"),
-    ]
-    if not node.public:
-        links = [
-            _document(
-                "LinkConfig",
-                name="eth0",
-                up=True,
-                mtu=PRIVATE_NETWORK_MTU,
-                routes=[{"gateway": cluster.get("network_gateway")}],
-            ),
-            _document("DHCPv4Config", name="eth0"),
-            # Hetzner names resolvers on public interfaces only.
-            _document("ResolverConfig", nameservers=[{"address": one} for one in RESOLVERS]),
-        ]
     return [
         main,
         _document("HostnameConfig", auto="off", **({"hostname": node.name} if node.name else {})),
@@ -208,8 +181,25 @@ def _documents(
             _document("StaticHostConfig", name=address, hostnames=[api_hostname(cluster["name"])])
             for address in cluster["control_plane_addresses"]
         ),
-        *links,
+        *_links(cluster, node),
     ]
+
+
+def _links(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
+    """One explicit link document switches Talos' default DHCP off for every link, so all are given."""
+    if node.public:
+        return [*_link("eth0", routes=[METADATA_ROUTE]), *_link("eth1", mtu=PRIVATE_NETWORK_MTU)]
+    default_route = {"gateway": cluster.get("network_gateway")}
+    return [
+        *_link("eth0", mtu=PRIVATE_NETWORK_MTU, routes=[default_route]),
+        # Hetzner names resolvers on public interfaces only.
+        _document("ResolverConfig", nameservers=[{"address": one} for one in RESOLVERS]),
+    ]
+
+
+def _link(name: str, **fields: Any) -> list[Document]:
+    link = _document("LinkConfig", name=name, up=True, **fields)
+    return [link, _document("DHCPv4Config", name=name)]
 
 
 def _document(kind: str, **fields: Any) -> Document:

@@ -20,9 +20,7 @@ def preview_patches(
     """
     Have Talos refuse now what it would refuse when half of the cluster is there.
 
-    Args:
-        patches: Machine type and patches of each kind of node.
-        machine_secrets: Where they are known, the preview makes the configs themselves.
+    `patches` has the machine type and the patches of each kind of node. Where the secrets are known, the preview has the configs themselves.
     """
 
     async def read(machine_type: str, texts: Sequence[str]) -> str | None:
