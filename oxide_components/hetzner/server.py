@@ -36,7 +36,7 @@ _LEFT_ALONE = [
     "name",
 ]
 """
-What people set at Hetzner beside Oxide. After a refresh the provider would take it back: switch backups off, which deletes them,
+What people set at Hetzner beside Oxide. After a refresh the provider would revert it: switch backups off, which deletes them,
 or detach every node from a network that somebody has added; and it fails where two servers have each other's names. What is missing of
 Oxide's own, the node's life cycle gives back.
 """

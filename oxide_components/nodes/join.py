@@ -43,7 +43,7 @@ class JoinArgs(ClusterArgs):
     drain_timeout: NotRequired[pulumi.Input[int]]
     """Seconds that the drain of one node may take."""
     node_timeout: NotRequired[pulumi.Input[int]]
-    """Seconds that a node may take to be well after it was made, changed or restarted."""
+    """Seconds that a node may take to be healthy after it was made, changed or restarted."""
     pools: NotRequired[pulumi.Input[Sequence[str]]]
     """Names of the cluster's own pools, which no other pool may have."""
     held: NotRequired[pulumi.Input[str]]
