@@ -1,12 +1,14 @@
 """What the control plane declares."""
 
+from typing import Any
+
 import pulumi
 import pytest
 import yaml
 
 from oxide_components import ClusterArgs, ControlPlane, ControlPlaneArgs
 
-from .recording import Recorder, record, resolve
+from .recording import Recorder, _ProviderMocks, record, resolve
 
 SERVER = "hcloud:index/server:Server"
 PRIMARY_IP = "hcloud:index/primaryIp:PrimaryIp"
@@ -182,3 +184,32 @@ def test_the_endpoint_for_people_is_the_public_hostname_where_one_is_set(
 
     record(build)
     assert resolve(endpoints[0])[0] == "https://api.example.com:6443"
+
+
+@pytest.mark.parametrize(
+    ("shown", "outside"), [(["10.9.0.2", "10.0.0.12"], []), (["10.9.0.2"], ["demo-cp-2"])]
+)
+def test_hetzner_is_asked_about_a_server_whose_state_has_only_a_planned_network(
+    request: pytest.FixtureRequest,
+    monkeypatch: pytest.MonkeyPatch,
+    shown: list[str],
+    outside: list[str],
+) -> None:
+    create, call = _ProviderMocks.new_resource, _ProviderMocks.call
+
+    def half_made(mocks: _ProviderMocks, args: Any) -> tuple[str, dict[str, Any]]:
+        id_, outputs = create(mocks, args)
+        if (args.typ, args.name) == (SERVER, "cp-2"):
+            outputs["networks"][0]["macAddress"] = ""
+        return id_, outputs
+
+    def look_up(mocks: _ProviderMocks, args: Any) -> dict[str, Any]:
+        if args.token != "hcloud:index/getServer:getServer":
+            return call(mocks, args)
+        return {"networks": [{"ip": ip, "macAddress": "86:00:00:00:00:01"} for ip in shown]}
+
+    monkeypatch.setattr(_ProviderMocks, "new_resource", half_made)
+    monkeypatch.setattr(_ProviderMocks, "call", look_up)
+    built = request.getfixturevalue("built")
+
+    assert built.recorder.named("cp-bootstrap").inputs["outside"] == outside
