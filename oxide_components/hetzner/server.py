@@ -62,6 +62,7 @@ class ServerPool:
     public: pulumi.Input[bool]
     ipv6: pulumi.Input[bool]
     rdns: str | None
+    """DNS name of public addresses, with {name} for the server's name. None for Hetzner's own."""
     _groups: dict[int, hcloud.PlacementGroup] = field(default_factory=dict)
 
     def resource_name(self, node: PlannedNode) -> str:
@@ -90,9 +91,7 @@ class ServerPool:
     ) -> hcloud.Server:
         """A server that boots straight into its machine config. Hetzner chooses the addresses that are not given."""
         group_id = self._group(node).id.apply(int)
-        network = hcloud.ServerNetworkArgs(
-            subnet_id=self.subnet_id, ip=node.private_address or None
-        )
+        address = node.private_address or None
         public_net = hcloud.ServerPublicNetArgs(
             ipv4_enabled=self.public,
             ipv4=primary_ip.id.apply(int) if primary_ip else None,
@@ -105,7 +104,7 @@ class ServerPool:
             location=node.location,
             image=fact(self.image),
             user_data=fact(config.apply(with_run_error(user_data))),
-            networks=[network],
+            networks=[hcloud.ServerNetworkArgs(subnet_id=self.subnet_id, ip=address)],
             public_nets=[public_net],
             firewall_ids=self._firewalls(),
             placement_group_id=group_id,
@@ -147,18 +146,15 @@ class ServerPool:
 
     def _group(self, node: PlannedNode) -> hcloud.PlacementGroup:
         """The spread group that a node shares with up to nine others, so that one failing host takes one of them."""
-        number, generation = naming.group_index(node.index), self.generation
+        number = naming.group_index(node.index)
         if number not in self._groups:
-            name = computed(
-                naming.placement_group_name, self.cluster, node.pool, number, generation
-            )
+            name = partial(naming.placement_group_name, generation=self.generation)
+            labels = partial(naming.labels, role=node.role, pool=node.pool)
             self._groups[number] = hcloud.PlacementGroup(
-                f"{naming.generation_name(self.name, generation)}-group-{number}",
-                name=name,
+                f"{naming.generation_name(self.name, self.generation)}-group-{number}",
+                name=computed(name, self.cluster, node.pool, number),
                 type="spread",
-                labels=computed(
-                    partial(naming.labels, role=node.role, pool=node.pool), self.cluster
-                ),
+                labels=computed(labels, self.cluster),
                 opts=child_options(self.parent, self.opts),
             )
         return self._groups[number]
@@ -202,9 +198,8 @@ def _address_in(networks: Sequence[Any], subnet_id: str) -> str:
         # Of a creation that failed half-way the state has what was planned, without a MAC address.
         if not one.ip or one.mac_address == "":
             continue
-        if getattr(one, "subnet_id", None) == subnet_id or IPv4Address(one.ip) in IPv4Network(
-            ip_range
-        ):
+        is_own = getattr(one, "subnet_id", None) == subnet_id
+        if is_own or IPv4Address(one.ip) in IPv4Network(ip_range):
             return str(one.ip)
     return ""
 
