@@ -1,13 +1,11 @@
 """What the cluster's own controllers have made at Hetzner: a destroy removes it, because Pulumi does not know of it."""
 
-import contextlib
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from ipaddress import ip_address, ip_network
+from contextlib import contextmanager, suppress
+from ipaddress import IPv4Network, ip_address
 
-from hcloud import Client
 from hcloud.load_balancers import BoundLoadBalancer
-from hcloud.networks import BoundNetwork, Network, NetworkRoute
+from hcloud.networks import Network
 from hcloud.servers import BoundServer
 from hcloud.volumes import BoundVolume
 
@@ -24,14 +22,9 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.hetzner.api import client, look
-from oxide_components.hetzner.cluster_servers import (
-    REMOVAL_TIMEOUT,
-    autoscaled,
-    remove_server,
-    servers_of,
-)
-from oxide_components.hetzner.deletions import existing, is_protected
+from oxide_components.hetzner.api import HetznerError, Thing, client, look, noun, unless_gone
+from oxide_components.hetzner.deletions import is_protected
+from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.settings.hetzner_client import ERRORS
 
 from .random_secrets import ENCRYPTION_SECRET, PASSPHRASE_KEY
@@ -66,13 +59,30 @@ class ClusterNetwork(Properties):
         """Whether it has an address in these subnets, which belong to the cluster alone in a shared network, too."""
         return any(
             link.network.id == int(self.network_id)
-            and any(ip_address(link.ip) in ip_network(subnet) for subnet in self.subnets)
+            and any(ip_address(link.ip) in IPv4Network(subnet) for subnet in self.subnets)
             for link in thing.private_net
         )
 
-    def servers(self, hetzner: Client) -> list[BoundServer]:
-        """All servers with such an address, whoever has made them."""
-        return [server for server in hetzner.servers.get_all() if self.has(server)]
+    def in_the_way(self, things: Sequence[Thing]) -> list[str]:
+        """What to do about servers and load balancers in the network that this stack does not delete."""
+        joined = [
+            one.name
+            for kind, one in things
+            if kind == "server" and one.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
+        ]
+        found = [
+            f"{kind} {one.name}: not the cluster's, and yet in its network, which cannot be deleted before that is out. Take "
+            f"it out (`hcloud {noun(kind)} detach-from-network {one.name} --network {self.network_id}`)"
+            for kind, one in things
+            if kind != "server" or one.name not in joined
+        ]
+        if not (names := " ".join(joined)):
+            return found
+        return [
+            f"{names}: nodes of the cluster that this stack does not know. Run `pulumi destroy` in the program that has made them; if "
+            f"there is none any more, delete them (`hcloud server delete {names}`)",
+            *found,
+        ]
 
 
 @record
@@ -87,68 +97,100 @@ class CloudCleanupProps(ClusterNetwork):
     """Whether the cluster has a storage class of encrypted volumes, whose passphrase only its state knows."""
 
 
-@dataclass(frozen=True)
-class CloudObjects:
+class Leftovers:
     """Objects at Hetzner that hang on one cluster and that no Pulumi resource stands for."""
 
-    load_balancers: list[BoundLoadBalancer]
-    volumes: list[BoundVolume]
-    network: BoundNetwork | None
-    routes: list[NetworkRoute]
-    """Routes to the pods of its nodes."""
+    def __init__(self, project: Project, props: CloudCleanupProps) -> None:
+        self._project, self._props, self._urn = project, props, props.urn
+        self._network = project.network(int(props.network_id))
+        # They carry nothing but the id of their Service, so that only their address tells whose they are.
+        self._balancers = list(filter(props.has, project.all("load balancer", SERVICE_LABEL)))
+        self._volumes = project.volumes(int(props.network_id))
+        self._kept = [one for one in self._volumes if not props.delete_volumes or is_protected(one)]
 
+    def announce(self) -> None:
+        """Tell what a destroy does to them."""
+        for balancer in self._balancers:
+            fate = "will be deleted with the cluster"
+            if is_protected(balancer):
+                fate = "is protected: it will be kept, out of the cluster's network"
+            log_info(self._urn, f"load balancer {balancer.name} {fate}")
+        why = "protected" if self._props.delete_volumes else "deleteVolumes"
+        for volume in self._volumes:
+            fate = f"kept ({why})" if volume in self._kept else "deleted"
+            log_info(self._urn, f"volume {_volume(volume)} will be {fate}")
+        if self._kept and self._props.encrypted_volumes:
+            log_warning(
+                self._urn,
+                "a destroy takes the passphrase of encrypted volumes with it; without it volumes that are kept cannot be opened. "
+                f"Save it before: {SAVE_PASSPHRASE}",
+            )
 
-def find(hetzner: Client, props: CloudCleanupProps) -> CloudObjects:
-    """
-    The objects of one cluster.
+    def clear(self) -> list[str]:
+        """Delete all that can and may go, and return why others could not."""
+        failures: list[str] = []
+        for balancer in self._balancers:
+            with _noted(failures, f"load balancer {balancer.name} of a Service"):
+                self._clear_balancer(balancer)
+        failures += self._clear_routes()
+        for volume in self._volumes:
+            if volume not in self._kept:
+                with _noted(failures, f"volume {_volume(volume)}"):
+                    self._delete_volume(volume)
+        if self._kept:
+            self._tell_kept()
+        return failures
 
-    Load balancers carry nothing but the id of their Service, so they are known by the controller's label and an address in
-    one of the cluster's subnets. Volumes carry the cluster's name and the id of its network.
-    """
-    cluster, network_id = props.cluster_name, int(props.network_id)
-    network = existing(hetzner, network_id)
-    pods = ip_network(props.pod_cidr)
-    return CloudObjects(
-        load_balancers=[
-            balancer
-            for balancer in hetzner.load_balancers.get_all(label_selector=SERVICE_LABEL)
-            if props.has(balancer)
-        ],
-        volumes=hetzner.volumes.get_all(
-            label_selector=f"{naming.LABEL_CLUSTER}={cluster},{naming.LABEL_NETWORK}={network_id}"
-        ),
-        network=network,
-        routes=[
-            route
-            for route in (network.routes if network else None) or []
-            if ip_network(route.destination).subnet_of(pods)  # type: ignore[arg-type]
-        ],
-    )
+    def _clear_balancer(self, balancer: BoundLoadBalancer) -> None:
+        name = f"load balancer {balancer.name} of a Service"
+        if is_protected(balancer):
+            network = Network(id=int(self._props.network_id))
+            balancer.detach_from_network(network).wait_until_finished()
+            log_warning(
+                self._urn,
+                f"{name} is protected against deletion: it is kept with its address "
+                f"{balancer.public_net.ipv4.ip}, and paid for. It has left the cluster's network",
+            )
+            return
+        # Its place in the subnet is taken until Hetzner is done with it, and the subnets go next.
+        balancer.delete().action.wait_until_finished()
+        log_info(self._urn, f"deleted {name}")
 
+    def _clear_routes(self) -> list[str]:
+        pods, failures = IPv4Network(self._props.pod_cidr), []
+        routes = (self._network and self._network.routes) or ()
+        routes = [one for one in routes if IPv4Network(one.destination).subnet_of(pods)]
+        for route in routes:
+            try:
+                self._network.delete_route(route).wait_until_finished()
+            except ERRORS as error:
+                failures.append(f"route to {route.destination}: Hetzner: {error}; remove it")
+        if routes and not failures:
+            log_info(self._urn, f"deleted {len(routes)} routes to pods")
+        return failures
 
-def in_the_way(
-    servers: Sequence[BoundServer],
-    network: ClusterNetwork,
-    balancers: Sequence[BoundLoadBalancer] = (),
-) -> list[str]:
-    """What to do about servers and load balancers in the cluster's network that this stack does not delete."""
-    cluster = network.cluster_name
-    joined = [one.name for one in servers if one.labels.get(naming.LABEL_CLUSTER) == cluster]
-    strangers = [("server", one.name) for one in servers if one.name not in joined]
-    strangers += [("load-balancer", one.name) for one in balancers]
-    found = []
-    if joined:
-        names = " ".join(joined)
-        found.append(
-            f"{names}: nodes of the cluster that this stack does not know. Run `pulumi destroy` in the program that has made them; if "
-            f"there is none any more, delete them (`hcloud server delete {names}`)"
+    def _delete_volume(self, volume: BoundVolume) -> None:
+        log_progress(self._urn, f"waiting for volume {volume.name} to be detached")
+        volumes = self._project.client.volumes
+        # The deletion tells what is wrong.
+        with suppress(*ERRORS):
+            comes_true(lambda: not volumes.get_by_id(volume.id).server, DETACH_TIMEOUT)
+        volume.delete()
+        log_info(self._urn, f"deleted volume {_volume(volume)}")
+
+    def _tell_kept(self) -> None:
+        names = ", ".join(map(_volume, self._kept))
+        ids = " ".join(str(volume.id) for volume in self._kept)
+        log_warning(
+            self._urn,
+            f"volumes of the cluster are kept, and paid for: {names}. Remove those that you do not need: hcloud volume delete {ids}",
         )
-    found += [
-        f"{kind.replace('-', ' ')} {name}: not the cluster's, and yet in its network, which cannot be deleted before that is out. Take "
-        f"it out (`hcloud {kind} detach-from-network {name} --network {network.network_id}`)"
-        for kind, name in strangers
-    ]
-    return found
+        if self._props.encrypted_volumes:
+            log_warning(
+                self._urn,
+                "encrypted ones among them can be opened with the passphrase alone, which was in this stack's state: "
+                "take it out of a backup of the state if you have not saved it",
+            )
 
 
 class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
@@ -164,51 +206,31 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
 
     def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
         """Tell what a destroy would clear."""
-        try:
-            found = find(look(), props)
-            for line in _plan(found, delete_volumes=props.delete_volumes):
-                log_info(props.urn, line)
-            if _kept_volumes(found, props) and props.encrypted_volumes:
-                log_warning(
-                    props.urn,
-                    "a destroy takes the passphrase of encrypted volumes with it; without it volumes that are kept cannot be opened. "
-                    f"Save it before: {SAVE_PASSPHRASE}",
-                )
-        except (*ERRORS, OxideError):
-            # A refresh has to work with a broken cluster, too.
-            pass
+        # A refresh has to work with a broken cluster, too.
+        with suppress(OxideError):
+            Leftovers(Project(props.cluster_name, look()), props).announce()
         return props
 
     def delete(self, props: CloudCleanupProps) -> None:
         """Clear what the cluster has left behind."""
-        hetzner, urn = client(REMOVAL_TIMEOUT), props.urn
-        network_id = int(props.network_id)
-        _remove_autoscaled(hetzner, props)
+        project = Project(props.cluster_name, client(REMOVAL_TIMEOUT))
+        _remove_autoscaled(project, props)
+
+        def servers() -> list[Thing]:
+            return [("server", one) for one in project.all("server") if props.has(one)]
+
         try:
-            is_alone = comes_true(lambda: not props.servers(hetzner), GONE_TIMEOUT, interval=2)
-            strangers = [] if is_alone else props.servers(hetzner)
-            found = find(hetzner, props)
-        except ERRORS as error:
+            foreign = [] if comes_true(lambda: not servers(), GONE_TIMEOUT, 2) else servers()
+            leftovers = Leftovers(project, props)
+        except HetznerError as error:
             raise OxideError(
                 f"what the cluster has made at Hetzner cannot be listed: {error}; run `pulumi destroy` again"
             ) from None
-        if strangers:
+        if foreign:
             # They may use what would be cleared, and once this resource is gone no later run would remove it.
-            reasons = "; ".join(in_the_way(strangers, props))
+            reasons = "; ".join(props.in_the_way(foreign))
             raise OxideError(f"{reasons}. Then run `pulumi destroy` again")
-        kept = _kept_volumes(found, props)
-        failures: list[str] = []
-        for balancer in found.load_balancers:
-            with _noted(failures, f"load balancer {balancer.name} of a Service"):
-                _clear_balancer(balancer, network_id, urn)
-        failures += _clear_routes(found, urn)
-        for volume in found.volumes:
-            if volume not in kept:
-                with _noted(failures, f"volume {_volume(volume)}"):
-                    _delete_volume(hetzner, volume, urn)
-        if kept:
-            _tell_kept(kept, props)
-        if failures:
+        if failures := leftovers.clear():
             raise OxideError("; ".join(failures) + "; then run `pulumi destroy` again")
 
 
@@ -220,19 +242,12 @@ class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle
     """
 
 
-def _remove_autoscaled(hetzner: Client, props: ClusterNetwork) -> None:
-    """
-    Delete the autoscaler's servers. What it was just making may be locked for a while, or not be listed at first.
-
-    Raises:
-        OxideError: One cannot be deleted, or the user has interrupted the run.
-    """
-    removed: set[int] = set()
-    # Hetzner goes on listing a server for some seconds after its deletion.
+def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
+    """Delete the autoscaler's servers. What it was just creating may be locked for a while, or not be listed at first."""
+    network_id, removed = int(props.network_id), set[int]()
+    # Hetzner still lists a server for some seconds after its deletion.
     while servers := [
-        server
-        for server in autoscaled(servers_of(hetzner, props.cluster_name), int(props.network_id))
-        if server.id not in removed
+        one for one in autoscaled(project.servers(), network_id) if one.id not in removed
     ]:
         for server in servers:
             if is_interrupted():
@@ -242,85 +257,14 @@ def _remove_autoscaled(hetzner: Client, props: ClusterNetwork) -> None:
             removed.add(server.id)
 
 
-def _plan(found: CloudObjects, *, delete_volumes: bool) -> Iterator[str]:
-    """What a destroy does to these objects, one line for each."""
-    for balancer in found.load_balancers:
-        if is_protected(balancer):
-            fate = "is protected: it will be kept, out of the cluster's network"
-        else:
-            fate = "will be deleted with the cluster"
-        yield f"load balancer {balancer.name} {fate}"
-    for volume in found.volumes:
-        fate = "will be kept (deleteVolumes)"
-        if delete_volumes:
-            fate = "will be kept (protected)" if is_protected(volume) else "will be deleted"
-        yield f"volume {_volume(volume)} {fate}"
-
-
-def _tell_kept(kept: Sequence[BoundVolume], props: CloudCleanupProps) -> None:
-    names = ", ".join(map(_volume, kept))
-    ids = " ".join(str(volume.id) for volume in kept)
-    log_warning(
-        props.urn,
-        f"volumes of the cluster are kept, and paid for: {names}. Remove those that you do not need: hcloud volume delete {ids}",
-    )
-    if props.encrypted_volumes:
-        log_warning(
-            props.urn,
-            "encrypted ones among them can be opened with the passphrase alone, which was in this stack's state: "
-            "take it out of a backup of the state if you have not saved it",
-        )
-
-
-def _kept_volumes(found: CloudObjects, props: CloudCleanupProps) -> list[BoundVolume]:
-    return [one for one in found.volumes if not props.delete_volumes or is_protected(one)]
-
-
-@contextlib.contextmanager
+@contextmanager
 def _noted(failures: list[str], what: str) -> Iterator[None]:
-    """Note why what happens inside fails, and go on. What is gone is no failure."""
+    """Note why what happens inside fails, and continue. What is gone is no failure."""
     try:
-        yield
+        with unless_gone():
+            yield
     except ERRORS as error:
-        if getattr(error, "code", None) != "not_found":
-            failures.append(f"{what}: Hetzner: {error}")
-
-
-def _clear_balancer(balancer: BoundLoadBalancer, network_id: int, urn: str | None) -> None:
-    if is_protected(balancer):
-        balancer.detach_from_network(Network(id=network_id)).wait_until_finished()
-        log_warning(
-            urn,
-            f"load balancer {balancer.name} of a Service is protected against deletion: it is kept with its address "
-            f"{balancer.public_net.ipv4.ip}, and paid for. It has left the cluster's network",
-        )
-        return
-    # Its place in the subnet is taken until Hetzner is done with it, and the subnets go next.
-    balancer.delete().action.wait_until_finished()
-    log_info(urn, f"deleted load balancer {balancer.name} of a Service")
-
-
-def _clear_routes(found: CloudObjects, urn: str | None) -> list[str]:
-    if found.network is None or not found.routes:
-        return []
-    failures = []
-    for route in found.routes:
-        try:
-            found.network.delete_route(route).wait_until_finished()
-        except ERRORS as error:
-            failures.append(f"route to {route.destination}: Hetzner: {error}; remove it")
-    if not failures:
-        log_info(urn, f"deleted {len(found.routes)} routes to pods")
-    return failures
-
-
-def _delete_volume(hetzner: Client, volume: BoundVolume, urn: str | None) -> None:
-    log_progress(urn, f"waiting for volume {volume.name} to be detached")
-    # The deletion tells what is wrong.
-    with contextlib.suppress(*ERRORS):
-        comes_true(lambda: not hetzner.volumes.get_by_id(volume.id).server, DETACH_TIMEOUT)
-    volume.delete()
-    log_info(urn, f"deleted volume {_volume(volume)}")
+        failures.append(f"{what}: Hetzner: {error}")
 
 
 def _volume(volume: BoundVolume) -> str:

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from hcloud import Client
 from hcloud.load_balancers import BoundLoadBalancer
 from hcloud.servers import BoundServer
 
@@ -15,22 +14,12 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.hetzner.api import client, look
-from oxide_components.hetzner.deletions import (
-    Kind,
-    Thing,
-    existing,
-    is_protected,
-    named,
-    own,
-    protected,
-    unprotect,
-    used_by_others,
-)
+from oxide_components.hetzner.api import Kind, Thing, client, look
+from oxide_components.hetzner.deletions import is_protected, protection, used_by_others
 from oxide_components.hetzner.ownership import belongs, look_after
-from oxide_components.settings.hetzner_client import ERRORS
+from oxide_components.hetzner.project import Project
 
-from .cloud_cleanup import ClusterNetwork, in_the_way
+from .cloud_cleanup import ClusterNetwork
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """What else the stack has made, and its label tells."""
@@ -50,12 +39,7 @@ class DestroyGuardProps(ClusterNetwork):
     """Whether volumes go, too."""
 
     def is_own(self, server: BoundServer, *, is_marked: bool) -> bool:
-        """
-        Whether the stack, or its cluster's autoscaler, has made a server in the cluster's network.
-
-        Args:
-            is_marked: Whether servers there have the stack's label.
-        """
+        """Whether the stack or its autoscaler has created a server in the network. `is_marked`: servers there have the stack's label."""
         labels = server.labels
         return belongs(labels, self.cluster_name) and (
             not is_marked
@@ -65,14 +49,14 @@ class DestroyGuardProps(ClusterNetwork):
         )
 
 
-def obstacles(hetzner: Client, props: DestroyGuardProps) -> list[str]:
+def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     """
-    Everything at Hetzner that would stop a destroy after the nodes are gone, or take something from others, each with its way out.
+    Everything at Hetzner that would stop a destroy after the nodes are gone, or take something from others, each with its fix.
 
     A label tells the stack's nodes from those of other stacks. Where no server has it, the cluster is half gone, and all pass.
     """
     cluster, network_id = props.cluster_name, int(props.network_id)
-    network = existing(hetzner, network_id)
+    network = project.network(network_id)
     network_goes = network is not None and (
         props.own_network or network.labels.get(naming.LABEL_CLUSTER) == cluster
     )
@@ -82,22 +66,23 @@ def obstacles(hetzner: Client, props: DestroyGuardProps) -> list[str]:
             return any(link.network.id == network_id for link in thing.private_net or ())
         return props.has(thing)
 
-    servers = hetzner.servers.get_all()
+    servers = project.all("server")
     inside = [one for one in servers if is_inside(one)]
     marked = [one for one in inside if one.labels.get(naming.LABEL_STACK) == props.stack]
     known = [network, *marked] if network_goes else marked
     uids = (one.labels.get(naming.LABEL_UID) for one in known)
     look_after(cluster, next(filter(None, uids), None))
     nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
-    balancers = [
-        one
-        for one in hetzner.load_balancers.get_all()
+    foreign: list[Thing] = [("server", one) for one in inside if one not in nodes]
+    foreign += [
+        ("load balancer", one)
+        for one in project.all("load balancer")
         # Those of Services go before the subnets.
         if is_inside(one)
-        and not belongs(one.labels, cluster)
+        and not project.owns(one)
         and not (SERVICE_LABEL in one.labels and props.has(one))
     ]
-    found = in_the_way([one for one in inside if one not in nodes], props, balancers)
+    found = props.in_the_way(foreign)
     # Those that are being made, or whose creation failed half-way, are in no network.
     nodes += [one for one in servers if not one.private_net and props.is_own(one, is_marked=True)]
     things: list[Thing] = [("server", one) for one in nodes]
@@ -105,19 +90,18 @@ def obstacles(hetzner: Client, props: DestroyGuardProps) -> list[str]:
         things.append(("network", network))
     things += [
         (kind, one)
-        for kind, one in own(hetzner, cluster, *_LABELLED)
+        for kind, one in project.own(*_LABELLED)
         if one.labels.get(naming.LABEL_POOL) in (None, *props.pools)
     ]
-    if held := protected(things):
+    names, command = protection(things)
+    if names:
         found.append(
-            f"{named(held)}: protected against deletion. If the protection may go, lift it (`{unprotect(held)}`)"
+            f"{names}: protected against deletion. If the protection may go, lift it (`{command}`)"
         )
     if props.delete_volumes:
         # Protected ones are kept.
-        selector = f"{naming.LABEL_CLUSTER}={cluster},{naming.LABEL_NETWORK}={network_id}"
-        volumes = hetzner.volumes.get_all(label_selector=selector)
-        things += [("volume", one) for one in volumes if not is_protected(one)]
-    return found + used_by_others(hetzner, things, {one.id for one in (*inside, *nodes)})
+        things += [("volume", one) for one in project.volumes(network_id) if not is_protected(one)]
+    return found + used_by_others(project, things, {one.id for one in (*inside, *nodes)})
 
 
 class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
@@ -130,34 +114,24 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
     def read(self, props: DestroyGuardProps) -> DestroyGuardProps:
         """Tell what a destroy would be refused for: its own preview asks the plugin for nothing."""
         # A refresh has to work with a broken cluster, too.
-        with suppress(*ERRORS, OxideError):
-            for line in obstacles(look(), props):
+        with suppress(OxideError):
+            for line in obstacles(Project(props.cluster_name, look()), props):
                 log_info(props.urn, f"a destroy would be refused: {line}")
         return props
 
     def delete(self, props: DestroyGuardProps) -> None:
-        """
-        Look.
-
-        Raises:
-            OxideError: Something stands in the way, or Hetzner does not answer, without which nothing can be deleted either.
-        """
+        """Refuse if something stands in the way, or if Hetzner does not answer, without which nothing can be deleted either."""
+        project = Project(props.cluster_name, client())
         try:
-            found = obstacles(client(), props)
-        except ERRORS as error:
+            found = obstacles(project, props)
+        except OxideError as error:
             raise OxideError(
                 f"Hetzner does not answer, and nothing was deleted: {error}. Run `pulumi destroy` again"
             ) from None
         if found:
             # Terminals show the beginning alone.
-            raise OxideError(
-                "\n  ".join(
-                    [
-                        *found,
-                        "Then run `pulumi destroy` again: nothing was deleted, because this would stop the destroy half-way",
-                    ]
-                )
-            )
+            end = "Then run `pulumi destroy` again: nothing was deleted, because this would stop the destroy half-way"
+            raise OxideError("\n  ".join([*found, end]))
 
 
 class DestroyGuard(Resource[DestroyGuardProps], life_cycle=DestroyGuardLifeCycle):

@@ -1,26 +1,23 @@
 """Whether another cluster of the Hetzner project has a name already."""
 
-from typing import Any
-
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_UID
-from oxide_components.hetzner.api import look
-from oxide_components.hetzner.ownership import living
-from oxide_components.settings.hetzner_client import ERRORS
+from oxide_components.hetzner.api import Thing, look
+from oxide_components.hetzner.project import Project
 
 _SHOWN = 3
 """Objects that a message names."""
 
 
-def _existing(cluster_name: str) -> list[tuple[str, Any]]:
+def _existing(cluster_name: str) -> list[Thing]:
     """What has the cluster's name at Hetzner; nothing if Hetzner does not say."""
     try:
-        return living(look(), cluster_name)
-    except (*ERRORS, OxideError):
+        return Project(cluster_name, look()).namesakes()
+    except OxideError:
         return []
 
 
-def _named(found: list[tuple[str, Any]]) -> str:
+def _named(found: list[Thing]) -> str:
     shown = [f"{kind} {one.name}" for kind, one in found[:_SHOWN]]
     return ", ".join(shown) + (f" and {len(found) - _SHOWN} more" if found[_SHOWN:] else "")
 

@@ -19,10 +19,8 @@ from oxide_components.facts.naming import (
     is_dns_name,
     node_name,
 )
-from oxide_components.hetzner.api import explained
-from oxide_components.hetzner.image_builder import image_of
+from oxide_components.hetzner.api import SERVER, by_id, explained
 from oxide_components.hetzner.lost_objects import View
-from oxide_components.hetzner.pending_creates import SERVER
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import not_ready_reason
 from oxide_components.settings.hetzner_client import ERRORS
@@ -112,7 +110,7 @@ def _at_hetzner(
             yield Finding(name, "the stack's state does not know its server", step)
     # Existing nodes do without the image that they came from, so that only the next new one would notice.
     for architecture, id_ in ((join or {}).get("images") or {}).items():
-        image = image_of(hetzner, id_)
+        image = by_id(hetzner.images, id_)
         if (status := image.status if image else "gone") != "available":
             step = "run `pulumi up --refresh`; if talos.image names it, make that snapshot again"
             problem = f"snapshot {id_} is {status}, and no new server can boot without it"

@@ -13,11 +13,11 @@ from typing import Final
 from oxide_components.cluster.identity import ClusterIdentity, IdentityProps
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import KUBERNETES_ENDS, parse
-from oxide_components.hetzner.pending_creates import SERVER
+from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.drain import pods_to_move
-from oxide_components.kubernetes.places import left_behind, listed
+from oxide_components.kubernetes.drain import listed, pods_to_move
+from oxide_components.kubernetes.places import left_behind
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.node import Node, NodeProps
 

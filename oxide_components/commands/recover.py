@@ -21,12 +21,10 @@ from pulumi.runtime.rpc import UNKNOWN
 from oxide_components.engine.orphans import end_orphans
 from oxide_components.engine.progress import wait_until
 from oxide_components.errors import OxideError
+from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.hetzner.lost_objects import View
-from oxide_components.hetzner.ownership import kind_of
 from oxide_components.hetzner.pending_creates import (
     MADE_AGAIN,
-    PRIMARY_IP,
-    SERVER,
     PendingCreate,
     existing_ids,
     pending_creates,
@@ -58,22 +56,14 @@ _SECRET = "[secret]"
 
 
 def strangers(view: View) -> list[str]:
-    """
-    Objects with this cluster's label that the state does not know, each with the command that removes it.
-
-    They are named and left alone: another stack may own them.
-    """
+    """Objects with this cluster's label that the state does not know. They are named and left alone: another stack may own them."""
     return [
         f"{label} {found.name} (id {id_}) carries this cluster's label but is not in the stack's state. It may be of a pool of another "
         f"program{', and a node that `kubectl get nodes` lists' if type_token == SERVER else ''}; if nothing needs it: "
         f"hcloud {label} delete {id_}"
         for (type_token, id_), found in view.unrecorded.items()
-        if (label := _command_noun(type_token))
+        if (label := noun(KINDS[type_token]))
     ]
-
-
-def _command_noun(type_token: str) -> str:
-    return kind_of(type_token).replace(" ", "-").lower()
 
 
 def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
@@ -176,7 +166,7 @@ def _taken_names(view: View, planned: Sequence[PendingCreate]) -> list[str]:
         f"{label} {found.name} (id {id_}) has a name that this program wants, and nothing shows that it belongs to this cluster. If "
         f"another cluster owns it, give yours another clusterName; if nothing owns it: hcloud {label} delete {id_}"
         for (type_token, id_), found in view.unrecorded.items()
-        if (type_token, found.name) in wanted and (label := _command_noun(type_token))
+        if (type_token, found.name) in wanted and (label := noun(KINDS[type_token]))
     ]
 
 
@@ -264,12 +254,7 @@ def with_lost(
 
 
 def wait_for_api(deployment: Mapping[str, Any]) -> None:
-    """
-    Wait for the control plane through which Pulumi reaches the cluster: without it a refresh fails, and it may be restarting.
-
-    Args:
-        deployment: The exported stack with its secrets in plain text.
-    """
+    """Wait for the control plane through which Pulumi reaches the cluster: without it a refresh fails, and it may be restarting."""
     for _, api in apis_of(deployment):
         reason = partial(api.not_ready_reason, api.servers[0])
         if why := reason():

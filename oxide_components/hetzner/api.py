@@ -1,20 +1,15 @@
-"""Hetzner's API for what the provider would do without regard for the cluster. Whatever asks it raises an OxideError where that fails."""
+"""Hetzner's API for what the provider would do without regard for the cluster: its clients, its errors and its kinds of objects."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, Final, Literal
 
 from hcloud import APIException, Client
-from hcloud.load_balancers import BoundLoadBalancer, LoadBalancerTarget
-from hcloud.servers import BoundServer, Server
 
 from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import LABEL_ROLE, ROLE_CONTROL_PLANE
 from oxide_components.settings.hetzner_client import ERRORS, hetzner_client
-
-from .ownership import belongs, by_node
 
 PATIENCE = 120.0
 """Seconds that a request may take with its repetitions, where the caller does not say."""
@@ -25,81 +20,75 @@ CLEANING = 60.0
 LOOK = 10.0
 """Seconds for a whole look in a preview or a refresh."""
 
-_JOINED = ("target_already_defined",)
-_LEFT = ("load_balancer_target_not_found", "not_found")
+Kind = Literal[
+    "server", "network", "load balancer", "primary IP", "firewall", "placement group", "volume"
+]
+
+Thing = tuple[Kind, Any]
+"""An object as Hetzner's client shows it."""
+
+NETWORK: Final = "hcloud:index/network:Network"
+FIREWALL: Final = "hcloud:index/firewall:Firewall"
+PLACEMENT_GROUP: Final = "hcloud:index/placementGroup:PlacementGroup"
+PRIMARY_IP: Final = "hcloud:index/primaryIp:PrimaryIp"
+SERVER: Final = "hcloud:index/server:Server"
+LOAD_BALANCER: Final = "hcloud:index/loadBalancer:LoadBalancer"
+
+KINDS: Final[Mapping[str, Kind]] = {
+    NETWORK: "network",
+    FIREWALL: "firewall",
+    PLACEMENT_GROUP: "placement group",
+    PRIMARY_IP: "primary IP",
+    SERVER: "server",
+    LOAD_BALANCER: "load balancer",
+}
+"""What a program declares with a name and labels, by Pulumi type."""
 
 _account: dict[str, str] = {}
 """Token and endpoint of the stack."""
 
 
+class HetznerError(OxideError):
+    """Hetzner refuses, or does not answer."""
+
+
 @contextmanager
 def explained(subject: str) -> Iterator[None]:
-    """Let errors of the client say what they are about, as an OxideError."""
+    """Let errors of the client say what they are about, as a HetznerError."""
     try:
         yield
     except ERRORS as error:
-        raise OxideError(f"{subject}: Hetzner: {error}") from None
+        raise HetznerError(f"{subject}: Hetzner: {error}") from None
 
 
-def power(cluster_name: str, node_name: str, *, on: bool) -> bool:
-    """
-    Switch the server of a node on or off.
-
-    Returns:
-        Whether that was needed: there is such a server, and it was not so yet.
-    """
-    with explained(node_name):
-        server = _server(cluster_name, node_name)
-        if server is None or on == (server.status != server.STATUS_OFF):
-            return False
-        (server.power_on() if on else server.power_off()).wait_until_finished()
-        return True
+@contextmanager
+def unless_gone() -> Iterator[None]:
+    """End the block without an error if its object does not exist."""
+    try:
+        yield
+    except APIException as error:
+        if error.code != "not_found":
+            raise
 
 
-def server_id(cluster_name: str, node_name: str) -> int | None:
-    """Id of the server of a node; None if there is no such server."""
-    with explained(node_name):
-        server = _server(cluster_name, node_name)
-        return None if server is None else int(server.id)
+def by_id(part: Any, id_: int | str) -> Any:
+    """The object with this id, from a part of the client; None if Hetzner says that there is none."""
+    try:
+        return part.get_by_id(int(id_))
+    except APIException as error:
+        if error.code != "not_found":
+            raise
+        return None
 
 
-def serve(cluster_name: str, balancer_name: str, server_id: int, *, on: bool) -> bool:
-    """
-    Let the load balancer of the cluster's API, if there is one, send new connections to a server, or none any more.
-
-    The last target stays: without any the API is no better off than with one that is about to go down.
-
-    Returns:
-        Whether that was needed.
-    """
-    with explained(f"load balancer {balancer_name}"):
-        balancer = _balancer(cluster_name, balancer_name)
-        if balancer is None:
-            return False
-        targets = {target.server.id for target in balancer.targets or () if target.server}
-        if on == (server_id in targets) or targets == {server_id}:
-            return False
-        target = LoadBalancerTarget(type="server", server=Server(id=server_id), use_private_ip=True)
-        try:
-            change = balancer.add_target if on else balancer.remove_target
-            change(target).wait_until_finished()
-        except APIException as error:
-            # Another run was faster.
-            if error.code not in (_JOINED if on else _LEFT):
-                raise
-            return False
-        return True
+def noun(kind: Kind) -> str:
+    """What the command `hcloud` calls a kind."""
+    return kind.lower().replace(" ", "-")
 
 
-def _server(cluster_name: str, node_name: str) -> BoundServer | None:
-    return by_node(client().servers.get_all(), [cluster_name]).get(node_name)
-
-
-def _balancer(cluster_name: str, name: str) -> BoundLoadBalancer | None:
-    """The API's load balancer: labels tell, and its first name only where it has lost that of its role."""
-    found = [one for one in client().load_balancers.get_all() if belongs(one.labels, cluster_name)]
-    own = [one for one in found if one.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE]
-    return next(iter([*own, *(one for one in found if one.name == name)]), None)
+def listing(hetzner: Client, kind: Kind) -> Any:
+    """The part of the client for a kind."""
+    return getattr(hetzner, f"{noun(kind)}s".replace("-", "_"))
 
 
 def use_account(token: str, endpoint: str) -> None:

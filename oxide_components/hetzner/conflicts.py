@@ -1,20 +1,13 @@
 """Servers and load balancers of others that have a name, or an address in the cluster's network, which a run is to give out."""
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
-
-from hcloud import Client
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import api_load_balancer_name
-from oxide_components.settings.hetzner_client import ERRORS
 
-from .api import look
-from .deletions import own
-from .ownership import belongs, by_node
-
-_SERVER: Final = "server"
-_BALANCER: Final = "load-balancer"
+from .api import Thing, look, noun
+from .ownership import by_node
+from .project import Project
 
 
 def conflicts(
@@ -31,50 +24,34 @@ def conflicts(
     if not wanted:
         return []
     try:
-        hetzner = look()
-        servers = hetzner.servers.get_all()
-        networks = [network_id] if network_id else _own_network(hetzner, cluster_name)
-        others = [
-            (kind, one)
-            for kind, things in (
-                (_SERVER, servers),
-                (_BALANCER, hetzner.load_balancers.get_all()),
-            )
-            for one in things
-            if not belongs(one.labels, cluster_name)
-        ]
-    except (*ERRORS, OxideError):
+        project = Project(cluster_name, look())
+        servers = project.all("server")
+        networks = [network_id] if network_id else [one.id for _, one in project.own("network")]
+        things: list[Thing] = [("server", one) for one in servers]
+        things += [("load balancer", one) for one in project.all("load balancer")]
+    except OxideError:
         return []
-    found = list(_taken_names(cluster_name, wanted, others)) if names else []
+    others = [(kind, one) for kind, one in things if not project.owns(one)]
+    found = []
     if names:
-        nodes = by_node(servers, [cluster_name])
+        balancer = api_load_balancer_name(cluster_name)
+        found += [
+            f"{kind} {one.name} has a name that the cluster needs, and is not the cluster's. Give it a different one "
+            f"(`hcloud {noun(kind)} update {one.name} --name my-{one.name}`), or choose another clusterName"
+            for kind, one in others
+            if one.name in wanted and (kind == "load balancer") == (one.name == balancer)
+        ]
         found += [
             f"{one.name}: somebody has given this name to the server of {node}, and a new node needs it. Set that one's back: "
             f"`hcloud server update {one.id} --name {node}`"
-            for node, one in nodes.items()
+            for node, one in by_node(servers, [cluster_name], {}).items()
             if one.name in wanted.keys() - {node}
         ]
     return [*found, *_taken_addresses(wanted, others, networks)]
 
 
-def _own_network(hetzner: Client, cluster_name: str) -> list[int]:
-    return [one.id for _, one in own(hetzner, cluster_name, "network")]
-
-
-def _taken_names(
-    cluster_name: str, wanted: Mapping[str, str], others: list[tuple[str, Any]]
-) -> Iterator[str]:
-    balancer = api_load_balancer_name(cluster_name)
-    for kind, one in others:
-        if one.name in wanted and (kind == _BALANCER) == (one.name == balancer):
-            yield (
-                f"{_shown(kind, one)} has a name that the cluster needs, and is not the cluster's. Give it a different one "
-                f"(`hcloud {kind} update {one.name} --name my-{one.name}`), or choose another clusterName"
-            )
-
-
 def _taken_addresses(
-    wanted: Mapping[str, str], others: list[tuple[str, Any]], networks: list[int]
+    wanted: Mapping[str, str], others: list[Thing], networks: list[int]
 ) -> Iterator[str]:
     heirs = {address: name for name, address in wanted.items() if address}
     for kind, one in others:
@@ -84,10 +61,6 @@ def _taken_addresses(
                 # Somebody may have taken the labels of the cluster's own away, and the next run gives them back.
                 if heir and heir != one.name and link.network.id in networks:
                     yield (
-                        f"{_shown(kind, one)} has {address} in the cluster's network, which {heir} is to get. Take it out (`hcloud {kind} "
+                        f"{kind} {one.name} has {address} in the cluster's network, which {heir} is to get. Take it out (`hcloud {noun(kind)} "
                         f"detach-from-network {one.name} --network {link.network.id}`); it may come back with a different address"
                     )
-
-
-def _shown(kind: str, thing: Any) -> str:
-    return f"{kind.replace('-', ' ')} {thing.name}"

@@ -6,18 +6,12 @@ It is looked for before the first deletion, because Pulumi's order leaves the re
 
 import shlex
 from collections.abc import Collection, Iterable, Sequence
-from typing import Any, Final, Literal
+from typing import Any, Final
 
-from hcloud import APIException, Client
+from oxide_components.facts import naming
 
-from .ownership import belongs
-
-Kind = Literal[
-    "server", "network", "load balancer", "primary IP", "firewall", "placement group", "volume"
-]
-
-Thing = tuple[Kind, Any]
-"""An object that a run deletes, as Hetzner's client shows it."""
+from .api import Kind, Thing, noun
+from .project import Project
 
 _FREE: Final[dict[Kind, str]] = {
     "primary IP": "switch that server off and give it a different address (`hcloud primary-ip unassign {thing}`)",
@@ -28,38 +22,72 @@ _FREE: Final[dict[Kind, str]] = {
 }
 
 
-def named(things: Iterable[Thing]) -> str:
-    """The names of things for a message, as people know them."""
-    return ", ".join(one.name if kind == "server" else f"{kind} {one.name}" for kind, one in things)
-
-
-def protected(things: Iterable[Thing]) -> list[Thing]:
-    """Those that somebody has protected against deletion."""
-    return [(kind, one) for kind, one in things if is_protected(one)]
-
-
 def is_protected(thing: Any) -> bool:
     """Whether somebody has protected an object against deletion. Firewalls and placement groups know no protection."""
     return bool((getattr(thing, "protection", None) or {}).get("delete"))
 
 
-def unprotect(things: Iterable[Thing]) -> str:
-    """The command that lifts the protection."""
-    return " && ".join(
-        f"hcloud {_noun(kind, '-')} disable-protection {shlex.quote(one.name)} delete"
+def protection(things: Iterable[Thing]) -> tuple[str, str]:
+    """The names of those that are protected, and the command that lifts the protection; empty texts if none is."""
+    found = [(kind, one) for kind, one in things if is_protected(one)]
+    names = (one.name if kind == "server" else f"{kind} {one.name}" for kind, one in found)
+    commands = (
+        f"hcloud {noun(kind)} disable-protection {shlex.quote(one.name)} delete"
         # Hetzner takes both kinds of a server's protection together only.
         + (" rebuild" if kind == "server" else "")
-        for kind, one in things
+        for kind, one in found
+    )
+    return ", ".join(names), " && ".join(commands)
+
+
+def protection_refusal(servers: Iterable[Any], others: Iterable[Thing] = ()) -> str | None:
+    """Why the nodes on these servers cannot leave: a server is protected, or one of the `others` that go with them."""
+    things: list[Thing] = [("server", one) for one in servers]
+    names, command = protection(sorted([*things, *others], key=lambda thing: str(thing[1].name)))
+    if not names:
+        return None
+    return (
+        f"{names} cannot leave: protected against deletion at Hetzner. Nothing was touched. If the protection may go, "
+        f"lift it (`{command}`), then run Pulumi again. If it has to stay, set the old value back."
     )
 
 
-def used_by_others(hetzner: Client, things: Sequence[Thing], going: Collection[int]) -> list[str]:
-    """
-    What to do about servers that stay, and use what is deleted.
+def deletion_refusal(
+    project: Project,
+    nodes: Collection[str],
+    *,
+    pools: Collection[str] = (),
+    load_balancer: bool = False,
+) -> str | None:
+    """Why the servers of these nodes and autoscaled pools cannot be deleted, or what goes with them, or the API's load balancer."""
 
-    Args:
-        going: Ids of the servers that nothing has to be said about.
-    """
+    def is_of_nodes(thing: Any) -> bool:
+        return naming.node_name(thing.name, thing.labels) in nodes
+
+    def is_of_pools(server: Any) -> bool:
+        labels = server.labels
+        return naming.NODE_GROUP_LABEL in labels and labels.get(naming.LABEL_POOL) in pools
+
+    servers = project.servers(nodes)
+    going = {one.id: one for one in servers if is_of_nodes(one) or is_of_pools(one)}
+    staying = {one.id for one in servers} - going.keys()
+    others = project.own("load balancer") if load_balancer else []
+    others += [thing for thing in project.own("primary IP") if is_of_nodes(thing[1])]
+    for kind, group in project.own("placement group"):
+        members = {*(group.servers or ())}
+        # A group goes with the last of its nodes.
+        if members & going.keys() and not members & staying:
+            others.append((kind, group))
+    if refusal := protection_refusal(going.values(), others):
+        return refusal
+    if used := used_by_others(project, others, going):
+        head = f"{', '.join(sorted(nodes))} cannot leave yet. Nothing was touched:"
+        return "\n  ".join([head, *used])
+    return None
+
+
+def used_by_others(project: Project, things: Sequence[Thing], going: Collection[int]) -> list[str]:
+    """What to do about servers that use what is deleted, and whose ids are not among the `going`."""
     uses = [
         (kind, one, user, through)
         for kind, one in things
@@ -67,7 +95,7 @@ def used_by_others(hetzner: Client, things: Sequence[Thing], going: Collection[i
         for user, through in _users(kind, one).items()
         if user not in going
     ]
-    names = {one.id: str(one.name) for one in hetzner.servers.get_all()} if uses else {}
+    names = {one.id: str(one.name) for one in project.all("server")} if uses else {}
     return [
         f"{kind} {one.name}: {names[user]} uses it and stays; "
         + _FREE[kind].format(
@@ -78,30 +106,6 @@ def used_by_others(hetzner: Client, things: Sequence[Thing], going: Collection[i
         for kind, one, user, through in uses
         if user in names
     ]
-
-
-def own(hetzner: Client, cluster: str, *kinds: Kind) -> list[Thing]:
-    """All objects of these kinds that are the cluster's, as their labels tell."""
-    return [
-        (kind, one)
-        for kind in kinds
-        for one in getattr(hetzner, f"{_noun(kind, '_')}s").get_all()
-        if belongs(one.labels, cluster)
-    ]
-
-
-def existing(hetzner: Client, network_id: int) -> Any:
-    """The network with this id; None where there is none."""
-    try:
-        return hetzner.networks.get_by_id(network_id)
-    except APIException as error:
-        if error.code != "not_found":
-            raise
-        return None
-
-
-def _noun(kind: Kind, between: str) -> str:
-    return kind.lower().replace(" ", between)
 
 
 def _users(kind: Kind, thing: Any) -> dict[int, str]:

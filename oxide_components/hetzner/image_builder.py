@@ -21,8 +21,9 @@ from oxide_components.facts import naming
 from oxide_components.facts.image_factory import SCHEMATICS, disk_image, schematic_of
 from oxide_components.settings.hetzner_client import ERRORS, is_refusal
 
-from .api import CLEANING, cleaner, client, explained, look
-from .ownership import belongs, certain, living, with_uid
+from .api import CLEANING, HetznerError, by_id, cleaner, client, explained, look
+from .ownership import with_uid
+from .project import Project
 
 _BASE: Final = "debian-13"
 """A server has to be made from something; nothing of it ever boots."""
@@ -107,16 +108,17 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
     `recorded` is the one so far. After an error or Ctrl-C nothing is left over, or a warning names it and the next run removes it.
     """
     hetzner, cluster = client(), source.cluster_name
+    project = Project(cluster, hetzner)
     with explained(f"no Talos image for {source.architecture}"):
         _remove_helpers(cluster, source.architecture, source.uid)
         there = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
-        if recorded and not there and not living(hetzner, cluster):
+        if recorded and not there and not project.namesakes():
             raise OxideError(
                 f"no Talos image for {source.architecture}: Hetzner shows nothing of the cluster {cluster}; "
                 "check that hcloud:token is that of its project"
             )
         # A run may have ended before it could record what it had made.
-        ours = certain(hetzner, cluster, source.uid, there)
+        ours = project.certain(source.uid, there)
         # An earlier release has made these, and only the record tells whose they are.
         unmarked = [one for one in there if naming.LABEL_UID not in one.labels]
         candidates = [*ours, *(one for one in unmarked if str(one.id) == recorded)]
@@ -133,16 +135,6 @@ def _is_from(image: BoundImage, source: TalosSource) -> bool:
     return bool(image.status == "available" and source.content.items() <= image.labels.items())
 
 
-def image_of(hetzner: Client, image_id: str) -> BoundImage | None:
-    """The image with this id; None where Hetzner says that there is none."""
-    try:
-        return hetzner.images.get_by_id(int(image_id))
-    except APIException as error:
-        if error.code != "not_found":
-            raise
-        return None
-
-
 def is_gone(image_id: str, cluster_name: str, uid: str | None) -> bool:
     """
     Whether the cluster has lost its snapshot: it was removed, or belongs to another cluster of the same name.
@@ -150,11 +142,11 @@ def is_gone(image_id: str, cluster_name: str, uid: str | None) -> bool:
     A silent Hetzner, or one that shows nothing at all of the cluster because the token is that of another project, proves no loss.
     """
     try:
-        hetzner = look()
-        if image := image_of(hetzner, image_id):
+        project = Project(cluster_name, look())
+        if image := by_id(project.client.images, image_id):
             is_ours = image.labels.get(naming.LABEL_UID, uid) == uid
             return not (is_ours and image.status == "available")
-        return any(belongs(one.labels, cluster_name) for _, one in living(hetzner, cluster_name))
+        return any(project.owns(one) for _, one in project.namesakes())
     except (*ERRORS, OxideError):
         return False
 
@@ -164,14 +156,13 @@ def remove_snapshots(
 ) -> None:
     """Remove the cluster's snapshots, of all architectures or of one, and what a killed run has left. An earlier release had no uid."""
     try:
-        _remove_helpers(cluster_name, architecture, uid)
-        hetzner = client()
-        there = hetzner.images.get_all(label_selector=owned_by(cluster_name, architecture))
-        _remove_images(certain(hetzner, cluster_name, uid, there), urn)
-    except ERRORS as error:
-        raise OxideError(
-            f"Talos images of {cluster_name}: Hetzner: {error}; run the same command again"
-        ) from None
+        with explained(f"Talos images of {cluster_name}"):
+            _remove_helpers(cluster_name, architecture, uid)
+            hetzner = client()
+            there = hetzner.images.get_all(label_selector=owned_by(cluster_name, architecture))
+            _remove_images(Project(cluster_name, hetzner).certain(uid, there), urn)
+    except HetznerError as error:
+        raise OxideError(f"{error}; run the same command again") from None
 
 
 def owned_by(cluster_name: str, architecture: str | None) -> str:
@@ -203,7 +194,7 @@ def _remove_helpers(cluster_name: str, architecture: str | None, uid: str | None
     kinds = (hetzner.servers, hetzner.ssh_keys)
     there = [one for kind in kinds for one in kind.get_all(label_selector=selector)]
     refusals = []
-    for helper in certain(hetzner, cluster_name, uid, there):
+    for helper in Project(cluster_name, hetzner).certain(uid, there):
         try:
             _delete(helper, end)
         except ERRORS as error:
@@ -265,7 +256,7 @@ def _made(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
         # Whatever happened: a forgotten server costs money.
         try:
             _remove_helpers(source.cluster_name, source.architecture, source.uid)
-        except ERRORS as error:
+        except (*ERRORS, HetznerError) as error:
             fix = f"`hcloud server delete {source.name}`"
             log_warning(source.urn, f"the server {source.name} may be left ({error}): {fix}")
 

@@ -6,42 +6,20 @@ from typing import Any, Final
 
 from hcloud import Client
 
-from oxide_components.facts.naming import (
-    LABEL_CLUSTER,
-    LABEL_IMAGE,
-    LABEL_UID,
-    NODE_GROUP_LABEL,
-    ROLE_CONTROL_PLANE,
-    node_name,
-)
+from oxide_components.facts import naming
+from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_UID
 
+from . import api
+from .api import KINDS, LOAD_BALANCER, PRIMARY_IP, SERVER
 from .ownership import by_node
-from .pending_creates import (
-    LISTS,
-    LOAD_BALANCER,
-    NETWORK,
-    PARTS,
-    PRIMARY_IP,
-    SERVER,
-    Key,
-    PendingCreate,
-    existing_ids,
-    listed,
-    matched,
-    whole_of,
-)
+from .pending_creates import PARTS, Key, PendingCreate, existing_ids, matched, whole_of
+from .project import public_address
 
 _NODE: Final = "oxide:index:Node"
 
 
 class View:
-    """
-    What a stack's state and a Hetzner project know of each other.
-
-    Args:
-        resources: The state's resources, as `pulumi stack export` prints them.
-        client: Client for the project that the stack's token is of.
-    """
+    """What the resources of an exported state and the Hetzner project of its stack's token know of each other."""
 
     def __init__(self, resources: Sequence[Mapping[str, Any]], client: Client) -> None:
         self._client = client
@@ -50,23 +28,20 @@ class View:
         self._recorded = {
             (resource["type"], str(resource["id"]))
             for resource in resources
-            if resource["type"] in LISTS and resource.get("id")
+            if resource["type"] in KINDS and resource.get("id")
         }
         # They name their servers, also when those have fallen out of the state.
         own = [one for one in resources if one["type"].startswith("oxide:index:")]
         servers = {(SERVER, id_) for id_ in _texts(own, "server_id") if id_.isdigit()}
         self._expected = self._recorded | servers
-        clouds = [one.get("inputs") for one in resources if one["type"] in LISTS]
+        clouds = [one.get("inputs") for one in resources if one["type"] in KINDS]
         self._names = sorted({*_texts(own, "cluster_name"), *_texts(clouds, LABEL_CLUSTER)})
 
     @cached_property
     def is_elsewhere(self) -> bool:
         """Whether the project has none of all the objects that the state tells of: it is another cluster's, or nobody's."""
         # Nearly always the first list ends the search. People may have taken labels away, so those do not count.
-        return bool(self._expected) and not any(
-            (type_token, str(found.id)) in self._expected
-            for type_token, found in listed(self._client)
-        )
+        return bool(self._expected) and self._expected.isdisjoint(key for key, _ in self._listed())
 
     @cached_property
     def servers_of_nodes(self) -> dict[str, Any]:
@@ -76,11 +51,13 @@ class View:
     @cached_property
     def _labelled(self) -> dict[Key, Any]:
         """All objects with the cluster's label, but for those of its autoscaler and the makers of its images: no state has them."""
-        return dict(self._listed(f",!{NODE_GROUP_LABEL},!{LABEL_IMAGE}"))
+        more = f"!{naming.NODE_GROUP_LABEL},!{naming.LABEL_IMAGE}"
+        selectors = (f"{LABEL_CLUSTER}={name},{more}" for name in self._names)
+        return {key: found for selector in selectors for key, found in self._listed(selector)}
 
-    def _listed(self, more: str = "") -> Iterator[tuple[Key, Any]]:
-        for name in self._names:
-            for type_token, found in listed(self._client, f"{LABEL_CLUSTER}={name}{more}"):
+    def _listed(self, selector: str | None = None) -> Iterator[tuple[Key, Any]]:
+        for type_token, kind in KINDS.items():
+            for found in api.listing(self._client, kind).get_all(label_selector=selector):
                 yield (type_token, str(found.id)), found
 
     @property
@@ -90,19 +67,15 @@ class View:
 
     def lost(self, planned: Sequence[PendingCreate]) -> dict[str, str]:
         """
-        Which of the objects that a run would make are there already, and are this cluster's.
+        Ids by URN of the objects that a run would create, that are there already, and that are this cluster's.
 
         An object has to carry the cluster's uid; one without, which an earlier release has made, has to hang together with what the
         state tells of. Another cluster may have the same name.
-
-        Returns:
-            Id, as the provider writes it, by URN.
         """
         ours = self._connected()
 
         def is_own(one: PendingCreate, key: Key) -> bool:
-            uid = (one.inputs.get("labels") or {}).get(LABEL_UID)
-            theirs = self.unrecorded[key].labels.get(LABEL_UID)
+            uid, theirs = one.labels.get(LABEL_UID), self.unrecorded[key].labels.get(LABEL_UID)
             return bool(theirs == uid if theirs and uid else key in ours)
 
         parts = [one for one in planned if one.type in PARTS and whole_of(one) in ours]
@@ -119,13 +92,8 @@ class View:
         }
 
     def public_net_for(self, inputs: Mapping[str, Any]) -> Any | None:
-        """
-        The public address that a control plane's server has, whoever has given it; None where there is none.
-
-        Args:
-            inputs: Those of the primary IP that the control plane is meant to have.
-        """
-        server = self._recorded_server(node_name("", inputs.get("labels") or {}))
+        """The public address, whoever has given it, of the control plane that is meant to have the primary IP with these inputs."""
+        server = self._recorded_server(naming.node_name("", inputs.get("labels") or {}))
         return server.public_net if server and server.public_net.primary_ipv4 else None
 
     def moved_addresses(self) -> dict[str, str]:
@@ -134,9 +102,8 @@ class View:
         for node in self._nodes:
             server = self._recorded_server(node.get("node_name", ""))
             is_public = node.get("public_address") != node.get("private_address")
-            if node.get("role") == ROLE_CONTROL_PLANE and is_public and server:
-                now = server.public_net.ipv4
-                moved[str(node["public_address"])] = str(now.ip) if now else ""
+            if node.get("role") == naming.ROLE_CONTROL_PLANE and is_public and server:
+                moved[str(node["public_address"])] = public_address(server)
         return {before: now for before, now in moved.items() if now not in ("", before)}
 
     def _recorded_server(self, node: str) -> Any | None:
@@ -148,14 +115,11 @@ class View:
         """What the state tells of, with all that hangs on it or that it hangs on, as far as it has the cluster's label."""
         groups = [{key, *_needs(*key, found)} for key, found in self._labelled.items()]
         ours = self._expected & self._labelled.keys()
-        while (
-            more := {
-                key for group in groups if group & ours & self._labelled.keys() for key in group
-            }
-            - ours
-        ):
+        while True:
+            known = ours & self._labelled.keys()
+            if not (more := {key for group in groups if group & known for key in group} - ours):
+                return ours
             ours |= more
-        return ours
 
 
 def _recorded_servers(
@@ -187,12 +151,12 @@ def _needs(type_token: str, _id: str, found: Any) -> Iterator[Key]:
     if type_token not in (SERVER, LOAD_BALANCER):
         return
     for private in found.private_net or ():
-        yield NETWORK, str(private.network.id)
+        yield api.NETWORK, str(private.network.id)
     if type_token == LOAD_BALANCER:
         return
     if found.placement_group:
-        yield "hcloud:index/placementGroup:PlacementGroup", str(found.placement_group.id)
+        yield api.PLACEMENT_GROUP, str(found.placement_group.id)
     if found.public_net.primary_ipv4:
         yield PRIMARY_IP, str(found.public_net.primary_ipv4.id)
     for applied in found.public_net.firewalls or ():
-        yield "hcloud:index/firewall:Firewall", str(applied.firewall.id)
+        yield api.FIREWALL, str(applied.firewall.id)

@@ -8,28 +8,23 @@ that an earlier release has made get it with the next `pulumi up`.
 import hashlib
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
-from types import MappingProxyType
-from typing import Any, Final
+from typing import Any
 
 import pulumi
-from hcloud import Client
 
 from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import fact
 from oxide_components.facts.naming import (
     LABEL_CLUSTER,
-    LABEL_IMAGE,
     LABEL_INDEX,
     LABEL_STACK,
     LABEL_UID,
     node_name,
 )
 
-from .pending_creates import LISTS, listed
+from .api import KINDS
 
 _LABEL_VALUE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
-
-_NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 _uids: dict[str, str] = {}
 """Uids of the clusters that this process looks after, by their names."""
@@ -37,16 +32,15 @@ _uids: dict[str, str] = {}
 
 def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOptions:
     """
-    Options of a component: all objects at Hetzner that are declared below it get its cluster's uid as a label.
+    Options of a component: all objects at Hetzner that are declared below it get its cluster's uid, if any, as a label.
 
-    Args:
-        uid: Asked for each object, because a component is older than the identity below it. None adds no label.
+    `uid` is called for each object, because a component is older than the identity below it.
     """
 
     def label(
         args: pulumi.ResourceTransformationArgs,
     ) -> pulumi.ResourceTransformationResult | None:
-        labels = args.props.get("labels") if args.type_ in LISTS else None
+        labels = args.props.get("labels") if args.type_ in KINDS else None
         if labels is None:
             return None
         own = fact(uid())
@@ -94,21 +88,18 @@ def belongs(labels: Mapping[str, str] | None, cluster_name: str) -> bool:
     return uid == ours if uid and ours else found.get(LABEL_CLUSTER) == cluster_name
 
 
-def is_bare(labels: Mapping[str, str] | None) -> bool:
+def is_bare(thing: Any) -> bool:
     """Whether somebody has taken away all labels that tell whose an object is."""
-    return not {LABEL_CLUSTER, LABEL_UID} & {*(labels or {})}
+    return not {LABEL_CLUSTER, LABEL_UID} & {*(thing.labels or {})}
 
 
 def by_node(
-    servers: Iterable[Any], clusters: Collection[str], recorded: Mapping[str, str] = _NOTHING
+    servers: Iterable[Any], clusters: Collection[str], recorded: Mapping[str, str]
 ) -> dict[str, Any]:
     """
     Servers by the names of their nodes. What people call a server tells nothing.
 
-    Args:
-        clusters: Names of the clusters whose servers are looked for.
-        recorded: Ids of servers by the names of their nodes. Such a server is that node's even if somebody has taken its labels away;
-            for the others, labels tell.
+    A server whose id is `recorded` is that node's even if somebody has taken its labels away. For the others, labels tell.
     """
     there = {str(one.id): one for one in servers}
     found = {node: there[id_] for node, id_ in recorded.items() if id_ in there}
@@ -119,40 +110,3 @@ def by_node(
         if any(belongs(one.labels, cluster) for cluster in clusters):
             found.setdefault(node_name(one.name, one.labels), one)
     return found
-
-
-def living(client: Client, cluster_name: str) -> list[tuple[str, Any]]:
-    """All objects with the label of a cluster of this name, each with its kind. What makes Talos images does not count."""
-    selector = f"{LABEL_CLUSTER}={cluster_name},!{LABEL_IMAGE}"
-    return [
-        (kind_of(type_token), found)
-        for type_token, found in listed(client, selector)
-        # Hetzner goes on listing a server for some seconds after its deletion.
-        if getattr(found, "status", None) != "deleting"
-    ]
-
-
-def kind_of(type_token: str) -> str:
-    """What people call a Pulumi type: hcloud:index/placementGroup:PlacementGroup is a placement group."""
-    words = re.findall("[A-Z][a-z]*", type_token.rpartition(":")[2])
-    return " ".join(words).lower().replace(" ip", " IP")
-
-
-def certain(client: Client, cluster_name: str, uid: str | None, found: Iterable[Any]) -> list[Any]:
-    """
-    Those of some objects with the cluster's label that are certain to be its own.
-
-    Objects without a uid are, if the cluster's other objects have its uid, or if no cluster of that name has any.
-    """
-    marked, unmarked = [], []
-    for one in found:
-        theirs = (one.labels or {}).get(LABEL_UID)
-        if theirs is None:
-            unmarked.append(one)
-        elif theirs == uid:
-            marked.append(one)
-    if unmarked:
-        uids = {(one.labels or {}).get(LABEL_UID) for _, one in living(client, cluster_name)}
-        if not uids or (uid and uid in uids):
-            return [*marked, *unmarked]
-    return marked

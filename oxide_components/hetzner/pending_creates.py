@@ -1,19 +1,15 @@
 """Finds at Hetzner what a killed engine had begun to create, whatever kind of object it is."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Self
 
-from hcloud import APIException, Client
+from hcloud import Client
 
-from oxide_components.facts.naming import (
-    LABEL_CLUSTER,
-    LABEL_GENERATION,
-    LABEL_INDEX,
-    LABEL_POOL,
-    LABEL_ROLE,
-    LABEL_UID,
-)
+from oxide_components.facts import naming
+from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_INDEX, LABEL_UID
+
+from .api import KINDS, LOAD_BALANCER, NETWORK, SERVER, by_id, listing
 
 Key = tuple[str, str]
 """Pulumi type and id of an object at Hetzner."""
@@ -32,34 +28,22 @@ class PendingCreate:
         """The creation of a resource, as the state records it."""
         return cls(urn=resource["urn"], type=resource["type"], inputs=resource.get("inputs") or {})
 
+    @property
+    def labels(self) -> Mapping[str, str]:
+        return self.inputs.get("labels") or {}
 
-NETWORK: Final = "hcloud:index/network:Network"
-SERVER: Final = "hcloud:index/server:Server"
-PRIMARY_IP: Final = "hcloud:index/primaryIp:PrimaryIp"
-LOAD_BALANCER: Final = "hcloud:index/loadBalancer:LoadBalancer"
 
-LISTS: Final[Mapping[str, Callable[[Client], Any]]] = {
-    NETWORK: lambda client: client.networks,
-    "hcloud:index/firewall:Firewall": lambda client: client.firewalls,
-    "hcloud:index/placementGroup:PlacementGroup": lambda client: client.placement_groups,
-    PRIMARY_IP: lambda client: client.primary_ips,
-    SERVER: lambda client: client.servers,
-    LOAD_BALANCER: lambda client: client.load_balancers,
-}
-"""Pulumi type -> where Hetzner lists such objects, which have names and labels."""
-
-_PLACE: Final = (LABEL_CLUSTER, LABEL_ROLE, LABEL_POOL, LABEL_INDEX, LABEL_GENERATION)
+_ROLE: Final = (
+    LABEL_CLUSTER,
+    naming.LABEL_ROLE,
+    naming.LABEL_POOL,
+    LABEL_INDEX,
+    naming.LABEL_GENERATION,
+)
 """Labels that tell which of a cluster's objects one is."""
 
 MADE_AGAIN: Final = frozenset({"hcloud:index/rdns:Rdns"})
 """Types whose creation can be repeated: it sets a value that is always there."""
-
-
-def listed(client: Client, selector: str | None = None) -> Iterator[tuple[str, Any]]:
-    """All such objects, or those that a label selector finds, each with its Pulumi type."""
-    for type_token, listing in LISTS.items():
-        for found in listing(client).get_all(label_selector=selector):
-            yield type_token, found
 
 
 def pending_creates(deployment: Mapping[str, Any]) -> list[PendingCreate]:
@@ -79,19 +63,16 @@ def existing_ids(
     Ids, as the provider writes them, of the objects that pending creations made, by URN. The others made none.
 
     Of objects with names only those count that have the label with which they were to be made: the cluster's uid, or its name where an
-    earlier release began. Objects of others are never adopted. Parts of an object belong to whom the object does.
-
-    Args:
-        recorded: Objects that the state knows, so that no creation has made them.
+    earlier release began. Objects of others, and those that are `recorded` in the state, are never adopted. Parts of an object belong to
+    whom the object does.
     """
     parts = {one.urn: _part_id(one, client) for one in pending if one.type in PARTS}
     wholes, found = [], dict[Key, Any]()
     for one in pending:
-        labels = one.inputs.get("labels") or {}
-        label = LABEL_UID if labels.get(LABEL_UID) else LABEL_CLUSTER
-        if one.type in LISTS and labels.get(label):
+        label = LABEL_UID if one.labels.get(LABEL_UID) else LABEL_CLUSTER
+        if one.type in KINDS and (value := one.labels.get(label)):
             wholes.append(one)
-            there = LISTS[one.type](client).get_all(label_selector=f"{label}={labels[label]}")
+            there = listing(client, KINDS[one.type]).get_all(label_selector=f"{label}={value}")
             found |= {(one.type, str(it.id)): it for it in there}
     for key in recorded:
         found.pop(key, None)
@@ -125,32 +106,27 @@ def matched(
 
 def _is_named(one: PendingCreate, found: Any) -> bool:
     """Whether an object has the planned name, and no label that speaks against it. Some may have been taken away."""
-    wanted, labels = one.inputs.get("labels") or {}, found.labels or {}
+    wanted, labels = one.labels, found.labels or {}
     return found.name == one.inputs.get("name") and all(
-        labels.get(key) in (None, wanted.get(key)) for key in _PLACE
+        labels.get(key) in (None, wanted.get(key)) for key in _ROLE
     )
 
 
 def _is_alike(one: PendingCreate, found: Any) -> bool:
-    wanted, labels = one.inputs.get("labels") or {}, found.labels or {}
+    wanted, labels = one.labels, found.labels or {}
     # Without its index, a server could be any of its pool.
     return (one.type != SERVER or LABEL_INDEX in wanted) and all(
-        labels.get(key) == wanted.get(key) for key in _PLACE
+        labels.get(key) == wanted.get(key) for key in _ROLE
     )
 
 
 def _part_id(part: PendingCreate, client: Client) -> str | None:
-    try:
-        kind, id_ = whole_of(part)
-        return PARTS[part.type](LISTS[kind](client).get_by_id(int(id_)), part.inputs)
-    except APIException as error:
-        # The object that it would be part of may be gone.
-        if error.code != "not_found":
-            raise
-        return None
+    type_token, id_ = whole_of(part)
+    whole = by_id(listing(client, KINDS[type_token]), id_)
+    return PARTS[part.type](whole, part.inputs) if whole else None
 
 
-def whole_of(part: PendingCreate) -> tuple[str, str]:
+def whole_of(part: PendingCreate) -> Key:
     """Pulumi type and id of the object that a part belongs to."""
     is_balancers = "/loadBalancer" in part.type
     kind, name = (LOAD_BALANCER, "loadBalancerId") if is_balancers else (NETWORK, "networkId")

@@ -42,7 +42,7 @@ _UNDER_PRESSURE = frozenset(
 _PASSING = frozenset({_CORDON, *_SETTLING, *_UNDER_PRESSURE})
 """Taints that say nothing of which pods belong on a node. Every cordoned node has the cordon's, beside `unschedulable`."""
 _ENDING = "is terminating"
-_PODS_NAMED = 5
+_NAMED = 5
 
 REFUGE_TIMEOUT = 30.0
 """Seconds that a node which could take the pods of another may take to become Ready and free of pressure."""
@@ -74,25 +74,26 @@ def has_controller(pod: Mapping[str, Any]) -> bool:
     return any(owner.get("controller") for owner in pod["metadata"].get("ownerReferences") or ())
 
 
+def pod_name(pod: Mapping[str, Any]) -> str:
+    """Its name with its namespace."""
+    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+
+
+def listed(names: Sequence[str]) -> str:
+    """The first few, and how many more."""
+    more = len(names) - _NAMED
+    return ", ".join([*names[:_NAMED], *([f"{more} more"] if more > 0 else [])])
+
+
 def keeps_away(taints: Collection[Mapping[str, Any]], pod: Mapping[str, Any]) -> bool:
     """Whether taints that stay keep a pod off their node."""
-    return any(
-        taint.get("effect") in _KEEPS_AWAY
-        and taint.get("key") not in _PASSING
-        and not _tolerates(pod, taint)
-        for taint in taints
-    )
+    return any(_stays(taint) and not _tolerates(pod, taint) for taint in taints)
 
 
 def places_for_pods_of(
     nodes: Collection[KubeNode], origin: KubeNode, leaving: Collection[str]
 ) -> list[KubeNode]:
-    """
-    Nodes on which the pods of a leaving node can run once they are Ready: schedulable, and keeping no more pods away.
-
-    Args:
-        leaving: Names of all nodes that leave in the same run.
-    """
+    """Nodes that are not `leaving` and on which the pods of `origin` can run once they are Ready: schedulable, and without more taints."""
     return [
         node
         for node in nodes
@@ -106,10 +107,7 @@ def can_move_pods(
     """
     Whether the pods of a leaving node have somewhere to go; nodes that are not Ready get `REFUGE_TIMEOUT` to become so.
 
-    A place that stays under pressure is one: pods that may not wait for it are held by their budgets.
-
-    Raises:
-        ApiUnavailableError: The API does not answer in that time either.
+    A place that stays under pressure is one: pods that may not wait for it are held by their budgets. An API that stays silent is an error.
     """
     ready: list[KubeNode] = []
 
@@ -133,24 +131,21 @@ def drain(
     """
     Evict every pod of a cordoned node and wait until they are gone, and their volumes are free.
 
-    Args:
-        timeout: Seconds until it fails.
-        comes_back: Whether the node only restarts. Then pods without a controller stay: they end with it, but can still be looked at.
-
-    Raises:
-        OxideError: Time is up, or the run was interrupted; the text names the pods and what holds them.
+    If the node `comes_back` from a restart, pods without a controller stay: they end with it, but can still be looked at. When time is up,
+    the error names the pods and what holds them.
     """
     at_first: set[str] | None = None
     due: dict[str, float] = {}
     volumes: set[str] = set()
 
-    def held() -> str | None:
+    def remaining() -> str | None:
         nonlocal at_first, volumes
         pods = _still_there(api, node, pods_to_move(api, node, comes_back=comes_back), due)
         if at_first is None:
             volumes, at_first = api.volumes_of(pods), set(map(_uid, pods))
         # Where there is no better place, the successor of such a pod comes back at once, and would be evicted for ever.
-        return _evicted(api, [p for p in pods if _uid(p) in at_first or not _comes_back(p)])
+        cordon = {"key": _CORDON, "effect": "NoSchedule"}
+        return _evicted(api, [p for p in pods if _uid(p) in at_first or not _tolerates(p, cordon)])
 
     def are_free() -> bool:
         with suppress(ApiUnavailableError):
@@ -159,8 +154,7 @@ def drain(
             log_progress(urn, f"waiting for {len(attached)} volumes to be detached")
         return False
 
-    silence = (ApiUnavailableError,)
-    wait_until("the drain", urn, timeout, held, interval=1, silence=silence)
+    wait_until("the drain", urn, timeout, remaining, interval=1, silence=(ApiUnavailableError,))
     if volumes:
         comes_true(are_free, VOLUME_TIMEOUT)
 
@@ -195,11 +189,7 @@ def pods_to_move(
 
 def lone_pods(api: KubernetesApi, node: str) -> list[str]:
     """Pods of a node that nothing makes anew: they end when the node restarts."""
-    return [
-        f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
-        for pod in pods_to_move(api, node)
-        if not has_controller(pod)
-    ]
+    return [pod_name(pod) for pod in pods_to_move(api, node) if not has_controller(pod)]
 
 
 def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | None:
@@ -210,21 +200,14 @@ def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | Non
         reason = None
         if not metadata.get("deletionTimestamp"):
             reason = api.evict(metadata["namespace"], metadata["name"])
-        holding[f"pod {metadata['namespace']}/{metadata['name']}"] = reason or _ENDING
+        holding[pod_name(pod)] = reason or _ENDING
     # What a budget refuses says more than what will end by itself.
     ordered = sorted(holding.items(), key=lambda item: item[1] == _ENDING)
-    texts = [f"{name} ({reason.rstrip('.')})" for name, reason in ordered[:_PODS_NAMED]]
-    more = len(ordered) - _PODS_NAMED
-    return ", ".join([*texts, f"{more} more"] if more > 0 else texts) or None
+    return listed([f"pod {name} ({reason.rstrip('.')})" for name, reason in ordered]) or None
 
 
 def _uid(pod: Mapping[str, Any]) -> str:
     return str(pod["metadata"].get("uid", ""))
-
-
-def _comes_back(pod: Mapping[str, Any]) -> bool:
-    """Whether a pod may be put on a cordoned node."""
-    return _tolerates(pod, {"key": _CORDON, "effect": "NoSchedule"})
 
 
 def _tolerates(pod: Mapping[str, Any], taint: Mapping[str, Any]) -> bool:
@@ -239,12 +222,12 @@ def _tolerates(pod: Mapping[str, Any], taint: Mapping[str, Any]) -> bool:
     )
 
 
+def _stays(taint: Mapping[str, Any]) -> bool:
+    return taint.get("effect") in _KEEPS_AWAY and taint.get("key") not in _PASSING
+
+
 def _taints(node: KubeNode) -> set[tuple[str, str]]:
-    return {
-        (taint.get("key", ""), taint.get("value", "") or "")
-        for taint in node.taints
-        if taint.get("effect") in _KEEPS_AWAY and taint.get("key") not in _PASSING
-    }
+    return {(one.get("key", ""), one.get("value") or "") for one in filter(_stays, node.taints)}
 
 
 def _is_under_pressure(node: KubeNode) -> bool:

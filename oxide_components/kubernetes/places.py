@@ -9,7 +9,7 @@ from oxide_components.errors import UntouchedError
 from oxide_components.facts.naming import CLUSTER_AUTOSCALER, NODE_GROUP_LABEL, POOL_NODE_LABEL
 
 from .api import ApiUnavailableError, KubernetesApi
-from .drain import has_controller, keeps_away, pods_to_move
+from .drain import has_controller, keeps_away, listed, pod_name, pods_to_move
 from .objects import KubeNode
 
 PLACE_TIMEOUT = 60.0
@@ -22,7 +22,6 @@ _REGION: Final = "topology.kubernetes.io/region"
 _ZONE: Final = "topology.kubernetes.io/zone"
 """The cloud controller's label with the location and a number, such as fsn1-dc14."""
 _HOST: Final = "kubernetes.io/hostname"
-_NAMED: Final = 5
 
 _AUTOSCALER: Final = (
     "/apis/apps/v1/namespaces/kube-system/deployments"
@@ -120,16 +119,12 @@ def left_behind(
     taints_count: bool = False,
 ) -> LeftBehind:
     """
-    What nodes would leave behind.
+    What the nodes with these names would leave behind.
 
     Args:
-        leaving: Their names.
         coming: Nodes that will be made before. One of an autoscaled pool says what all new ones of that pool will be like.
         ended_groups: Node groups of the cluster autoscaler that leave as well, and are not made anew.
         taints_count: Whether the nodes are drained even if taints keep their pods off all others.
-
-    Raises:
-        ApiUnavailableError: The API does not tell.
     """
     gone, staying, are_ready = {}, [], True
     for node in api.list_nodes():
@@ -160,7 +155,7 @@ def left_behind(
         if not pod["metadata"].get("deletionTimestamp")
     ]
     for name, pod in pods:
-        namespace, text = pod["metadata"]["namespace"], f"pod {_name_of(pod)}"
+        namespace, text = pod["metadata"]["namespace"], f"pod {pod_name(pod)}"
         claims = {(namespace, claim) for claim in _claims(pod)} & volumes.keys()
         bonds = [(f"claim {claim[1]}", volumes[claim]) for claim in sorted(claims)]
         bonds.append(("it", _selector_terms(pod)))
@@ -183,13 +178,7 @@ def left_behind(
 def refuse_left_behind(
     api: KubernetesApi, leaving: Collection[str], ended_groups: Collection[str] = ()
 ) -> None:
-    """
-    Make sure that all pods of some nodes find another, before the first of them is touched.
-
-    Raises:
-        LeftBehindError: Some would not.
-        UntouchedError: The API does not tell.
-    """
+    """Make sure that all pods of some nodes find another, before the first of them is touched. Either error is an UntouchedError."""
     found = LeftBehind()
 
     def is_known() -> bool:
@@ -206,12 +195,6 @@ def refuse_left_behind(
         ) from None
     if found.pods:
         raise LeftBehindError(f"{found.refusal()}. Nothing was touched")
-
-
-def listed(names: Sequence[str]) -> str:
-    """The first few, and how many more."""
-    more = len(names) - _NAMED
-    return ", ".join([*names[:_NAMED], *([f"{more} more"] if more > 0 else [])])
 
 
 def _unmet(
@@ -271,10 +254,6 @@ def _volume_terms(volume: Mapping[str, Any]) -> _Terms:
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     terms: _Terms = required.get("nodeSelectorTerms") or ()
     return terms if volume.get("status", {}).get("phase") == "Bound" else ()
-
-
-def _name_of(pod: Mapping[str, Any]) -> str:
-    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
 
 
 def _claims(pod: Mapping[str, Any]) -> list[str]:

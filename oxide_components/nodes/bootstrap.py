@@ -11,21 +11,16 @@ from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.hetzner.api import client, power
+from oxide_components.hetzner.api import HetznerError
 from oxide_components.hetzner.attachment import attached
+from oxide_components.hetzner.project import Project
 from oxide_components.settings.etcd_snapshots import is_copied
-from oxide_components.settings.hetzner_client import ERRORS
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
-from .bootstrap_refusals import (
-    BootstrapProps,
-    another_project,
-    lost_quorum,
-    refused,
-    replacement_refusal,
-)
+from . import bootstrap_refusals as refusals
+from .bootstrap_refusals import BootstrapProps
 from .waiting import revive_kubelet, wait_for
 
 BOOT_TIMEOUT = 900.0
@@ -59,27 +54,24 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
     Looks for etcd's data on every planned control plane before the one call that founds a cluster.
 
     Data anywhere is success without a call; a control plane that does not answer is a refusal. So a replaced first
-    control plane can never found a second cluster beside the living one, not even while that one restarts.
+    control plane can never found a second cluster beside the existing one, not even while that one restarts.
     """
 
     reads_inputs = True
 
     def check(self, olds: BootstrapProps | None, news: BootstrapProps) -> Iterable[str]:
         """Refuse, in the preview already, to make control planes anew that etcd cannot do without."""
-        refusal = refused(olds, news)
+        refusal = refusals.refused(olds, news)
         return [refusal] if refusal else []
 
     def diff(self, olds: BootstrapProps, news: BootstrapProps) -> bool:
         """
         A snapshot to start from makes every run look for etcd's data; nothing else founds a cluster again.
 
-        A new control plane outside of the network is attached here, because the load balancer takes no other.
-
-        Raises:
-            OxideError: The engine asks what the replacement of a server would mean, right before it deletes it, and etcd would
-                lose its data or its quorum.
+        A new control plane outside of the network is attached here, because the load balancer takes no other. The engine also asks right
+        before it replaces a server: that is refused if etcd would lose its data or its quorum.
         """
-        if refusal := replacement_refusal(olds, news):
+        if refusal := refusals.replacement_refusal(olds, news):
             raise OxideError(refusal)
         if news.restore_from:
             log_info(
@@ -111,18 +103,16 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         """
         Say why the Kubernetes API is silent where its servers are gone: a refresh of its objects fails without the reason.
 
-        Raises:
-            OxideError: The token is that of another project. The preview of the refresh ends here, before the state loses all.
+        The token of another project is refused: the preview of the refresh ends here, before the state loses all.
         """
-        nodes = props.control_planes
-        seen = props.seen()
-        if seen is None:
+        if (seen := props.seen()) is None:
             return props
-        if refusal := another_project(props, seen):
+        if refusal := refusals.another_project(props, seen):
             raise OxideError(refusal)
+        nodes = props.control_planes
         left = [node for node in nodes if node.name in seen]
         gone = [node.name for node in nodes if node not in left]
-        if reason := lost_quorum(gone, len(nodes), left, props.talosconfig):
+        if reason := refusals.lost_quorum(gone, len(nodes), left, props.talosconfig):
             log_warning(props.urn, reason)
         return props
 
@@ -184,8 +174,8 @@ def _bootstrap(props: BootstrapProps) -> str | None:
 def _attach(props: BootstrapProps) -> None:
     """Bring control planes into their network that are outside: their creation has failed half-way, and nobody else goes on with it."""
     try:
-        servers = {str(one.id): one for one in client().servers.get_all()}
-    except ERRORS:
+        servers = {str(one.id): one for one in Project(props.cluster_name).all("server")}
+    except HetznerError:
         # All of them may be in it, and then nothing is to be asked.
         return
     for node in props.control_planes:
@@ -212,7 +202,9 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
                 reason = reason or f"{node.name}: {error}"
                 if node.name not in looked_at and time.monotonic() - begin >= POWER_PATIENCE:
                     looked_at.add(node.name)
-                    _start(node.name, props)
+                    # Servers without public addresses start last, so that a killed run may have left one off.
+                    if Project(props.cluster_name).power(node.name, on=True):
+                        log_warning(props.urn, f"{node.name} was off and is started")
         return reason
 
     wait_until(
@@ -224,12 +216,6 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
         hint=lambda: _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not holds else "",
     )
     return next((name for name, has_data in holds.items() if has_data), None)
-
-
-def _start(name: str, props: BootstrapProps) -> None:
-    # Servers without public addresses start last, so that a killed run may have left one off.
-    if power(props.cluster_name, name, on=True):
-        log_warning(props.urn, f"{name} was off and is started")
 
 
 def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:

@@ -1,14 +1,18 @@
 """When a run may not go on with the control planes that it finds: known in a preview, and before the engine deletes a server."""
 
-import contextlib
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+
+from hcloud.servers import BoundServer
 
 from oxide_components.engine.progress import log_warning, wait_until
 from oxide_components.engine.properties import flattened, is_known, record
 from oxide_components.errors import OxideError
+from oxide_components.facts.naming import LABEL_CLUSTER
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.hetzner import sightings
+from oxide_components.hetzner.api import client
+from oxide_components.hetzner.project import Project, public_address
 from oxide_components.talos import etcd
 from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
@@ -16,10 +20,10 @@ from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 from .old_cluster import running_refusal
 
 ANSWER_TIMEOUT = 5.0
-"""Seconds that a control plane may take to answer whether it lives, where Hetzner does not show it."""
+"""Seconds that Hetzner may take to answer, or a control plane that it does not show. Silence tells nothing."""
 
 QUORUM_PATIENCE = 30.0
-"""Seconds that the other members of etcd may take to be well before one is replaced: an election is no failure."""
+"""Seconds that the other members of etcd may take to be healthy before one is replaced: an election is no failure."""
 
 _ALL_LOST = (
     "No control plane keeps its server, and etcd's data was on them. Name a snapshot of etcd in backup.restoreFrom, and this run "
@@ -34,6 +38,9 @@ _SET_TOKEN = (
     "set that of the cluster's project (`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN)"
 )
 
+Seen = Mapping[str, BoundServer]
+"""The cluster's servers by the names of their nodes."""
+
 _begun: dict[str, set[str]] = {}
 """Control planes that the engine of this process replaces, by cluster."""
 
@@ -44,6 +51,10 @@ class BootstrapNode(Endpoint):
 
     server_id: str = ""
     """Id of the server that carries the name: etcd's data is on its disk and goes with it."""
+
+    def is_among(self, seen: Seen) -> bool:
+        """Whether this very server exists."""
+        return self.name in seen and str(seen[self.name].id) == self.server_id
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -72,10 +83,23 @@ class BootstrapProps(ClusterAccess):
     moved_from: Sequence[str] | None = None
     """Addresses of the control planes that the snapshot comes from."""
 
-    def seen(self) -> Mapping[str, sightings.Sighting] | None:
-        """What Hetzner shows of the cluster's servers, by the names of their nodes; None where it does not tell."""
+    def seen(self) -> Seen | None:
+        """What Hetzner shows of the cluster's servers; None if it does not tell."""
         recorded = {node.name: node.server_id for node in self.control_planes}
-        return sightings.servers(self.cluster_name, recorded)
+        with suppress(OxideError):
+            return Project(self.cluster_name, client(ANSWER_TIMEOUT)).by_node(recorded)
+        return None
+
+    def has_leftovers(self) -> bool:
+        """Whether the project has something of the cluster that outlives its servers; so it is while Hetzner does not tell."""
+        public = {node.public_address for node in self.control_planes if node.is_public}
+        with suppress(OxideError):
+            project = Project(self.cluster_name, client(ANSWER_TIMEOUT))
+            # Nobody else can have these addresses. Without any, placement groups with the cluster's label have to do.
+            if public:
+                return any(one.ip in public for one in project.all("primary IP"))
+            return bool(project.all("placement group", f"{LABEL_CLUSTER}={self.cluster_name}"))
+        return True
 
 
 def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
@@ -85,37 +109,30 @@ def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
         return running_refusal(news.cluster_name, news.moved_from, own)
     if olds is None or not olds.control_planes:
         return None
-    if refusal := _view_refusal(olds, news):
-        return refusal
-    return None if _all_new(olds, news) else _majority_refusal(olds, news)
+    if (seen := olds.seen()) is None:
+        return _SILENT if _all_new(olds, news) and not news.restore_from else None
+    return _view_refusal(olds, news, seen) or _majority_refusal(olds, news, seen)
 
 
-def _view_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | None:
+def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
     """
-    Why the run may not go on with what Hetzner shows of the recorded control planes; None where it may.
+    Why the run may not continue with what Hetzner shows of the recorded control planes.
 
     An empty answer proves no loss: the token may be another project's, and a refresh with it has emptied the state.
     """
-    cluster, nodes = news.cluster_name, olds.control_planes
-    seen = olds.seen()
-    if seen is None:
-        return _SILENT if _all_new(olds, news) and not news.restore_from else None
-    living = {
-        node.name for node in nodes if node.name in seen and seen[node.name].id == node.server_id
-    }
+    existing = {node.name for node in olds.control_planes if node.is_among(seen)}
     unknown = {node.name for node in news.control_planes if not is_known(node.server_id)}
     # Those that the engine replaces are unknown, too, and it has asked for each of them before.
-    if forgotten := sorted(living & unknown - _begun.get(cluster, set())):
+    if forgotten := sorted(existing & unknown - _begun.get(news.cluster_name, set())):
         return (
             f"The stack's state has lost servers that live at Hetzner: {', '.join(forgotten)}. Nothing was changed: `oxide recover` "
             "takes over all that live"
         )
-    if living or news.restore_from:
+    if existing or news.restore_from:
         return _address_refusal(olds, news, seen)
     if answering := another_project(olds, seen):
         return answering
-    public = {node.public_address for node in nodes} - {node.private_address for node in nodes}
-    if not sightings.has_leftovers(cluster, public):
+    if not olds.has_leftovers():
         return (
             f"This token's project has neither the cluster's servers nor its addresses or groups. If it is another project, "
             f"{_SET_TOKEN}; nothing was changed. If all of that was deleted, a snapshot of etcd in backup.restoreFrom brings the cluster "
@@ -124,23 +141,21 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | None:
     return _ALL_LOST if _all_new(olds, news) else None
 
 
-def _address_refusal(
-    olds: BootstrapProps, news: BootstrapProps, seen: Mapping[str, sightings.Sighting]
-) -> str | None:
+def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
     """Why a control plane may not get a further address, where somebody has given its server a different one at Hetzner."""
     wanted = {node.name: node for node in news.control_planes}
     for old in olds.control_planes:
-        new, server = wanted.get(old.name), seen.get(old.name)
-        if new is None or server is None or not server.id == old.server_id == new.server_id:
+        new = wanted.get(old.name)
+        if new is None or new.server_id != old.server_id or not old.is_among(seen):
             continue
-        address = server.address
+        address = public_address(seen[old.name])
         if old.public_address in (address, old.private_address) or new.public_address == address:
             continue
         problem = f"{old.name} has {address or 'no public address'} at Hetzner in place of {old.public_address}"
         fix = "`oxide recover` takes that address over"
         if not address:
             fix = (
-                f"shut server {server.id} down, give it one (`hcloud primary-ip assign`, or `create --assignee-id {server.id}`), start it, "
+                f"shut server {old.server_id} down, give it one (`hcloud primary-ip assign`, or `create --assignee-id {old.server_id}`), start it, "
                 "then run `oxide recover`"
             )
         if new.public_address != old.public_address:
@@ -149,18 +164,18 @@ def _address_refusal(
     return None
 
 
-def another_project(recorded: BootstrapProps, seen: Mapping[str, sightings.Sighting]) -> str | None:
+def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
     """Why the token must be that of another project: Hetzner shows none of the control planes, and one answers."""
     nodes = recorded.control_planes
     for node in nodes:
         found = seen.get(node.name)
         # It may be on a newer server with the same address.
-        if found and (found.id == node.server_id or found.address in ("", node.public_address)):
+        if found and (node.is_among(seen) or public_address(found) in ("", node.public_address)):
             return None
     # Only these answer to the cluster's own credentials.
     with Talosctl(str(recorded.talosconfig)) as talosctl:
         for node in nodes:
-            with contextlib.suppress(TalosError):
+            with suppress(TalosError):
                 ask(talosctl, node, "version", timeout=ANSWER_TIMEOUT)
                 return (
                     f"Hetzner shows none of the cluster's servers, but {node.name} answers: the token belongs to another project. "
@@ -175,17 +190,18 @@ def _all_new(olds: BootstrapProps, news: BootstrapProps) -> bool:
     return bool(before) and before.isdisjoint(node.server_id for node in news.control_planes)
 
 
-def _majority_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | None:
-    """Why servers that somebody has deleted are not made anew; None where the others are a majority of etcd."""
-    before = {node.name: node.server_id for node in olds.control_planes}
-    nodes = news.control_planes
+def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
+    """Why some servers that somebody has deleted are not created anew; None if the others are a majority of etcd."""
+    if _all_new(olds, news):
+        return None
+    before, nodes = {node.name: node for node in olds.control_planes}, news.control_planes
     gone = [
-        name
+        old.name
         for node in nodes
-        if (name := node.name) in before
-        and node.server_id != before[name]
         # Of those that are to be replaced, the engine asks one by one before it deletes any.
-        and not _exists(olds, name, before[name])
+        if (old := before.get(node.name))
+        and old.server_id != node.server_id
+        and not old.is_among(seen)
     ]
     # Without a preview, their successors are there already, and may have joined.
     made = [node for node in nodes if all(map(is_known, vars(node).values()))]
@@ -217,13 +233,10 @@ def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | Non
     """
     if is_known(news.control_planes):
         return None
-    cluster = news.cluster_name
-    replaced = {
-        name
-        for name, id_ in news.server_of.items()
-        # The engine asks also for one that it has deleted in a run that was cut off, and only makes again.
-        if not is_known(id_) and _exists(olds, name)
-    }
+    replaced = {name for name, id_ in news.server_of.items() if not is_known(id_)}
+    # The engine asks also for one that it has deleted in a run that was cut off, and only creates again.
+    if replaced and (seen := olds.seen()) is not None:
+        replaced &= seen.keys()
     if not replaced:
         return None
     if replaced == news.server_of.keys():
@@ -231,7 +244,7 @@ def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | Non
             f"{', '.join(sorted(replaced))} is the only control plane, and etcd's data would go with its server, which was not "
             "touched. Take a snapshot, then go the way of docs/backups.md, 'All control planes are lost'."
         )
-    begun = _begun.setdefault(cluster, set())
+    begun = _begun.setdefault(news.cluster_name, set())
     if begun - replaced:
         return (
             f"{', '.join(sorted(begun | replaced))} would be replaced in one run, and etcd would lose its quorum. The server of "
@@ -240,12 +253,6 @@ def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | Non
         )
     begun |= replaced
     return _quorum_refusal(news, replaced)
-
-
-def _exists(olds: BootstrapProps, name: str, id_: str | None = None) -> bool:
-    """Whether the node of that name has a server, and that of this id where one is given; so it is while Hetzner does not tell."""
-    seen = olds.seen()
-    return seen is None or (name in seen and id_ in (None, seen[name].id))
 
 
 def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | None:

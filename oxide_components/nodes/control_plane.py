@@ -24,9 +24,9 @@ from oxide_components.talos.provider_functions import talosconfig
 from .bootstrap import Bootstrap
 from .bootstrap_refusals import BootstrapNode, BootstrapProps, Way
 from .cluster_args import declare_node, machine_configuration
+from .cluster_node import DRAIN_TIMEOUT
 from .control_plane_args import ControlPlaneArgs, refuse_wrong
 from .node_info import NodeInfo
-from .removal import DRAIN_TIMEOUT
 from .roster import Roster, RosterProps
 
 

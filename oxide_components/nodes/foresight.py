@@ -10,16 +10,12 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.api import LOOK
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.kubeconfig import people_kubeconfig
-from oxide_components.kubernetes.places import (
-    LeftBehind,
-    LeftBehindError,
-    Place,
-    left_behind,
-    listed,
-)
+from oxide_components.kubernetes.drain import listed
+from oxide_components.kubernetes.places import LeftBehind, LeftBehindError, Place, left_behind
 from oxide_components.talos.cluster_access import ClusterAccess
-from oxide_components.talos.talosctl import Talosctl, ask
+from oxide_components.talos.talosctl import Talosctl
+
+from .reaching import fresh_kubeconfig
 
 
 def foresee(
@@ -28,22 +24,12 @@ def foresee(
     coming: Iterable[PlannedNode] = (),
     ended_pools: Iterable[str] = (),
 ) -> None:
-    """
-    Tell what some nodes would leave behind. Where the cluster does not answer, the run finds out.
-
-    Args:
-        recorded: The cluster as the last run has left it.
-        leaving: Names of the nodes.
-        coming: Nodes that are made before.
-        ended_pools: Autoscaled pools that leave as well.
-
-    Raises:
-        LeftBehindError: Pods would find no node.
-    """
+    """Tell what some nodes and autoscaled pools would leave behind once others have come; refuse if pods would certainly find no node."""
+    urn, cluster = recorded.urn, recorded.cluster_name
     places = [
         Place.planned(one.location if is_known(one.location) else "", one.pool) for one in coming
     ]
-    groups = [naming.node_group(recorded.cluster_name, pool) for pool in ended_pools]
+    groups = [naming.node_group(cluster, pool) for pool in ended_pools]
     end = time.monotonic() + LOOK
     reason = "no control plane is recorded"
     for node in recorded.control_planes:
@@ -51,27 +37,17 @@ def foresee(
             break
         try:
             with Talosctl(recorded.talosconfig) as talosctl:
-                raw = ask(talosctl, node, "kubeconfig", "-", timeout=LOOK_UP_TIMEOUT)
-            host = (node.name, node.public_address)
-            api = KubernetesApi(
-                people_kubeconfig(raw, recorded.cluster_name, [host], None), LOOK_UP_TIMEOUT
-            )
-            found = left_behind(api, leaving, places, groups)
+                kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, LOOK_UP_TIMEOUT)
+            found = left_behind(KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT), leaving, places, groups)
         except OxideError as error:
             reason = str(error)
         else:
-            tell(recorded.urn, found)
+            _tell(urn, found)
             return
-    log_info(recorded.urn, f"the run finds out whether their pods find a place: {reason}")
+    log_info(urn, f"the run finds out whether their pods find a place: {reason}")
 
 
-def tell(urn: str | None, found: LeftBehind) -> None:
-    """
-    Name what would be left behind.
-
-    Raises:
-        LeftBehindError: Pods would find no node, whatever becomes of the others until the run.
-    """
+def _tell(urn: str | None, found: LeftBehind) -> None:
     if found.pods and found.is_certain:
         raise LeftBehindError(found.refusal())
     if found.pods:

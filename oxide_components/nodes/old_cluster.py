@@ -4,12 +4,13 @@ import socket
 import ssl
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.ports import TALOS_API_PORT
 from oxide_components.hetzner.api import LOOK, client
 from oxide_components.hetzner.ownership import belongs
-from oxide_components.settings.hetzner_client import ERRORS
+from oxide_components.hetzner.project import Project, public_address
 
 ANSWER_TIMEOUT = 3.0
 """Seconds that a control plane may take to answer: a preview waits for it."""
@@ -17,11 +18,10 @@ ANSWER_TIMEOUT = 3.0
 
 def running_refusal(cluster_name: str, addresses: Sequence[str], own: Sequence[str]) -> str | None:
     """Why nothing may be restored yet; None if no old control plane runs. New ones may have got the address of an old one."""
-    try:
-        found = client(LOOK).servers.get_all()
-    except (OxideError, *ERRORS):
-        found = []
-    servers = {str(one.public_net.ipv4.ip): one for one in found if one.public_net.ipv4}
+    servers = {}
+    with suppress(OxideError):
+        found = Project(cluster_name, client(LOOK)).all("server")
+        servers = {public_address(one): one for one in found}
 
     def runs(address: str) -> bool:
         if (server := servers.get(address)) is None:

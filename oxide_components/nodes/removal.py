@@ -1,39 +1,28 @@
 """
-How nodes leave a running cluster, one by one, so that neither pods nor quorum are lost.
+How removed nodes leave a running cluster, so that neither pods nor the quorum are lost.
 
-`leaving` has asked Hetzner and the control planes. `NodeRemoval.run` looks at the quorum, and where the pods could go, before it touches a
-node.
+`let_leave` first looks at all that could stop it, then has one `RemovedNode` after another `leave`. What an earlier run did is found done.
 """
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from oxide_components.engine.progress import comes_true, is_interrupted, log_progress, log_warning
-from oxide_components.engine.properties import record
 from oxide_components.errors import OxideError, UntouchedError
-from oxide_components.facts import naming
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import Endpoint, PlannedNode
-from oxide_components.hetzner.api import power, serve, server_id
-from oxide_components.kubernetes.api import (
-    ApiUnavailableError,
-    KubernetesApi,
-)
-from oxide_components.kubernetes.cordon import (
-    back_on_failure,
-    cordon,
-    drain_if_possible,
-    put_back,
-)
+from oxide_components.hetzner.deletions import deletion_refusal
+from oxide_components.hetzner.project import Project
+from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.places import refuse_left_behind
 from oxide_components.talos import etcd
-from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
+from . import departures
+from .cluster_node import ClusterNode, DrainInputs, back_on_failure
+from .reaching import NEVER_UP, answering, working_api
 from .waiting import wait_for
-
-DRAIN_TIMEOUT = 600
-"""Seconds that the drain of one node may take."""
 
 SILENCE = 20.0
 """Seconds without an answer after which a node counts as dead."""
@@ -45,212 +34,231 @@ RESET_TIMEOUT = 180.0
 """Seconds that a node may take to wipe its disk and power off."""
 
 
+class ProtectedError(UntouchedError):
+    """Hetzner would not delete the servers, or does not tell. After every other UntouchedError, a pool is deleted all the same."""
+
+
 def leaving_order(nodes: Iterable[PlannedNode]) -> list[PlannedNode]:
     """Workers before control planes, the highest index of a pool first."""
-    return sorted(
-        nodes,
-        key=lambda node: (node.role == naming.ROLE_CONTROL_PLANE, node.pool, -node.index),
-    )
+    return sorted(nodes, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.pool, -node.index))
 
 
-@record
-class LeavingAccess(ClusterAccess):
-    """What it takes to let nodes leave."""
+def let_leave(
+    removed: Sequence[PlannedNode], cluster: DrainInputs, *, recorded: Sequence[Endpoint]
+) -> None:
+    """Let nodes leave; the error names each that did not, and why. `recorded` are the control planes of the last run."""
+    if not (names := [node.name for node in removed]):
+        return
+    departures.begin(names)
+    try:
+        refusal = deletion_refusal(Project(cluster.cluster_name), names)
+    except OxideError as error:
+        refusal = f"{error}. Nothing was touched; run Pulumi again"
+    if refusal:
+        raise ProtectedError(refusal)
+    with cluster.locked() as talosctl:
+        nodes = _ready_to_leave(talosctl, removed, cluster, recorded)
+        _cordon_all(nodes, cluster.urn)
+        failures = _leave_in_turn(nodes)
+    if failures:
+        head = f"{len(failures)} of {len(removed)} nodes did not leave; no server was deleted:"
+        fix = (
+            "Remove what blocks and run `pulumi up` again, which goes on from here. To keep the nodes instead, set the old "
+            "number back: those that have left are started and join again."
+        )
+        raise OxideError("\n  ".join([head, *failures, fix]))
+    departures.end(names)
 
-    drain_timeout: float = DRAIN_TIMEOUT
-    """Seconds that the drain of one node may take."""
-    load_balancer: str = ""
-    """Name of the load balancer that control planes leave before they go. Empty for none."""
+
+def _ready_to_leave(
+    talosctl: Talosctl,
+    removed: Sequence[PlannedNode],
+    cluster: DrainInputs,
+    recorded: Sequence[Endpoint],
+) -> list["RemovedNode"]:
+    """The nodes in their order, if the control planes that stay answer, keep a quorum, and all pods find a place."""
+    removed, project = leaving_order(removed), Project(cluster.cluster_name)
+    names = [node.name for node in removed]
+    # A control plane that is yet to be created can carry nothing.
+    known = {node.name for node in recorded}
+    staying = [node for node in cluster.control_planes if node.name in known]
+    reachable, silence = answering(talosctl, staying)
+    if not reachable:
+        raise UntouchedError(
+            f"{', '.join(names)} cannot leave, no control plane that stays answers: {silence}. Nothing was touched. Check that "
+            f"your address is in adminCidrs and that the control planes run, then run `pulumi up` again. {NEVER_UP}"
+        )
+    if not silence and not _is_founded(talosctl, staying):
+        # Removed ones may hold all of etcd's data, while those that stay are new and empty.
+        there = project.with_server(known)
+        if not _is_founded(talosctl, [node for node in recorded if node.name in there]):
+            # There is no cluster to leave yet. Nodes that are off cannot join it later either.
+            for name in names:
+                project.power(name, on=False)
+            return []
+    api = working_api(talosctl, reachable, cluster.cluster_name, names)
+    if control_planes := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]:
+        # etcd can spare a member only if every one that stays is there.
+        reachable += [node for node in staying if node not in reachable]
+        if reasons := etcd.unhealthy_reasons(talosctl, reachable):
+            raise UntouchedError(
+                f"{', '.join(control_planes)} cannot leave, etcd would lose its quorum: {'; '.join(reasons)}. Nothing was touched. "
+                "Repair or replace that control plane first (docs/troubleshooting.md), then run `pulumi up` again"
+            )
+    refuse_left_behind(api, names)
+    return [RemovedNode(api, cluster, node, talosctl, reachable) for node in removed]
 
 
-class NodeRemoval:
-    """
-    One run in which nodes leave.
+def _cordon_all(nodes: Sequence["RemovedNode"], urn: str | None) -> None:
+    """All at once, so that no pod moves from one that leaves to the next."""
 
-    Every step bears repetition: what an earlier run did is found done.
+    def put_back() -> None:
+        for node in nodes:
+            node.put_back()
 
-    Args:
-        api: Client of the Kubernetes API through control planes that stay.
-        staying: Control planes that stay and answer; all calls go through them.
-    """
+    with back_on_failure(urn, ", ".join(node.name for node in nodes), put_back):
+        for node in nodes:
+            node.cordon()
+
+
+def _is_founded(talosctl: Talosctl, control_planes: Iterable[Endpoint]) -> bool:
+    try:
+        return any(etcd.holds_data(talosctl, node) for node in control_planes)
+    except TalosError:
+        # A node that cannot tell counts as a member.
+        return True
+
+
+def _leave_in_turn(nodes: Sequence["RemovedNode"]) -> list[str]:
+    """Let every node leave that can, and return why the others did not. After a control plane that did not, no other is tried."""
+    names = [node.name for node in nodes]
+    failures: list[str] = []
+    stop = ""
+
+    def leave(node: RemovedNode) -> bool:
+        if why := stop or ("the run was interrupted" if is_interrupted() else ""):
+            # An API that is silent now must not take the place of the reason.
+            with suppress(ApiUnavailableError):
+                node.put_back()
+            failures.append(f"{node.name}: not tried, because {why}")
+            return False
+        try:
+            node.leave(names)
+        except OxideError as error:
+            failures.append(f"{node.name}: {error}{node.left_cordoned()}")
+            return False
+        return True
+
+    for node in nodes:
+        if not node.is_control_plane:
+            leave(node)
+    # The dead go first: until then their votes are missing to let others go.
+    for node in sorted((one for one in nodes if one.is_control_plane), key=RemovedNode.answers):
+        if not leave(node):
+            stop = stop or f"{node.name} did not leave"
+    return failures
+
+
+class RemovedNode(ClusterNode):
+    """A node that leaves. All calls go through the control planes that are `staying`."""
 
     def __init__(
         self,
-        talosctl: Talosctl,
         api: KubernetesApi,
-        cluster: LeavingAccess,
+        cluster: DrainInputs,
+        planned: PlannedNode,
+        talosctl: Talosctl,
         staying: Sequence[Endpoint],
-        removed: Sequence[PlannedNode],
     ) -> None:
-        self._talosctl, self._api, self._cluster = talosctl, api, cluster
-        self._urn = cluster.urn
-        self._staying = staying
-        self._removed = leaving_order(removed)
+        super().__init__(api, cluster, planned.name)
+        self._planned, self._talosctl, self._staying = planned, talosctl, staying
+        self.is_control_plane = planned.role == ROLE_CONTROL_PLANE
+        self._address = planned.private_address
+        """That of a worker is not planned: its Node object tells it."""
 
-    def run(self) -> dict[str, str]:
-        """
-        Let every node leave that can.
-
-        Returns:
-            Name of each node that did not leave, and why. The control planes after a failed one are among them.
-
-        Raises:
-            OxideError: Nothing could begin and nothing was touched.
-        """
-        workers = [node for node in self._removed if node.role != naming.ROLE_CONTROL_PLANE]
-        control_planes = [node for node in self._removed if node not in workers]
-        if control_planes:
-            self._require_quorum(control_planes)
-        names = [node.name for node in self._removed]
-        refuse_left_behind(self._api, names)
-        # All at once, so that no pod moves from one that leaves to the next.
-        with back_on_failure(self._urn, ", ".join(names), lambda: self._put_back(names)):
-            for name in names:
-                cordon(self._api, name)
-        failures = {}
-        for node in workers:
-            if (reason := self._tried(node)) is not None:
-                failures[node.name] = reason
-        # Of the control planes the dead go first: until then their votes are missing to let others go.
-        control_planes.sort(
-            key=lambda node: _answers(self._machine(node.name, node.private_address))
-        )
-        failed = None
-        for node in control_planes:
-            if failed is not None:
-                failures[node.name] = self._not_tried(node.name, f"{failed} did not leave")
-            elif (reason := self._tried(node)) is not None:
-                failed = node.name
-                failures[node.name] = reason
-        return failures
-
-    def _require_quorum(self, control_planes: Sequence[PlannedNode]) -> None:
-        if reasons := etcd.unhealthy_reasons(self._talosctl, self._staying):
-            names = ", ".join(node.name for node in control_planes)
-            raise UntouchedError(
-                f"{names} cannot leave, etcd would lose its quorum: {'; '.join(reasons)}. Nothing was touched. Repair or "
-                "replace that control plane first (docs/troubleshooting.md), then run `pulumi up` again"
-            )
-
-    def _tried(self, node: PlannedNode) -> str | None:
-        """None when the node has left, else why not."""
-        name = node.name
-        if is_interrupted():
-            return self._not_tried(name, "the run was interrupted")
-        try:
-            self._leave(node)
-        except OxideError as error:
-            with suppress(ApiUnavailableError):
-                if (there := self._api.node(name)) and there.is_cordoned:
-                    return f"{error}; the node stays cordoned"
-            return str(error)
-        log_progress(self._urn, f"{name} has left")
-        return None
-
-    def _not_tried(self, name: str, why: str) -> str:
-        # An API that is silent now must not take the place of the reason.
-        with suppress(ApiUnavailableError):
-            self._put_back([name])
-        return f"not tried, because {why}"
-
-    def _put_back(self, names: Iterable[str]) -> None:
-        for name in names:
-            put_back(self._api, name)
-
-    def _machine(self, name: str, address: str) -> TalosNode:
-        """A node's Talos API, through the control planes that stay."""
-        return TalosNode(self._talosctl, name, address, self._staying)
-
-    def _leave(self, node: PlannedNode) -> None:
-        """Drain a node, take a control plane out of the load balancer and of etcd, wipe the disk, delete the Node object."""
-        name = node.name
-        is_control_plane = node.role == naming.ROLE_CONTROL_PLANE
-        kubernetes_node = self._api.node(name)
-        if kubernetes_node is None and not (is_control_plane and self._traces(node)):
+    def leave(self, removed: Sequence[str]) -> None:
+        """Drain the node, take a control plane out of the load balancer and of etcd, wipe the disk, delete the Node object."""
+        node = self.api.node(self.name)
+        if node is None and not (self.is_control_plane and (self._member() or self.answers())):
             # A node that is about to join would do so after it was removed.
-            power(self._cluster.cluster_name, name, on=False)
-            self._api.delete_node(name)
-            log_progress(self._urn, f"{name} is no part of the cluster any more")
-            return
-        address = node.private_address or (
-            kubernetes_node.internal_address if kubernetes_node else ""
+            self.project.power(self.name, on=False)
+            log_progress(self.urn, f"{self.name} is no part of the cluster any more")
+        else:
+            self._address = self._address or (node.internal_address if node else "")
+            self._take_down(removed, is_registered=node is not None)
+        self.api.delete_node(self.name)
+        log_progress(self.urn, f"{self.name} has left")
+
+    def _take_down(self, removed: Sequence[str], *, is_registered: bool) -> None:
+        reported = self.api.last_report(self.name) if self._address else None
+        lives = bool(self._address) and self._lives()
+        # If the kubelet has reported while the Talos API was silent, the node has pods to move, too.
+        has_pods = is_registered and (
+            lives or self.api.last_report(self.name) not in (None, reported)
         )
-        machine = self._machine(name, address)
-        lives, drained, reported = False, False, None
-        if address:
-            reported = self._api.last_report(name)
-            log_progress(self._urn, f"asking {name} for a sign of life")
-            lives = comes_true(lambda: _answers(machine), SILENCE)
-        if lives and kubernetes_node is not None and not node.private_address:
-            lives = self._is_itself(machine, address)
-        # Where the kubelet has reported while the Talos API was silent, the node has pods to move, too.
-        if kubernetes_node is not None and (
-            lives or self._api.last_report(name) not in (None, reported)
-        ):
-            drained = drain_if_possible(
-                self._api,
-                name,
-                timeout=self._cluster.drain_timeout,
-                urn=self._urn,
-                unavailable=[one.name for one in self._removed],
-            )
-        if is_control_plane:
-            self._leave_load_balancer(name)
-            self._leave_etcd(node, machine if lives else None)
+        is_drained = has_pods and self.drain(unavailable=removed)
+        if self.is_control_plane:
+            self.set_balancer_target(on=False)
+            self._leave_etcd(by_itself=lives)
         if lives:
             # Graceful, a control plane would try to leave etcd once more and not power off when it cannot.
-            self._reset(machine, address, graceful=drained and not is_control_plane)
+            self._reset(graceful=is_drained and not self.is_control_plane)
         else:
+            what = "etcd and Kubernetes" if self.is_control_plane else "Kubernetes"
             log_warning(
-                self._urn,
-                f"{name} does not answer: it is removed from "
-                f"{'etcd and ' if is_control_plane else ''}Kubernetes without a reset",
+                self.urn, f"{self.name} does not answer: it is removed from {what} without a reset"
             )
             # It would register again once it is back.
-            power(self._cluster.cluster_name, name, on=False)
-        if is_control_plane:
+            self.project.power(self.name, on=False)
+        if self.is_control_plane:
             # A control plane that was about to join may have done so in the meantime.
-            self._leave_etcd(node)
-        self._api.delete_node(name)
+            self._leave_etcd(by_itself=False)
 
-    def _traces(self, node: PlannedNode) -> bool:
-        """Whether a control plane without Node object is a member of etcd, or could become one."""
-        member = etcd.member_of(self._members(), node)
-        return member is not None or _answers(self._machine(node.name, node.private_address))
+    def _lives(self) -> bool:
+        """Whether the node itself answers: Hetzner gives the address of a worker that is gone to the next server."""
+        log_progress(self.urn, f"asking {self.name} for a sign of life")
+        if not comes_true(self.answers, SILENCE):
+            return False
 
-    def _leave_load_balancer(self, name: str) -> None:
-        cluster, balancer = self._cluster.cluster_name, self._cluster.load_balancer
-        if balancer and (server := server_id(cluster, name)) is not None:
-            serve(cluster, balancer, server, on=False)
+        def is_same() -> bool:
+            node = self.api.node(self.name)
+            return node is not None and node.boot_id == self._machine().boot_id()
 
-    def _leave_etcd(self, node: PlannedNode, machine: TalosNode | None = None) -> None:
-        """Take the node's member out of etcd; nothing to do where it has none. `machine` is first asked to leave by itself."""
-        asked = [machine] if machine else []
+        silence = (ApiUnavailableError, TalosError)
+        try:
+            if self._planned.private_address or comes_true(is_same, SILENCE, silence=silence):
+                return True
+        except silence as silent:
+            raise OxideError(
+                f"it answered, and then no more for {SILENCE:.0f} s ({silent}); run `pulumi up` again"
+            ) from None
+        text = f"another machine has the address of {self.name} by now: {self._address}"
+        log_warning(self.urn, text)
+        return False
+
+    def _leave_etcd(self, *, by_itself: bool) -> None:
+        """Take the node's member out of etcd, if it has one. It is asked to leave `by_itself` once at most."""
 
         def reason() -> str | None:
-            member = etcd.member_of(self._members(), node)
-            if member is None:
+            nonlocal by_itself
+            if (member := self._member()) is None:
                 return None
             if reasons := etcd.unhealthy_reasons(self._talosctl, self._staying):
                 return "; ".join(reasons)
-            if asked:
-                asked.pop().run("etcd", "leave", timeout=60)
+            if by_itself:
+                by_itself = False
+                self._machine().run("etcd", "leave", timeout=60)
             else:
                 etcd.remove_member(self._talosctl, self._staying[0], member)
-            left = etcd.member_of(self._members(), node) is None
-            return None if left else f"{node.name} is still a member"
+            return f"{self.name} is still a member" if self._member() else None
 
-        wait_for(f"etcd to let {node.name} go", self._urn, ETCD_TIMEOUT, reason)
+        wait_for(f"etcd to let {self.name} go", self.urn, ETCD_TIMEOUT, reason)
 
-    def _members(self) -> list[etcd.Member]:
-        return etcd.members_of_any(self._talosctl, self._staying)
-
-    def _reset(self, machine: TalosNode, address: str, *, graceful: bool) -> None:
-        name = machine.name
-        log_progress(self._urn, f"{name}: wiping its disk")
+    def _reset(self, *, graceful: bool) -> None:
+        log_progress(self.urn, f"{self.name}: wiping its disk")
         try:
             # Through several control planes if it has to be: a reset may begin twice.
-            machine.ask(
+            self._machine().ask(
                 "reset",
                 # Talos' own drain would wait for what ours has given up.
                 f"--graceful={str(graceful).lower()}",
@@ -262,37 +270,26 @@ class NodeRemoval:
             )
         except TalosError as error:
             # The disk goes with the server; the cluster itself needs nothing more from this node.
-            log_warning(self._urn, f"{name} is not wiped: {error}")
+            log_warning(self.urn, f"{self.name} is not wiped: {error}")
             return
         # Through one control plane, because each waits for a node that is off.
-        seen = TalosNode(self._talosctl, name, address, self._staying[:1])
-        if not comes_true(lambda: not _answers(seen), RESET_TIMEOUT):
-            log_warning(self._urn, f"{name} was not off {RESET_TIMEOUT:.0f} s after its reset")
+        machine = TalosNode(self._talosctl, self.name, self._address, self._staying[:1])
+        if not comes_true(lambda: machine.silent_reason() is not None, RESET_TIMEOUT):
+            log_warning(self.urn, f"{self.name} was not off {RESET_TIMEOUT:.0f} s after its reset")
 
-    def _is_itself(self, machine: TalosNode, address: str) -> bool:
-        """
-        Whether what answers is the node: Hetzner gives the address of a server that is gone to the next one.
+    def left_cordoned(self) -> str:
+        """What to add to the reason why it did not leave."""
+        with suppress(ApiUnavailableError):
+            if (node := self.api.node(self.name)) and node.is_cordoned:
+                return "; the node stays cordoned"
+        return ""
 
-        Raises:
-            OxideError: It answers no more, and may be either.
-        """
-        name = machine.name
+    def answers(self) -> bool:
+        """Whether a Talos API answers at its address."""
+        return self._machine().silent_reason() is None
 
-        def is_same() -> bool:
-            node = self._api.node(name)
-            return node is not None and node.boot_id == machine.boot_id()
+    def _machine(self) -> TalosNode:
+        return TalosNode(self._talosctl, self.name, self._address, self._staying)
 
-        silence = (ApiUnavailableError, TalosError)
-        try:
-            if comes_true(is_same, SILENCE, silence=silence):
-                return True
-        except silence as silent:
-            raise OxideError(
-                f"it answered, and then no more for {SILENCE:.0f} s ({silent}); run `pulumi up` again"
-            ) from None
-        log_warning(self._urn, f"another machine has the address of {name} by now: {address}")
-        return False
-
-
-def _answers(machine: TalosNode) -> bool:
-    return machine.silent_reason() is None
+    def _member(self) -> etcd.Member | None:
+        return etcd.member_of(etcd.members_of_any(self._talosctl, self._staying), self._planned)

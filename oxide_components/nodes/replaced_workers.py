@@ -14,13 +14,13 @@ from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.places import LeftBehindError
 
 from . import departures
+from .cluster_node import DrainInputs
 from .foresight import foresee
-from .leaving import HeldError, let_leave
-from .removal import LeavingAccess
+from .removal import ProtectedError, let_leave
 
 
 @record
-class ReplacedWorkersProps(LeavingAccess):
+class ReplacedWorkersProps(DrainInputs):
     """Workers that have to leave after the others are there. A refresh of the nodes finds its credentials here."""
 
     nodes: Sequence[PlannedNode] = ()
@@ -57,7 +57,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         pool = _whole_pool(props)
         try:
             let_leave(pool, props, recorded=props.control_planes)
-        except (HeldError, LeftBehindError):
+        except (ProtectedError, LeftBehindError):
             raise
         except UntouchedError as error:
             departures.end(node.name for node in pool)

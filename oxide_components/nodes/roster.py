@@ -1,37 +1,46 @@
 """
 The roster: which nodes a cluster is meant to have.
 
-A node that it no longer lists leaves in the roster's update, which comes before that of every server. At the end of a run that succeeds,
-the engine deletes the server, because the program no longer declares it.
+A node that it no longer lists leaves in the roster's update (`removal`), which comes before that of every server. At the end of a run that
+succeeds, the engine deletes the server, because the program no longer declares it.
 """
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any
+from typing import Any, Self
 
 import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import has_program, log_info
+from oxide_components.engine.progress import has_program, log_info, log_warning
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
-from oxide_components.facts import naming
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.api import LOOK, PATIENCE, client
-from oxide_components.hetzner.cluster_servers import nodes_there
 from oxide_components.hetzner.conflicts import conflicts
+from oxide_components.hetzner.deletions import deletion_refusal
+from oxide_components.hetzner.project import Project
+from oxide_components.kubernetes.objects import not_ready_reason
 
 from . import departures
+from .cluster_node import ClusterNode, DrainInputs
 from .foresight import foresee
-from .leaving import held_reason, let_leave, take_back
-from .removal import LeavingAccess, leaving_order
+from .reaching import answering, working_api
+from .removal import leaving_order, let_leave
 from .roster_refusals import kind_refusal, move_refusal, quorum_refusal, taken_refusal
+from .waiting import wait_for
+
+RETURN_TIMEOUT = 900.0
+"""Seconds that a node may take to boot and be Ready again when it is readmitted."""
+
+_STEPS = "reset, removed from Kubernetes, then its server is deleted"
 
 
 @record
-class RosterProps(LeavingAccess):
+class RosterProps(DrainInputs):
     """The nodes of one cluster, or of a pool beside it."""
 
     nodes: Sequence[PlannedNode] = ()
@@ -45,12 +54,47 @@ class RosterProps(LeavingAccess):
     leaving: Sequence[PlannedNode] | None = None
     """Nodes that have begun to leave. Their servers are deleted at the end of a run that succeeds; until then they may be wanted again."""
 
+    @property
+    def planned(self) -> Sequence[PlannedNode]:
+        """All nodes; none if a preview does not know them."""
+        return self.nodes if is_known(self.nodes) else ()
+
+    @property
+    def names(self) -> set[str]:
+        return {node.name for node in self.planned}
+
+    @property
+    def departing(self) -> list[PlannedNode]:
+        """Nodes that an earlier run has removed, and whose servers may still be there."""
+        return [*(self.superseded or ()), *(self.leaving or ())]
+
+    def project(self, patience: float = LOOK) -> Project:
+        return Project(self.cluster_name, client(patience))
+
+    def with_server(self, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
+        """Those that have a server; all if Hetzner does not tell at once."""
+        names = {node.name for node in nodes}
+        with suppress(OxideError):
+            names = self.project().with_server(names)
+        return [node for node in nodes if node.name in names]
+
+    def without_deleted(self, patience: float) -> Self:
+        """The same without departing nodes whose servers are deleted."""
+        if not self.departing:
+            return self
+        there = self.project(patience).with_server({node.name for node in self.departing})
+        superseded, leaving = (
+            tuple(node for node in nodes or () if node.name in there)
+            for nodes in (self.superseded, self.leaving)
+        )
+        return replace(self, superseded=superseded, leaving=leaving)
+
 
 class RosterLifeCycle(LifeCycle[RosterProps]):
     """
     Records the nodes. An update lets nodes leave that are no longer on the list, one by one.
 
-    Workers stay for the time being where the same update brings others: those take over first, then `oxide:ReplacedWorkers` lets
+    If the same update brings new workers, removed ones stay for now: the new ones take over first, then `oxide:ReplacedWorkers` lets
     the old ones leave.
     """
 
@@ -58,64 +102,42 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
         """Refuse what would cost the quorum or move a server, in the preview already."""
-        before, after = _nodes(olds), _nodes(news)
+        olds = olds or RosterProps(cluster_name=news.cluster_name)
+        before, after = olds.planned, news.planned
         departures.begin(())
         refusal = (
             taken_refusal(after, news.taken_pools)
-            or kind_refusal(
-                before, after, olds.autoscaled_pools if olds else (), news.autoscaled_pools
-            )
+            or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
             or quorum_refusal(before, after)
-            or move_refusal([*before, *_coming_back(olds, after)], after)
+            or move_refusal([*before, *_returning_elsewhere(olds, news)], after)
             or _protection_refusal(olds, news)
-            or _name_refusal(before, after, news.cluster_name)
+            or _name_refusal(olds, news)
         )
         return [refusal] if refusal else []
 
     def diff(self, olds: RosterProps, news: RosterProps) -> bool:
         """A change of the nodes, or of the way to them; removed nodes are announced."""
-        if not all(is_known(node.name) for node in _nodes(news)):
+        if not all(is_known(node.name) for node in news.planned):
             # A preview may not know the cluster's name yet, and then no node is missing.
             return True
-        # The engine asks in each run, also where it leaves out the update because something has failed before.
+        # The engine asks in each run, also if it leaves out the update because something has failed before.
         if has_program():
-            earlier = _there(olds.cluster_name, {node.name for node in olds.superseded or ()})
-            wanted = {node.name for node in _nodes(news)}
-            departures.begin({*earlier, *(node.name for node in _nodes(olds))} - wanted)
+            earlier = {node.name for node in olds.with_server(olds.superseded or ())}
+            departures.begin((earlier | olds.names) - news.names)
         if (
-            set(_nodes(olds)) == set(_nodes(news))
+            set(olds.planned) == set(news.planned)
             and olds.autoscaled_pools == news.autoscaled_pools
             and is_known(news.control_planes)
             and set(olds.control_planes) == set(news.control_planes)
             # Deleted nodes are reached with recorded credentials, so new ones have to be recorded.
             and olds.talosconfig == news.talosconfig
-            and not _taken_back(olds, news)
+            and not _readmitted(olds, news)
         ):
             return False
-        # Where Hetzner is silent, all of them may be there.
+        # If Hetzner is silent, all of them may be there.
         with suppress(OxideError):
-            olds = _without_deleted(olds, LOOK)
-        now, after_others = who_leaves(olds, news)
-        for node in leaving_order(now):
-            from_etcd = "leaves etcd, " if node.role == naming.ROLE_CONTROL_PLANE else ""
-            log_info(
-                news.urn,
-                f"{node.name} leaves: drained, {from_etcd}reset, removed from Kubernetes, then its server is deleted",
-            )
-        for name in _taken_back(olds, news):
-            log_info(news.urn, f"{name} stays: it is started where it has left already")
-        for node in leaving_order(after_others):
-            log_info(
-                news.urn,
-                f"{node.name} leaves once the new workers are Ready: drained, reset, removed from Kubernetes, then its "
-                "server is deleted",
-            )
-        leaving = {node.name for node in [*now, *after_others]}
-        ended = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
-        if leaving or ended:
-            recorded = {node.name for node in _nodes(olds)}
-            coming = [node for node in _nodes(news) if node.name not in recorded]
-            foresee(olds, leaving, coming, ended)
+            olds = olds.without_deleted(LOOK)
+        _announce(olds, news)
         return True
 
     def create(self, props: RosterProps) -> RosterProps:
@@ -124,135 +146,127 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
         """Let nodes leave that are no longer wanted, then record the others."""
-        if refusal := quorum_refusal(_nodes(olds), _nodes(news)):
+        if refusal := quorum_refusal(olds.planned, news.planned):
             # After a run that failed, the check compares with what that one wanted.
             raise OxideError(refusal)
-        olds = _without_deleted(olds)
+        olds = olds.without_deleted(PATIENCE)
         now, after_others = who_leaves(olds, news)
-        began = {node.name: node for node in [*(olds.leaving or ()), *now]}
+        began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
-            take_back(_taken_back(olds, news), news)
+            if names := _readmitted(olds, news):
+                _readmit(names, news)
             let_leave(now, news, recorded=olds.control_planes)
         except UntouchedError:
             # No node has begun to leave, so that setting the old number back needs no cluster that answers.
             raise
         except OxideError as error:
             # Some nodes may have left: with the old number they come back.
-            raise UnfinishedError(
-                str(error), replace(olds, leaving=tuple(began.values()))
-            ) from None
-        wanted = {node.name for node in _nodes(news)}
-        leaving = tuple(node for name, node in began.items() if name not in wanted)
+            raise UnfinishedError(str(error), replace(olds, leaving=tuple(began))) from None
+        leaving = tuple(node for node in began if node.name not in news.names)
         return replace(news, superseded=tuple(after_others), leaving=leaving)
 
 
 class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
-    """
-    The nodes that a cluster is meant to have.
-
-    There is one per cluster. Every server depends on it, so that new ones wait for those that leave.
-    """
+    """The nodes that a cluster is meant to have. Every server depends on it, so that new ones wait for those that leave."""
 
     superseded: pulumi.Output[Sequence[Any]]
     """Workers that are to leave once the others are there, as they are recorded."""
 
 
-def _without_deleted(olds: RosterProps, patience: float = PATIENCE) -> RosterProps:
-    """What is recorded, without nodes that were to leave and whose servers are deleted."""
-    if not olds.superseded and not olds.leaving:
-        return olds
-    names = [node.name for node in [*(olds.superseded or ()), *(olds.leaving or ())]]
-    there = nodes_there(client(patience), olds.cluster_name, names)
-    superseded, leaving = (
-        tuple(node for node in nodes or () if node.name in there)
-        for nodes in (olds.superseded, olds.leaving)
-    )
-    return replace(olds, superseded=superseded, leaving=leaving)
-
-
-def _there(cluster_name: str, names: set[str]) -> set[str]:
-    """Which of the nodes with these names have a server; all of them where Hetzner does not tell."""
-    with suppress(OxideError):
-        return nodes_there(client(LOOK), cluster_name, names) if names else names
-    return names
-
-
-def _coming_back(olds: RosterProps | None, wanted: Sequence[PlannedNode]) -> list[PlannedNode]:
-    """Nodes that were to leave and are wanted after all, in a different location than that of their servers."""
-    if olds is None:
-        return []
-    locations = {node.name: node.location for node in wanted}
-    found = [
-        node
-        for node in (*(olds.superseded or ()), *(olds.leaving or ()))
-        if locations.get(node.name, node.location) != node.location
+def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode], list[PlannedNode]]:
+    """Removed nodes that leave now, and the workers that leave once new ones are Ready. Without a new worker, all leave now."""
+    wanted = news.names
+    # The workers that replace these may not be there yet: the run that was to create them has failed.
+    earlier = [node for node in olds.superseded or () if node.name not in wanted]
+    addresses = {node.name: node.private_address for node in olds.control_planes}
+    removed = [
+        replace(node, private_address=addresses.get(node.name, ""))
+        for node in olds.planned
+        if node.name not in wanted
     ]
-    there = _there(olds.cluster_name, {node.name for node in found})
-    return [node for node in found if node.name in there]
+    is_relieved = any(node.role == ROLE_WORKER for node in _new(olds, news))
+    after_others = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
+    return [node for node in removed if node not in after_others], [*earlier, *after_others]
 
 
-def _taken_back(olds: RosterProps, news: RosterProps) -> list[str]:
+def _new(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+    recorded = olds.names
+    return [node for node in news.planned if is_known(node.name) and node.name not in recorded]
+
+
+def _announce(olds: RosterProps, news: RosterProps) -> None:
+    now, after_others = who_leaves(olds, news)
+    for node in leaving_order(now):
+        from_etcd = "leaves etcd, " if node.role == ROLE_CONTROL_PLANE else ""
+        log_info(news.urn, f"{node.name} leaves: drained, {from_etcd}{_STEPS}")
+    for name in _readmitted(olds, news):
+        log_info(news.urn, f"{name} stays: it is started where it has left already")
+    for node in leaving_order(after_others):
+        log_info(news.urn, f"{node.name} leaves once the new workers are Ready: drained, {_STEPS}")
+    leaving = {node.name for node in [*now, *after_others]}
+    ended = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
+    if leaving or ended:
+        foresee(olds, leaving, _new(olds, news), ended)
+
+
+def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
     """Names of nodes that were about to leave, or have left, and are wanted after all."""
-    wanted = {node.name for node in _nodes(news)}
-    return [
-        node.name
-        for node in [*(olds.superseded or ()), *(olds.leaving or ())]
-        if node.name in wanted
-    ]
+    return [node.name for node in olds.departing if node.name in news.names]
 
 
-def _protection_refusal(olds: RosterProps | None, news: RosterProps) -> str | None:
+def _readmit(names: Sequence[str], cluster: RosterProps) -> None:
+    """Put these nodes back. One that has left already is off, and joins again with its next boot."""
+    with cluster.locked() as talosctl:
+        reachable, silence = answering(talosctl, cluster.control_planes)
+        if not reachable:
+            raise OxideError(
+                f"{', '.join(names)} cannot be taken back, no control plane answers: {silence}"
+            )
+        api = working_api(talosctl, reachable, cluster.cluster_name, names)
+        for name in names:
+            _bring_back(ClusterNode(api, cluster, name))
+
+
+def _bring_back(node: ClusterNode) -> None:
+    name = node.name
+    if node.project.power(name, on=True):
+        what = f"node {name} to be Ready again"
+        wait_for(what, node.urn, RETURN_TIMEOUT, lambda: not_ready_reason(node.api.node(name)))
+        # Its disk was wiped, and what Hetzner hands a server never changes.
+        log_warning(
+            node.urn,
+            f"{name} has left and is back with the machine config of its first day: run `pulumi up --refresh`, which brings "
+            "it what has changed since",
+        )
+    node.put_back()
+    if any(one.name == name for one in node.cluster.control_planes):
+        node.set_balancer_target(on=True)
+
+
+def _returning_elsewhere(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+    """Nodes that were to leave and are wanted after all, in a different location than that of their servers."""
+    wanted = {node.name: node.location for node in news.planned}
+    moved = [one for one in olds.departing if wanted.get(one.name, one.location) != one.location]
+    return olds.with_server(moved)
+
+
+def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """Why something cannot go that this change deletes at Hetzner."""
-    names = {node.name for node in _nodes(news)}
     # A preview may not know the cluster's name yet, and then no node is missing.
-    if not (olds and all(map(is_known, names))):
+    if not all(map(is_known, news.names)):
         return None
-    removed = {node.name for node in _nodes(olds)} - names
-    pools = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
-    is_switched_off = bool(olds.load_balancer) and not news.load_balancer
-    if removed or pools or is_switched_off:
-        # Where Hetzner is silent, the run asks again before a node leaves.
+    removed, pools = olds.names - news.names, {*olds.autoscaled_pools} - {*news.autoscaled_pools}
+    balancer_goes = bool(olds.load_balancer) and not news.load_balancer
+    if removed or pools or balancer_goes:
+        # If Hetzner is silent, the run asks again before a node leaves.
         with suppress(OxideError):
-            return held_reason(
-                olds.cluster_name, removed, LOOK, pools=pools, load_balancer=is_switched_off
+            return deletion_refusal(
+                olds.project(), removed, pools=pools, load_balancer=balancer_goes
             )
     return None
 
 
-def _name_refusal(
-    before: Sequence[PlannedNode], after: Sequence[PlannedNode], cluster_name: str
-) -> str | None:
+def _name_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """Why new workers cannot have their names. Those of control planes are asked for with their addresses."""
-    known = {node.name for node in before}
-    new = [node.name for node in after if node.role == naming.ROLE_WORKER]
-    new = [name for name in new if is_known(name) and name not in known]
-    return "\n  ".join(conflicts(cluster_name, dict.fromkeys(new, ""))) or None
-
-
-def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode], list[PlannedNode]]:
-    """
-    Nodes that are recorded and no longer wanted, control planes with their address.
-
-    Returns:
-        Those that leave now, and the workers that leave once new ones are Ready. Without a new worker, all leave now.
-    """
-    wanted = {node.name for node in _nodes(news)}
-    # The workers that replace these may not be there yet: the run that was to make them has failed.
-    earlier = [node for node in olds.superseded or () if node.name not in wanted]
-    recorded = {node.name for node in [*_nodes(olds), *earlier]}
-    addresses = {node.name: node.private_address for node in olds.control_planes}
-    missing = [
-        replace(node, private_address=addresses.get(node.name, ""))
-        for node in _nodes(olds)
-        if node.name not in wanted
-    ]
-    relieved = any(
-        node.role == naming.ROLE_WORKER and node.name not in recorded for node in _nodes(news)
-    )
-    after_others = [node for node in missing if relieved and node.role == naming.ROLE_WORKER]
-    return [node for node in missing if node not in after_others], [*earlier, *after_others]
-
-
-def _nodes(props: RosterProps | None) -> Sequence[PlannedNode]:
-    """All nodes; none where a preview does not know them."""
-    return props.nodes if props and is_known(props.nodes) else ()
+    new = {node.name: "" for node in _new(olds, news) if node.role == ROLE_WORKER}
+    return "\n  ".join(conflicts(news.cluster_name, new)) or None

@@ -11,7 +11,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Annotated
 
-from hcloud import Client
 from hcloud.servers import BoundServer
 
 from oxide_components.addons.expected_node import ExpectedNode
@@ -20,24 +19,15 @@ from oxide_components.engine.progress import log_facts, log_info, log_progress, 
 from oxide_components.engine.properties import SECRET, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import LABEL_CONFIG, NODE_GROUP_LABEL, node_group, node_name
+from oxide_components.facts import naming
+from oxide_components.facts.naming import NODE_GROUP_LABEL
 from oxide_components.hetzner.api import LOOK, client
-from oxide_components.hetzner.cluster_servers import (
-    REMOVAL_TIMEOUT,
-    autoscaled,
-    refusal,
-    remove_server,
-    servers_of,
-)
+from oxide_components.hetzner.deletions import protection_refusal
+from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.cordon import (
-    back_on_failure,
-    cordon,
-    drain_if_possible,
-    put_back,
-)
 from oxide_components.kubernetes.drain import pods_to_move
 from oxide_components.kubernetes.places import refuse_left_behind
+from oxide_components.nodes.cluster_node import ClusterNode, back_on_failure
 
 from . import autoscaler_groups
 from .gates import Gate
@@ -71,7 +61,7 @@ class AutoscaledPoolProps(Rollout):
 
     @property
     def id(self) -> str:
-        return node_group(self.cluster_name, self.pool)
+        return naming.node_group(self.cluster_name, self.pool)
 
     @property
     def most(self) -> int:
@@ -80,7 +70,74 @@ class AutoscaledPoolProps(Rollout):
 
     def is_outdated(self, server: BoundServer) -> bool:
         """Whether new servers get another config; so it is for all of them where a preview does not know that yet."""
-        return bool(server.labels.get(LABEL_CONFIG) != self.config)
+        return bool(server.labels.get(naming.LABEL_CONFIG) != self.config)
+
+    def servers(self, patience: float = REMOVAL_TIMEOUT) -> list[BoundServer]:
+        """All servers of the pool, in the network in which the control planes have their recorded addresses."""
+        found = Project(self.cluster_name, client(patience)).servers()
+        addresses = {node.name: node.private_address for node in self.control_planes}
+        networks = (
+            link.network.id
+            for server in found
+            for link in server.private_net
+            if link.ip == addresses.get(naming.node_name(server.name, server.labels))
+        )
+        of_pool = [one for one in found if one.labels.get(naming.LABEL_POOL) == self.pool]
+        return autoscaled(of_pool, next(networks, None))
+
+
+class AutoscaledNode(ClusterNode):
+    """The node on a server of the pool."""
+
+    def __init__(self, api: KubernetesApi, pool: AutoscaledPoolProps, server: BoundServer) -> None:
+        # People can rename the server, and no label of it names its node.
+        id_, name = f"hcloud://{server.id}", str(server.name)
+        if not ((node := api.node(name)) and node.provider_id in ("", id_)):
+            name = next((one.name for one in api.list_nodes() if one.provider_id == id_), name)
+        super().__init__(api, pool, name)
+        self._pool, self._server = pool, server
+
+    def replace(self, gate: Gate) -> None:
+        """Let the node go once others have its pods. If the pool may not grow, it has to go first."""
+        api, pool = self.api, self._pool
+        has_room = len(pool.servers()) < pool.most
+        gate.before_worker(self.name, pool.pool, pool.max_unavailable)
+        owners = owners_of(pods_to_move(api, self.name))
+        waited = len(waiting_pods(api, owners))
+        is_full = f". Pool {pool.pool} has autoscale.max nodes and gets no other one first: a higher max makes room"
+        with self.out_of_service():
+            self._keep("true")
+            self.empty(place_will_come=True, hint="" if has_room else is_full)
+            if has_room:
+                wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
+                # The scheduler learns of a cordon late, and may have put a pod there once more.
+                self.empty(place_will_come=True)
+        self.remove()
+        if not has_room:
+            wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
+
+    def empty(self, *, place_will_come: bool, hint: str = "") -> None:
+        """Drain it. The error names the node, because the resource is that of its pool."""
+        try:
+            self.drain(place_will_come=place_will_come)
+        except OxideError as error:
+            raise OxideError(f"{self.name}: {error}{hint}") from None
+
+    def remove(self) -> None:
+        """Delete its server, and only then its Node object: Hetzner may refuse."""
+        remove_server(self._server)
+        self.api.delete_node(self.name)
+        log_progress(self.urn, f"{self.name} has left")
+
+    def put_back(self) -> None:
+        """Leave it to the autoscaler again, too."""
+        self._keep(None)
+        super().put_back()
+
+    def _keep(self, value: str | None) -> None:
+        """Have the autoscaler leave a node alone that Oxide has taken out: empty, it would go before others have its pods."""
+        if (node := self.api.node(self.name)) and node.is_marked:
+            self.api.patch_node(self.name, {"metadata": {"annotations": {_KEPT: value}}})
 
 
 class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
@@ -93,7 +150,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         try:
             # A preview may not know the addresses of new control planes yet.
             known = replace(news, control_planes=olds.control_planes)
-            found = list(filter(news.is_outdated, _servers(client(LOOK), known)))
+            found = list(filter(news.is_outdated, known.servers(LOOK)))
         except OxideError as error:
             log_warning(news.urn, f"{error}; the run looks again for nodes to replace")
             found = []
@@ -106,7 +163,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             # A cluster that does not answer fails no preview; the run looks again.
             with suppress(OxideError):
                 api = KubernetesApi(olds.kubeconfig, LOOK_UP_TIMEOUT)
-                names = [_node(api, server) for server in found]
+                names = [AutoscaledNode(api, news, server).name for server in found]
                 if reason := homeless_reason(api, names, news.pool, news.expected):
                     log_warning(news.urn, reason)
         log_facts(news.urn, outdated=[server.name for server in found])
@@ -118,9 +175,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
 
     def create(self, props: AutoscaledPoolProps) -> AutoscaledPoolProps:
         """Replace the outdated nodes one after another. After one that did not go, or whose pods found no place, none is touched."""
-        hetzner, api = client(REMOVAL_TIMEOUT), KubernetesApi(props.kubeconfig)
+        api = KubernetesApi(props.kubeconfig)
         # Those with an old config last: until then the others take pods again.
-        servers = sorted(_servers(hetzner, props), key=props.is_outdated)
+        servers = sorted(props.servers(), key=props.is_outdated)
         outdated = [one for one in servers if props.is_outdated(one) and not props.held]
         _refuse_protected(outdated)
         try:
@@ -130,9 +187,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             for server in servers:
                 if server not in outdated:
                     # A run that was cut off may have left it cordoned, and the setting is taken back since.
-                    _put_back(api, _node(api, server))
+                    AutoscaledNode(api, props, server).put_back()
             if outdated:
-                _replace_all(api, hetzner, outdated, props)
+                _replace_all(api, outdated, props)
         except OxideError as error:
             reason = (
                 f"{error}. No node after it is touched. Run `pulumi up` again, which goes on here"
@@ -158,33 +215,30 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         return replace(props, config=_CUT_OFF) if any(node.is_marked for node in nodes) else props
 
     def delete(self, props: AutoscaledPoolProps) -> None:
-        """
-        Let all nodes of the pool go: its cluster lives on without them.
-
-        Raises:
-            OxideError: One does not. Those that are left are in service, because the pool may be wanted again.
-        """
+        """Let all nodes of the pool go. If one does not, those that are left are put back, because the pool may be wanted again."""
         api = KubernetesApi(props.kubeconfig)
-        hetzner = client(REMOVAL_TIMEOUT)
-        servers = _servers(hetzner, props)
-        _refuse_protected(servers)
-        refuse_left_behind(api, [_node(api, server) for server in servers], ended_groups=[props.id])
+
+        def nodes() -> list[AutoscaledNode]:
+            return [AutoscaledNode(api, props, server) for server in props.servers()]
+
+        _refuse_protected(props.servers())
+        refuse_left_behind(api, [node.name for node in nodes()], ended_groups=[props.id])
         with _one_removal:
             before = autoscaler_groups.command(api)
 
             def undo() -> None:
                 autoscaler_groups.start(api, before)
-                for server in _servers(hetzner, props):
-                    put_back(api, _node(api, server))
+                for node in nodes():
+                    node.put_back()
 
             with back_on_failure(props.urn, f"pool {props.pool}", undo):
                 autoscaler_groups.dismiss(api, before, props.id, props.urn)
-                nodes = [(_node(api, server), server) for server in _servers(hetzner, props)]
-                for name, _ in nodes:
-                    cordon(api, name)
-                for name, server in nodes:
-                    _drain(api, name, props, place_will_come=False)
-                    _remove(api, name, server, props.urn)
+                last = nodes()
+                for node in last:
+                    node.cordon()
+                for node in last:
+                    node.empty(place_will_come=False)
+                    node.remove()
 
 
 class AutoscaledPool(Resource[AutoscaledPoolProps], life_cycle=AutoscaledPoolLifeCycle):
@@ -202,106 +256,24 @@ def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
     )
 
 
-def _servers(hetzner: Client, cluster: AutoscaledPoolProps) -> list[BoundServer]:
-    """All servers of the pool in the network in which the control planes have their recorded addresses."""
-    found = servers_of(hetzner, cluster.cluster_name)
-    addresses = {node.name: node.private_address for node in cluster.control_planes}
-    networks = (
-        link.network.id
-        for server in found
-        for link in server.private_net
-        if link.ip == addresses.get(node_name(server.name, server.labels))
-    )
-    return autoscaled(found, next(networks, None), cluster.pool)
-
-
 def _refuse_protected(servers: Iterable[BoundServer]) -> None:
-    if reason := refusal(servers):
+    if reason := protection_refusal(servers):
         raise OxideError(reason)
 
 
 def _replace_all(
-    api: KubernetesApi, hetzner: Client, outdated: Sequence[BoundServer], props: AutoscaledPoolProps
+    api: KubernetesApi, outdated: Sequence[BoundServer], props: AutoscaledPoolProps
 ) -> None:
-    current = [_node(api, one) for one in _servers(hetzner, props) if not props.is_outdated(one)]
+    current = [one for one in props.servers() if not props.is_outdated(one)]
+    staying = {AutoscaledNode(api, props, server).name for server in current}
     # For a minute, there are nodes whose servers the autoscaler has deleted. They take no pods.
-    old = {node.name for node in api.list_nodes(f"{NODE_GROUP_LABEL}={props.id}")} - {*current}
-    names = sorted(old | {_node(api, server) for server in outdated})
+    old = {node.name for node in api.list_nodes(f"{NODE_GROUP_LABEL}={props.id}")} - staying
+    names = sorted(old | {AutoscaledNode(api, props, server).name for server in outdated})
     if reason := homeless_reason(api, names, props.pool, props.expected):
         raise OxideError(reason)
     with props.locked() as talosctl:
         gate = Gate(talosctl, api, props)
         for server in outdated:
-            has_room = len(_servers(hetzner, props)) < props.most
-            _replace(api, gate, server, props, has_room=has_room)
-    if not _servers(hetzner, props):
+            AutoscaledNode(api, props, server).replace(gate)
+    if not props.servers():
         autoscaler_groups.restart(api)
-
-
-def _replace(
-    api: KubernetesApi,
-    gate: Gate,
-    server: BoundServer,
-    props: AutoscaledPoolProps,
-    *,
-    has_room: bool,
-) -> None:
-    """Let a node go once others have its pods. Where the pool may not grow, it has to go first."""
-    name, urn = _node(api, server), props.urn
-    gate.before_worker(name, props.pool, props.max_unavailable)
-    owners = owners_of(pods_to_move(api, name))
-    waited = len(waiting_pods(api, owners))
-    cordon(api, name)
-    with back_on_failure(urn, name, lambda: _put_back(api, name)):
-        _keep(api, name, "true")
-        try:
-            _drain(api, name, props, place_will_come=True)
-        except OxideError as error:
-            if has_room:
-                raise
-            raise OxideError(
-                f"{error}. Pool {props.pool} has autoscale.max nodes and gets no other one first: a higher max makes room"
-            ) from None
-        if has_room:
-            wait_for_places(api, owners, urn, props.node_timeout, waited)
-            # The scheduler learns of a cordon late, and may have put a pod there once more.
-            _drain(api, name, props, place_will_come=True)
-    _remove(api, name, server, urn)
-    if not has_room:
-        wait_for_places(api, owners, urn, props.node_timeout, waited)
-
-
-def _put_back(api: KubernetesApi, name: str) -> None:
-    _keep(api, name, None)
-    put_back(api, name)
-
-
-def _keep(api: KubernetesApi, name: str, value: str | None) -> None:
-    """Have the autoscaler leave a node alone that Oxide has taken out: empty, it would go before others have its pods."""
-    if (node := api.node(name)) and node.is_marked:
-        api.patch_node(name, {"metadata": {"annotations": {_KEPT: value}}})
-
-
-def _drain(
-    api: KubernetesApi, name: str, props: AutoscaledPoolProps, *, place_will_come: bool
-) -> None:
-    timeout, urn = props.drain_timeout, props.urn
-    try:
-        drain_if_possible(api, name, timeout=timeout, urn=urn, place_will_come=place_will_come)
-    except OxideError as error:
-        raise OxideError(f"{name}: {error}") from None
-
-
-def _remove(api: KubernetesApi, name: str, server: BoundServer, urn: str | None) -> None:
-    remove_server(server)
-    api.delete_node(name)
-    log_progress(urn, f"{name} has left")
-
-
-def _node(api: KubernetesApi, server: BoundServer) -> str:
-    """Name of the node on a server. People can rename the server, and no label of it names its node."""
-    id_ = f"hcloud://{server.id}"
-    name = str(server.name)
-    if (node := api.node(name)) and node.provider_id in ("", id_):
-        return name
-    return next((one.name for one in api.list_nodes() if one.provider_id == id_), name)

@@ -25,8 +25,7 @@ def dismiss(api: KubernetesApi, before: Sequence[str], group: str, urn: str | No
     """
     Have no more nodes made for a group, and wait until the autoscaler that made them has ended.
 
-    Args:
-        before: How it is started. It goes on for other groups, and without any it stops.
+    `before` is its command. It continues for other groups, and without any it stops.
     """
     if not _serves(before, group):
         return
@@ -44,12 +43,7 @@ def dismiss(api: KubernetesApi, before: Sequence[str], group: str, urn: str | No
 
 
 def serve(api: KubernetesApi, group: str, option: str, urn: str | None) -> None:
-    """
-    Have nodes made for a group, also where a removal has ended that.
-
-    Args:
-        option: What the autoscaler is told of it.
-    """
+    """Have nodes created for a group, which `option` describes, also if a removal has ended that."""
 
     def reason() -> None:
         found = api.call("GET", _DEPLOYMENT)

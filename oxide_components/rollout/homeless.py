@@ -7,7 +7,8 @@ from oxide_components.addons.expected_node import ExpectedNode
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.places import Place, left_behind, listed
+from oxide_components.kubernetes.drain import listed, pod_name
+from oxide_components.kubernetes.places import Place, left_behind
 from oxide_components.nodes.waiting import wait_for
 
 _LOOKS: Final = 5
@@ -15,12 +16,7 @@ _LOOKS: Final = 5
 
 
 class HomelessError(OxideError):
-    """
-    No node takes some pods.
-
-    Args:
-        owners: Uids of what owns them.
-    """
+    """No node takes some pods; `owners` are the uids of what owns them."""
 
     def __init__(self, reason: str, owners: Collection[str]) -> None:
         super().__init__(reason)
@@ -30,13 +26,7 @@ class HomelessError(OxideError):
 def homeless_reason(
     api: KubernetesApi, leaving: Collection[str], pool: str, expected: ExpectedNode | None
 ) -> str | None:
-    """
-    Why some nodes of a pool cannot be replaced; None where their pods will find a place, or nobody knows.
-
-    Args:
-        leaving: Names of the nodes.
-        expected: What new ones will be like. A preview may not know it yet.
-    """
+    """Why the nodes with these names cannot be replaced by `expected` ones; None if their pods will find a place, or a preview cannot tell."""
     if expected is None or not is_known(expected):
         return None
     new = Place(labels=expected.labels, taints=expected.taints)
@@ -50,22 +40,9 @@ def homeless_reason(
 
 
 def wait_for_places(
-    api: KubernetesApi,
-    owners: Collection[str],
-    urn: str | None,
-    timeout: float,
-    waited: int = 0,
+    api: KubernetesApi, owners: Collection[str], urn: str | None, timeout: float, waited: int = 0
 ) -> None:
-    """
-    Wait until the pods of these owners run.
-
-    Args:
-        waited: How many did not before.
-
-    Raises:
-        HomelessError: Some still do not.
-    """
-
+    """Wait until no more pods of these owners wait than have `waited` before; else a HomelessError."""
     looks = 0
 
     def reason() -> str | None:
@@ -93,11 +70,8 @@ def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
     To have a node is not enough: for a minute, that may be one whose server is gone. An autoscaler that starts takes away the taint with
     which the last one has kept pods off it.
     """
-    return {
-        f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
-        for pod in api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
-        if not owners_of([pod]).isdisjoint(owners)
-    }
+    pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
+    return {pod_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}
 
 
 def owners_of(pods: Iterable[Mapping[str, Any]]) -> set[str]:

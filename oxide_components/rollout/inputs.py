@@ -7,13 +7,13 @@ from typing import Annotated
 from oxide_components.engine.properties import SECRET, later, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
+from oxide_components.nodes.cluster_node import DrainInputs
 from oxide_components.nodes.node_info import NodeInfo
-from oxide_components.nodes.removal import LeavingAccess
 from oxide_components.settings.etcd_snapshots import Bucket
 
 
 @record
-class Rollout(LeavingAccess):
+class Rollout(DrainInputs):
     """Facts of a cluster that every change of a node needs, beside its credentials and how nodes leave service."""
 
     max_unavailable: int = 1

@@ -22,7 +22,7 @@ from oxide_components.talos.talosctl import Talosctl
 
 from . import server_type
 from .announcement import Effect, announce
-from .cluster_node import ClusterNode
+from .changing_node import ChangingNode
 from .inputs import OneNode, Rollout, failure, one_node
 from .server_type import TypeChange
 from .talos_upgrade import System, TalosUpgrade
@@ -236,7 +236,7 @@ class _Turn:
         """Give the node its Talos and its server type, and wait until it is healthy."""
         wanted, had = self.wanted, self.had
         is_unfinished = not self.is_new and bool(had.pending)
-        node = ClusterNode(talosctl, wanted, is_new=self.is_new, is_unfinished=is_unfinished)
+        node = ChangingNode(talosctl, wanted, is_new=self.is_new, is_unfinished=is_unfinished)
         is_held = bool(wanted.held) and not self.is_new
         self.talos = talos = TalosUpgrade(
             node,
@@ -258,7 +258,7 @@ class _Turn:
                 new_type.restart()
         node.finish()
 
-    def _start(self, node: ClusterNode) -> TypeChange | None:
+    def _start(self, node: ChangingNode) -> TypeChange | None:
         """Have the server run, with nothing in the way of its etcd. Returns the change of its type, where that needs a restart."""
         wanted, new_type = self.wanted, None
         if wanted.is_control_plane and node.is_new:

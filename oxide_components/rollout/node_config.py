@@ -14,10 +14,9 @@ from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import Secret, is_known, later, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.hetzner.api import power
 from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.cordon import back_on_failure
 from oxide_components.nodes import departures
+from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.settings.machine_config_patches import ineffective
 from oxide_components.talos.config_diff import (
@@ -33,7 +32,7 @@ from oxide_components.talos.volume_changes import fixed_changes, waits_for_boot
 
 from . import taints
 from .announcement import Effect, announce
-from .cluster_node import ClusterNode
+from .changing_node import ChangingNode
 from .inputs import OneNode, Rollout, failure, one_node
 
 SETTLE = 2.0
@@ -216,11 +215,11 @@ def _configure(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeConf
     wanted = unpack(props.machine_configuration)
     try:
         with props.locked() as talosctl:
-            node = ClusterNode(talosctl, props, is_unfinished=bool(olds and olds.pending))
+            node = ChangingNode(talosctl, props, is_unfinished=bool(olds and olds.pending))
             if olds is None:
                 if _runs_with(node, wanted):
                     return replace(props, pending=False)
-                if not node.answers_within(0) and power(props.cluster_name, node.name, on=True):
+                if not node.answers_within(0) and node.project.power(node.name, on=True):
                     # The removal of its pool had begun, and was given up.
                     node.wait_up()
             _apply(node, wanted, unpack(recorded), has_old_taints=has_old_taints)
@@ -229,7 +228,7 @@ def _configure(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeConf
     return replace(props, pending=False)
 
 
-def _apply(node: ClusterNode, config: str, recorded: str, *, has_old_taints: bool) -> None:
+def _apply(node: ChangingNode, config: str, recorded: str, *, has_old_taints: bool) -> None:
     """Have an existing node run with a config. `recorded` is the one that it had, empty where that is unknown."""
     live = _live(node)
     wanted = with_versions_of(live, config)
@@ -251,7 +250,7 @@ def _apply(node: ClusterNode, config: str, recorded: str, *, has_old_taints: boo
     node.finish()
 
 
-def _hand_over(node: ClusterNode, config: str, keys: Sequence[str]) -> None:
+def _hand_over(node: ChangingNode, config: str, keys: Sequence[str]) -> None:
     """Apply a config in service, or with a drain and a reboot where its changed keys or Talos ask for that."""
     last_report = found.reported_at if (found := node.node()) else None
     needs_reboot = bool(_keys_for_reboot(keys, node.props))
@@ -271,7 +270,7 @@ def _hand_over(node: ClusterNode, config: str, keys: Sequence[str]) -> None:
         node.gate.kubelet_reports(node.name, node.props.node_timeout, last_report)
 
 
-def _runs_with(node: ClusterNode, config: str) -> bool:
+def _runs_with(node: ChangingNode, config: str) -> bool:
     """Whether a new node has booted with its config, and no run was cut off at it since."""
     found = node.node()
     with suppress(TalosError):
@@ -279,7 +278,7 @@ def _runs_with(node: ClusterNode, config: str) -> bool:
     return False
 
 
-def _live(node: ClusterNode) -> str:
+def _live(node: ChangingNode) -> str:
     with suppress(TalosError):
         return node.machine.config()
     # It may be restarting, which is worth a wait.

@@ -17,10 +17,10 @@ from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import server_type_architecture
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import explained
-from oxide_components.kubernetes.cordon import back_on_failure
+from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.settings.hetzner_client import ERRORS, is_refusal
 
-from .cluster_node import STEP_TIMEOUT, ClusterNode
+from .changing_node import STEP_TIMEOUT, ChangingNode
 from .inputs import OneNode
 
 SHUTDOWN_TIMEOUT = 180.0
@@ -116,7 +116,7 @@ def _obstacles(client: Client, server: BoundServer, wanted: str, node: OneNode) 
 class TypeChange:
     """The change of one server's type. The disk keeps its size, so that the change can be reverted."""
 
-    node: ClusterNode
+    node: ChangingNode
     server: BoundServer
     wanted: str
 
@@ -180,7 +180,7 @@ class TypeChange:
         raise ActionTimeoutException(action)
 
 
-def prepare(node: ClusterNode, wanted: str) -> TypeChange | None:
+def prepare(node: ChangingNode, wanted: str) -> TypeChange | None:
     """The change that a running server needs, if any. One that is off gets its type and starts at once, with the old one if Hetzner refuses."""
     with explained(node.name):
         client = hetzner_api.client()

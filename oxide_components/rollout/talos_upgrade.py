@@ -13,7 +13,7 @@ from oxide_components.engine.progress import wait_until
 from oxide_components.errors import OxideError, set_command
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.versions import etcd_of
-from oxide_components.kubernetes.cordon import back_on_failure
+from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.settings.upgrade_steps import talos_with_etcd, talosctl_problem
 from oxide_components.talos import etcd
@@ -22,7 +22,7 @@ from oxide_components.talos.node_api import is_lost
 from oxide_components.talos.talosctl import TalosError
 
 from . import etcd_snapshot
-from .cluster_node import STEP_TIMEOUT, ClusterNode
+from .changing_node import STEP_TIMEOUT, ChangingNode
 from .gates import GATE_TIMEOUT
 
 _BUSY: Final = "another installation/upgrade is already in progress"
@@ -45,7 +45,7 @@ class TalosUpgrade:
     the other. No API tells what the slots hold, so where that is in doubt, the running system is installed again.
     """
 
-    node: ClusterNode
+    node: ChangingNode
     wanted: System
     needs_schematic: bool
     """Whether a different schematic alone is a reason. Otherwise the node keeps that of its image until its next upgrade."""

@@ -1,18 +1,18 @@
 """A cluster that nodes leave: the roster's view of it, and its inputs."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
 import pytest
+from requests import ConnectTimeout
 
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, written
-from oxide_components.errors import OxideError
 from oxide_components.facts import naming
-from oxide_components.hetzner import cluster_servers
-from oxide_components.nodes import foresight, leaving, removal, roster
+from oxide_components.hetzner import api as hetzner_api
+from oxide_components.nodes import foresight, reaching, removal, roster
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
@@ -34,31 +34,39 @@ class LeavingCluster(FakeCluster):
     strangers: Mapping[int, str] = MappingProxyType({})
     """Names of servers of others by their ids."""
 
-    def hetzner(self, *_patience: float) -> Any:
-        """Hetzner's client, for what is no server of the cluster."""
-        strangers = [SimpleNamespace(id=id_, name=name) for id_, name in self.strangers.items()]
-        lists = {"servers": strangers, "primary_ips": [], "placement_groups": [], **self.others}
-        return SimpleNamespace(
-            **{
-                name: SimpleNamespace(get_all=lambda found=found, **_: found)
-                for name, found in lists.items()
-            }
-        )
+    def hetzner(self, **_patience: Any) -> Any:
+        """Hetzner's client."""
+        kinds = ("networks", "primary_ips", "placement_groups", "load_balancers")
+        lists = {
+            kind: SimpleNamespace(get_all=lambda kind=kind, **_: self.others.get(kind, []))
+            for kind in kinds
+        }
+        return SimpleNamespace(servers=SimpleNamespace(get_all=self._servers), **lists)
 
-    def servers(self, _client: Any, name: str, _nodes: Collection[str]) -> list[Any]:
-        """The servers, as Hetzner lists them."""
-        assert name == "demo"
+    def _servers(self, **_selector: Any) -> list[Any]:
         if self.hetzner_is_silent:
-            raise OxideError("servers of demo: Hetzner: timed out")
-        return [
-            SimpleNamespace(
-                id=number,
-                name=self.renamed.get(name, name),
-                labels=_labels(name),
-                protection={"delete": name in self.protected},
-            )
-            for number, name in enumerate(self.addresses, start=1)
+            raise ConnectTimeout("timed out")
+        own = [self._server(id_, name) for id_, name in enumerate(self.addresses, start=1)]
+        others = self.strangers.items()
+        return own + [
+            SimpleNamespace(id=id_, name=name, labels={}, private_net=[]) for id_, name in others
         ]
+
+    def _server(self, id_: int, name: str) -> Any:
+        def switch(*, on: bool) -> Any:
+            self.power("demo", name, on=on)
+            return SimpleNamespace(wait_until_finished=lambda: None)
+
+        return SimpleNamespace(
+            id=id_,
+            name=self.renamed.get(name, name),
+            labels=_labels(name),
+            protection={"delete": name in self.protected},
+            status="running" if name in self.alive.values() else "off",
+            STATUS_OFF="off",
+            power_on=lambda: switch(on=True),
+            power_off=lambda: switch(on=False),
+        )
 
 
 def _labels(node: str) -> dict[str, str]:
@@ -78,13 +86,7 @@ def leaving_cluster(
     monkeypatch.setattr(removal, "ETCD_TIMEOUT", 0.0)
     monkeypatch.setattr("time.sleep", lambda _seconds: None)
     monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: cluster)
-    for module in (leaving, removal):
-        monkeypatch.setattr(module, "power", cluster.power)
-        monkeypatch.setattr(module, "server_id", cluster.server_id)
-    for module in (leaving, roster):
-        monkeypatch.setattr(module, "client", cluster.hetzner)
-    for module in (leaving, cluster_servers):
-        monkeypatch.setattr(module, "servers_of", cluster.servers)
+    monkeypatch.setattr(hetzner_api, "_client", cluster.hetzner)
 
     def unfinished(reason: str, recorded: Properties) -> UnfinishedError:
         cluster.recorded.append(written(recorded))
@@ -92,8 +94,8 @@ def leaving_cluster(
 
     monkeypatch.setattr(roster, "UnfinishedError", unfinished)
     monkeypatch.setattr(foresight, "Talosctl", lambda _talosconfig: cluster)
-    for module in (leaving, foresight):
-        monkeypatch.setattr(module, "people_kubeconfig", lambda *_: "kubeconfig")
+    monkeypatch.setattr(reaching, "people_kubeconfig", lambda *_: "kubeconfig")
+    for module in (reaching, foresight):
         monkeypatch.setattr(module, "KubernetesApi", lambda *_: cluster)
     return cluster
 

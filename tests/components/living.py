@@ -11,7 +11,7 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, typed, written
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.rollout import (
-    cluster_node,
+    changing_node,
     etcd_snapshot,
     node,
     node_config,
@@ -46,7 +46,7 @@ class Living:
         monkeypatch.setattr("time.monotonic", lambda: self.cluster.clock.now)
         for module in (cluster_access, node_config):
             monkeypatch.setattr(module, "Talosctl", self._talosctl)
-        for module in (cluster_node, node_config, node):
+        for module in (changing_node, node_config, node):
             monkeypatch.setattr(module, "KubernetesApi", self._kubernetes_api)
         monkeypatch.setattr(progress, "_log", self._log)
         # A run is a process of its own.

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from requests import ConnectTimeout
 
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import written
@@ -26,6 +27,7 @@ GROUP = node_group("demo", "worker")
 def server(name: str, address: str, config: str = "", network: int = 7) -> Any:
     """A server at Hetzner; with a config it is one that the autoscaler has made."""
     made = {NODE_GROUP_LABEL: "demo-worker", "pool": "worker", "config": config} if config else {}
+    made["cluster"] = "demo"
     link = SimpleNamespace(network=SimpleNamespace(id=network), ip=address)
     id_ = int(name.rsplit("-", 1)[1])
     return SimpleNamespace(id=id_, name=name, labels=made, private_net=[link], protection={})
@@ -60,13 +62,13 @@ class Pool:
         self._others, fakes.items = self.cluster.items, self._items
         monkeypatch.setattr(cluster_access, "Talosctl", lambda _: self.cluster)
         monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.cluster)
-        monkeypatch.setattr(autoscaled_pool, "client", lambda _patience: None)
-        monkeypatch.setattr(autoscaled_pool, "servers_of", self._listed)
+        hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._listed))
+        monkeypatch.setattr(autoscaled_pool, "client", lambda _patience: hetzner)
         monkeypatch.setattr(autoscaled_pool, "remove_server", self._remove)
 
-    def _listed(self, _client: Any, _cluster: str) -> list[Any]:
+    def _listed(self, **_selector: Any) -> list[Any]:
         if self.is_silent:
-            raise OxideError("Hetzner: timed out")
+            raise ConnectTimeout("timed out")
         # Somebody has renamed it.
         control_plane = server("office-1", "10.0.0.11")
         control_plane.labels = naming.labels("demo", pool="cp", index=1)

@@ -14,10 +14,11 @@ from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.engine import progress
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import sightings
-from oxide_components.hetzner.sightings import Sighting
+from oxide_components.hetzner import api as hetzner_api
+from oxide_components.hetzner.project import Project
 from oxide_components.nodes import bootstrap, bootstrap_refusals, waiting
 from oxide_components.nodes.bootstrap import BootstrapLifeCycle
+from oxide_components.nodes.bootstrap_refusals import BootstrapProps
 from tests.by_text import ByText
 
 from .fake_cluster import service_text
@@ -89,14 +90,19 @@ class FakeHetzner:
     def servers(self) -> "FakeHetzner":
         return self
 
-    def get_all(self) -> list[Any]:
+    def get_all(self, **_selector: Any) -> list[Any]:
         return self.all
+
+
+def _server(id_: str, address: str) -> Any:
+    ipv4 = SimpleNamespace(ip=address) if address else None
+    return SimpleNamespace(id=int(id_), public_net=SimpleNamespace(ipv4=ipv4))
 
 
 def _sees(monkeypatch: pytest.MonkeyPatch, ids: dict[int, str] | None) -> None:
     """Let Hetzner show control planes on servers with these ids; None lets it be silent."""
-    seen = ids and {f"demo-cp-{i}": Sighting(id_, f"192.0.2.{i}") for i, id_ in ids.items()}
-    monkeypatch.setattr(sightings, "servers", lambda *_: seen)
+    seen = ids and {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ids.items()}
+    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: seen)
 
 
 ALL = {1: "1001", 2: "1002", 3: "1003"}
@@ -110,7 +116,7 @@ def talos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTalos:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 0.0)
     monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 0.0)
-    monkeypatch.setattr(bootstrap, "client", FakeHetzner)
+    monkeypatch.setattr(hetzner_api, "client", FakeHetzner)
     monkeypatch.chdir(tmp_path)
     Path("etcd.db").write_bytes(b"checksum")
     return FakeTalos(tmp_path)
@@ -371,13 +377,13 @@ def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(
     monkeypatch.setattr("oxide_components.engine.progress.time.sleep", lambda _seconds: None)
     started: list[str] = []
 
-    def power(cluster_name: str, name: str, *, on: bool) -> bool:
-        assert (cluster_name, on) == ("demo", True)
+    def power(project: Project, name: str, *, on: bool) -> bool:
+        assert (project.cluster, on) == ("demo", True)
         started.append(name)
         talos.answer(_answers(EMPTY))
         return True
 
-    monkeypatch.setattr(bootstrap, "power", power)
+    monkeypatch.setattr(Project, "power", power)
     ByText(BootstrapLifeCycle()).create(_props())
 
     assert started == ["demo-cp-2"]
@@ -500,7 +506,7 @@ def test_new_servers_everywhere_are_refused_without_a_snapshot(
 ) -> None:
     talos.answer({})
     _sees(monkeypatch, {})
-    monkeypatch.setattr(sightings, "has_leftovers", lambda _cluster, _addresses: True)
+    monkeypatch.setattr(BootstrapProps, "has_leftovers", lambda _: True)
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
     assert "Name a snapshot of etcd in backup.restoreFrom" in refusal
@@ -563,7 +569,7 @@ def test_where_no_server_is_on_record_none_is_lost(
 ) -> None:
     talos.answer(_living([1, 2, 3]))
     _sees(monkeypatch, ALL)
-    monkeypatch.setattr(sightings, "has_leftovers", lambda *_: True)
+    monkeypatch.setattr(BootstrapProps, "has_leftovers", lambda *_: True)
     assert _refusals(_on_servers("", "", ""), _on_servers("1001", "1002", "1003")) == []
 
 
@@ -571,7 +577,7 @@ def test_a_newer_server_without_a_public_address_is_of_the_same_project(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     talos.answer({"10.0.0.12 version": "v1.13.9"})
-    monkeypatch.setattr(sightings, "servers", lambda *_: {"demo-cp-1": Sighting("9", "")})
+    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: {"demo-cp-1": _server("9", "")})
     assert ByText(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
 
 
@@ -605,9 +611,9 @@ def test_no_address_is_made_for_a_control_plane_that_has_got_a_different_one(
 ) -> None:
     said: list[str] = []
     monkeypatch.setattr(bootstrap_refusals, "log_warning", lambda _urn, text: said.append(text))
-    seen = {f"demo-cp-{i}": Sighting(id_, f"192.0.2.{i}") for i, id_ in ALL.items()}
-    seen["demo-cp-2"] = Sighting("1002", shown)
-    monkeypatch.setattr(sightings, "servers", lambda *_: seen)
+    seen = {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ALL.items()}
+    seen["demo-cp-2"] = _server("1002", shown)
+    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: seen)
     olds = news = _on_servers(*ALL.values())
     first, second, third = news["control_planes"]
     news = {**news, "control_planes": [first, {**second, "public_address": wanted}, third]}
@@ -630,8 +636,8 @@ def test_a_cluster_that_answers_while_hetzner_does_not_know_it_has_another_token
     shown: dict[int, str],
 ) -> None:
     talos.answer({"10.0.0.12 version": "v1.13.9"})
-    others = {f"demo-cp-{i}": Sighting(id_, f"198.51.100.{i}") for i, id_ in shown.items()}
-    monkeypatch.setattr(sightings, "servers", lambda *_: others)
+    others = {f"demo-cp-{i}": _server(id_, f"198.51.100.{i}") for i, id_ in shown.items()}
+    monkeypatch.setattr(BootstrapProps, "seen", lambda *_: others)
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
     assert "demo-cp-2 answers: the token belongs to another project" in refusal
@@ -648,7 +654,13 @@ def test_a_project_without_anything_of_the_cluster_is_suspected_to_be_another(
     talos.answer({})
     _sees(monkeypatch, {})
     asked: list[object] = []
-    monkeypatch.setattr(sightings, "has_leftovers", lambda *args: asked.append(args))
+    monkeypatch.setattr(
+        BootstrapProps,
+        "has_leftovers",
+        lambda one: asked.append(
+            (one.cluster_name, {node.public_address for node in one.control_planes})
+        ),
+    )
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
     assert asked == [("demo", {"192.0.2.1", "192.0.2.2", "192.0.2.3"})]

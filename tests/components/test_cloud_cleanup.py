@@ -100,9 +100,8 @@ class Cloud:
         found.delete, found.detach_from_network = delete, detach
         return found
 
-    def _servers(self, *, label_selector: str = "") -> list[Any]:
-        assert label_selector in ("", "cluster=demo")
-        return [one for one in self.alive if not label_selector or "cluster" in one.labels]
+    def _servers(self, *, label_selector: None) -> list[Any]:
+        return self.alive
 
     def _listed(self, objects: list[Any]) -> Any:
         def get_all(*, label_selector: str) -> list[Any]:

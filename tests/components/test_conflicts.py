@@ -123,9 +123,10 @@ def test_an_existing_network_is_known_by_its_id(hetzner: dict[str, list[Any]]) -
 
 
 def test_a_silent_hetzner_refuses_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    def silent() -> Any:
+    def silent(**_selector: Any) -> Any:
         raise ConnectTimeout("timed out")
 
+    client = SimpleNamespace(servers=SimpleNamespace(get_all=silent))
     monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
-    monkeypatch.setattr(conflicts, "look", silent)
+    monkeypatch.setattr(conflicts, "look", lambda: client)
     assert _refusals(NODES, GROWN) == []

@@ -6,7 +6,7 @@ import pytest
 
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import removal
+from oxide_components.hetzner.project import Project
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
 from tests.by_text import ByText
 
@@ -96,14 +96,14 @@ def test_a_load_balancer_of_another_cluster_is_left_alone(
     balancer.server_ids = [12, 13]
     balancer.labels = {"cluster": "other"}
 
-    assert not hetzner_api.serve("demo", "demo-api", 11 if on else 12, on=on)
+    assert not Project("demo").set_target("demo-api", 11 if on else 12, on=on)
     assert living.cluster.done == []
 
 
 def test_the_only_target_stays(balancer: FakeBalancer) -> None:
     balancer.server_ids = [11]
 
-    assert not hetzner_api.serve("demo", "demo-api", 11, on=False)
+    assert not Project("demo").set_target("demo-api", 11, on=False)
     assert balancer.server_ids == [11]
 
 
@@ -116,19 +116,18 @@ def test_a_target_that_another_run_has_added_is_no_error(
             return []
 
     monkeypatch.setattr(hetzner_api, "client", lambda: Racing(living.cluster.done, 11))
-    assert not hetzner_api.serve("demo", "demo-api", 11, on=True)
+    assert not Project("demo").set_target("demo-api", 11, on=True)
 
 
 def test_a_control_plane_that_is_removed_leaves_before_its_member_of_etcd(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Any
 ) -> None:
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=1)
-    balancer = FakeBalancer(cluster.done, 11, 12, 13)
-    monkeypatch.setattr(hetzner_api, "client", lambda: balancer)
-    monkeypatch.setattr(removal, "server_id", lambda _cluster, name: 10 + int(name[-1]))
+    balancer = FakeBalancer(cluster.done, 1, 2, 3)
+    cluster.others = {"load_balancers": [balancer]}
 
     update_roster({**roster_props(3, 1), **BEHIND}, {**roster_props(1, 1), **BEHIND})
 
     for index in (3, 2):
-        assert cluster.done.index(f"leave 1{index}") < cluster.done.index(f"leave demo-cp-{index}")
-    assert balancer.server_ids == [11]
+        assert cluster.done.index(f"leave {index}") < cluster.done.index(f"leave demo-cp-{index}")
+    assert balancer.server_ids == [1]

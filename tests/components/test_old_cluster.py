@@ -55,7 +55,7 @@ def _hetzner(monkeypatch: pytest.MonkeyPatch, servers: list[Any] | None) -> None
     def client(_patience: float) -> Any:
         if servers is None:
             raise OxideError("no token")
-        return SimpleNamespace(servers=SimpleNamespace(get_all=lambda: servers))
+        return SimpleNamespace(servers=SimpleNamespace(get_all=lambda **_: servers))
 
     monkeypatch.setattr(old_cluster, "client", client)
 

@@ -14,6 +14,7 @@ from oxide_components import Cluster, WorkerPool
 from oxide_components.cluster import identity
 from oxide_components.cluster.identity import ClusterIdentityLifeCycle
 from oxide_components.hetzner import api, image_builder, ownership
+from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.talos_image import TalosImageLifeCycle
 from tests.by_text import ByText
 from tests.lab.hetzner_support import client, finish, new_server
@@ -295,10 +296,10 @@ def test_no_server_of_another_cluster_is_found_or_loses_its_power(cloud: Client)
     new_server(cloud, "demo-worker-2", labels=CLUSTER)
     new_server(cloud, "demo-worker-3", labels={**CLUSTER, "cluster-uid": "own"})
 
-    assert not api.power("demo", "demo-worker-1", on=False)
-    assert api.server_id("demo", "demo-worker-1") is None
-    assert api.server_id("demo", "demo-worker-2")
-    assert api.power("demo", "demo-worker-3", on=False)
+    assert not Project("demo").power("demo-worker-1", on=False)
+    assert "demo-worker-1" not in Project("demo").by_node()
+    assert "demo-worker-2" in Project("demo").by_node()
+    assert Project("demo").power("demo-worker-3", on=False)
     assert cloud.servers.get_by_id(theirs.id).status == "running"
 
 
@@ -307,7 +308,7 @@ def _labels(recorder: recording.Recorder) -> dict[str, dict[str, str]]:
     return {
         f"{one.type} {one.name}": one.inputs["labels"]
         for one in recorder.registrations
-        if one.type in ownership.LISTS
+        if one.type in api.KINDS
     }
 
 
@@ -317,7 +318,7 @@ def test_every_object_of_a_cluster_carries_its_uid(monkeypatch: pytest.MonkeyPat
 
     found = _labels(recording.record(lambda: Cluster("demo", args) and None))
 
-    assert {name.split()[0] for name in found} == set(ownership.LISTS)
+    assert {name.split()[0] for name in found} == set(api.KINDS)
     assert {labels["cluster-uid"] for labels in found.values()} == {"own"}
     assert {labels["cluster"] for labels in found.values()} == {"demo"}
 

@@ -10,8 +10,8 @@ from pulumi.output import Unknown
 
 from oxide_components.engine import progress
 from oxide_components.errors import OxideError, UntouchedError
-from oxide_components.kubernetes import cordon
-from oxide_components.nodes import removal, roster
+from oxide_components.hetzner.project import Project
+from oxide_components.nodes import cluster_node, removal, roster
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText
@@ -23,7 +23,7 @@ from .leaving_cluster import LeavingCluster, leaving_cluster, roster_props, upda
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     said: list[str] = []
-    for module in (removal, cordon):
+    for module in (removal, cluster_node):
         monkeypatch.setattr(module, "log_warning", lambda _urn, text: said.append(text))
     return said
 
@@ -160,7 +160,7 @@ def test_a_dead_node_that_has_left_stays_off(
 ) -> None:
     """Another resource may fail before its server is deleted, and the node would register again."""
     powered: list[tuple[str, bool]] = []
-    monkeypatch.setattr(removal, "power", lambda _, name, *, on: powered.append((name, on)))
+    monkeypatch.setattr(Project, "power", lambda _, name, *, on: powered.append((name, on)))
     cluster.kill("demo-worker-3")
 
     update_roster(roster_props(3, 3), roster_props(3, 2))
@@ -451,7 +451,7 @@ def test_what_goes_with_a_node_is_asked_before_it_leaves(cluster: LeavingCluster
 
 
 def test_what_servers_of_others_use_does_not_go(cluster: LeavingCluster) -> None:
-    cluster.strangers = {4: "demo-worker-1", 99: "bastion"}
+    cluster.strangers = {99: "bastion"}
     labels = {"pool": "worker"}
     cluster.others = {
         "primary_ips": [_address(3, assignee_id=99)],

@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
+from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.places import LeftBehindError
-from oxide_components.nodes import foresight, leaving, roster
+from oxide_components.nodes import foresight, roster
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText
@@ -188,7 +189,7 @@ def test_nodes_that_have_left_come_back_where_the_old_number_is_set_back(
     cluster: FakeCluster, announced: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     warned: list[str] = []
-    monkeypatch.setattr(leaving, "log_warning", lambda _urn, text: warned.append(text))
+    monkeypatch.setattr(roster, "log_warning", lambda _urn, text: warned.append(text))
     before = roster_props(3, 3)
     recorded = _failed(before, roster_props(3, 0), cluster)
     ByText(RosterLifeCycle()).diff("demo", recorded, before)
@@ -215,14 +216,14 @@ def test_a_control_plane_that_is_taken_back_serves_behind_the_load_balancer_agai
 ) -> None:
     served: list[tuple[str, int, bool]] = []
     monkeypatch.setattr(
-        leaving, "serve", lambda _, name, server, *, on: served.append((name, server, on))
+        Project, "set_target", lambda _, name, server, *, on: served.append((name, server, on))
     )
     before = {**roster_props(3, 3), "load_balancer": "demo-api"}
     stuck = next(node for node in before["nodes"] if node["name"] == "demo-cp-3")
     recorded = {**before, "nodes": roster_props(2, 3)["nodes"], "leaving": [stuck]}
     update_roster(recorded, before)
 
-    assert served == [("demo-api", 11, True)]
+    assert served == [("demo-api", 3, True)]
 
 
 def test_a_disk_is_wiped_although_the_first_call_is_lost(cluster: FakeCluster) -> None:

@@ -14,10 +14,12 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.engine.properties import typed
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
-from oxide_components.hetzner import api, attachment, ownership, sightings
-from oxide_components.hetzner.cluster_servers import nodes_there, servers_of
+from oxide_components.hetzner import api, attachment, ownership
+from oxide_components.hetzner.project import Project, public_address
 from oxide_components.hetzner.server import _tell_group
+from oxide_components.nodes import bootstrap_refusals
 from oxide_components.nodes.bootstrap import BootstrapLifeCycle
+from oxide_components.nodes.bootstrap_refusals import BootstrapNode, BootstrapProps
 from oxide_components.rollout import server_type
 from oxide_components.rollout.inputs import OneNode
 from tests.by_text import ByText
@@ -145,17 +147,23 @@ def test_a_new_control_plane_outside_of_its_network_is_attached_before_the_load_
     assert not life_cycle.diff("demo", recorded, news).changes
 
 
+def _recorded(public: str) -> BootstrapProps:
+    node = BootstrapNode(name="demo-cp-1", private_address="10.0.0.11", public_address=public)
+    return BootstrapProps(cluster_name="demo", control_planes=[node])
+
+
 def test_only_what_carries_the_label_is_seen_and_addresses_outlive_servers(cloud: Client) -> None:
     server = new_server(cloud, "demo-cp-1", labels=LABELS)
     new_server(cloud, "other-cp-1", labels={"cluster": "other"})
     address = server.public_net.ipv4.ip
 
-    assert sightings.servers("demo", {}) == {
-        "demo-cp-1": sightings.Sighting(str(server.id), address)
+    seen = _recorded(address).seen()
+    assert {name: (one.id, public_address(one)) for name, one in seen.items()} == {
+        "demo-cp-1": (server.id, address)
     }
-    assert sightings.has_leftovers("demo", {address})
-    assert not sightings.has_leftovers("demo", {"192.0.2.1"})
-    assert not sightings.has_leftovers("demo", set())
+    assert _recorded(address).has_leftovers()
+    assert not _recorded("192.0.2.1").has_leftovers()
+    assert not _recorded("10.0.0.11").has_leftovers()
 
 
 def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud: Client) -> None:
@@ -173,9 +181,8 @@ def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud
         labels=naming.labels("demo", role=naming.ROLE_CONTROL_PLANE),
     ).load_balancer
 
-    seen = sightings.servers("demo", {"demo-cp-3": str(bare.id)})
-    assert seen
-    assert {node: one.id for node, one in seen.items()} == {
+    seen = Project("demo").by_node({"demo-cp-3": str(bare.id)})
+    assert {node: str(one.id) for node, one in seen.items()} == {
         "demo-cp-1": str(first.id),
         "demo-cp-2": str(second.id),
         "demo-cp-3": str(bare.id),
@@ -186,22 +193,24 @@ def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud
     copy = new_server(cloud, "copy", labels=labels[0])
     of_node = ownership.by_node([first, copy], ["demo"], {"demo-cp-1": str(first.id)})
     assert of_node == {"demo-cp-1": first}
-    assert api.server_id("demo", "demo-cp-1") == first.id
-    assert api.power("demo", "demo-cp-1", on=False)
+    assert Project("demo").by_node()["demo-cp-1"].id == first.id
+    assert Project("demo").power("demo-cp-1", on=False)
     assert cloud.servers.get_by_id(second.id).status == "running"
 
     network = new_network(cloud, "10.0.0.0/24")
     finish(second.attach_to_network(network))
     finish(balancer.attach_to_network(network))
-    assert api.serve("demo", "demo-api", second.id, on=True)
+    assert Project("demo").set_target("demo-api", second.id, on=True)
 
 
 def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api, "_account", {"token": TOKEN, "endpoint": "http://127.0.0.1:9/v1"})
-    monkeypatch.setattr(sightings, "PATIENCE", 0)
+    monkeypatch.setattr(bootstrap_refusals, "ANSWER_TIMEOUT", 0)
 
-    assert sightings.servers("demo", {}) is None
-    assert sightings.has_leftovers("demo", {"192.0.2.1"})
+    assert _recorded("192.0.2.1").seen() is None
+    assert _recorded("192.0.2.1").has_leftovers()
+    with pytest.raises(api.HetznerError, match="servers of demo: Hetzner: "):
+        Project("demo", api.client(0)).servers()
 
 
 @pytest.mark.parametrize(
@@ -263,14 +272,15 @@ def test_a_server_that_has_lost_a_label_is_known_by_the_clusters_uid(
 
     bare = new_server(cloud, "demo-worker-3", labels={"team": "web"})
 
-    assert [one.id for one in servers_of(cloud, "demo")] == [server.id]
+    project = Project("demo")
+    assert [one.id for one in project.servers()] == [server.id]
     # Somebody has protected it, and taken its labels away: it is known as the node's by its name alone.
     names = ["demo-worker-2", "demo-worker-3"]
-    assert [one.id for one in servers_of(cloud, "demo", names)] == [server.id, bare.id]
-    assert nodes_there(cloud, "demo", names) == {"demo-worker-3"}
-    assert api.server_id("demo", "demo-worker-1") == server.id
+    assert [one.id for one in project.servers(names)] == [server.id, bare.id]
+    assert project.with_server(names) == {"demo-worker-3"}
+    assert project.by_node()["demo-worker-1"].id == server.id
     # Nobody knows whose it is by now: it keeps its power.
-    assert api.server_id("demo", "demo-worker-3") is None
+    assert not project.power("demo-worker-3", on=False)
 
 
 def test_a_server_outside_of_its_placement_group_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

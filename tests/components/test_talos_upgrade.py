@@ -7,7 +7,7 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.rollout import cluster_node, talos_upgrade
+from oxide_components.rollout import changing_node, talos_upgrade
 from oxide_components.rollout.node import NodeLifeCycle
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText
@@ -565,8 +565,8 @@ def test_who_waits_for_another_lets_that_one_pass(living: Living) -> None:
     passed: list[bool] = []
 
     def another_turn() -> None:
-        passed.append(cluster_node._one_at_a_time.acquire(blocking=False))
-        cluster_node._one_at_a_time.release()
+        passed.append(changing_node._one_at_a_time.acquire(blocking=False))
+        changing_node._one_at_a_time.release()
         cluster.set_unschedulable("demo-worker-2", False)
 
     # As long as its drain, its installation and its restart may take.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -15,7 +14,8 @@ from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 
 from oxide_components.addons.destroy_guard import DestroyGuardProps, obstacles
 from oxide_components.hetzner import conflicts
-from oxide_components.nodes import leaving
+from oxide_components.hetzner.deletions import deletion_refusal
+from oxide_components.hetzner.project import Project
 from tests.lab.hetzner_support import finish, new_network, new_server
 
 pytest_plugins = ["tests.lab.hetzner_fixtures"]
@@ -58,7 +58,7 @@ class Cluster:
             "stack": "oxide.dev",
             **changes,
         }
-        return "\n".join(obstacles(self.cloud, DestroyGuardProps(**props)))
+        return "\n".join(obstacles(Project("demo", self.cloud), DestroyGuardProps(**props)))
 
 
 @pytest.fixture
@@ -108,21 +108,16 @@ def test_others_in_the_network_and_on_what_goes_are_named(cluster: Cluster) -> N
     assert "placement group demo-cp-1: shop uses it and stays" in found
 
 
-def _asked(monkeypatch: pytest.MonkeyPatch, cluster: Cluster) -> Callable[..., str | None]:
-    monkeypatch.setattr(leaving, "client", lambda _patience: cluster.cloud)
-    return lambda *names, **others: leaving.held_reason("demo", names, **others)
+def test_a_node_does_not_leave_without_its_address(cluster: Cluster) -> None:
+    def refusal(*names: str, **others: Any) -> str | None:
+        return deletion_refusal(Project("demo", cluster.cloud), names, **others)
 
-
-def test_a_node_does_not_leave_without_its_address(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    held = _asked(monkeypatch, cluster)
-    assert held("demo-cp-1") is None
+    assert refusal("demo-cp-1") is None
     finish(cluster.address.change_protection(delete=True))
     # Names are people's.
     cluster.address.update(name="office")
-    assert "hcloud primary-ip disable-protection office delete" in str(held("demo-cp-1"))
-    assert held("demo-cp-2", pools=["burst"], load_balancer=True) is None
+    assert "hcloud primary-ip disable-protection office delete" in str(refusal("demo-cp-1"))
+    assert refusal("demo-cp-2", pools=["burst"], load_balancer=True) is None
 
 
 def test_a_taken_address_names_who_has_it(

@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 
 from oxide_components.commands import recover
-from oxide_components.hetzner import server
-from oxide_components.kubernetes import cordon
-from oxide_components.nodes import leaving, removal, roster
-from oxide_components.rollout import cluster_node, gates, node_config, order
+from oxide_components.hetzner import deletions, server
+from oxide_components.nodes import removal, roster
+from oxide_components.nodes.cluster_node import ClusterNode
+from oxide_components.rollout import gates, node_config, order
+from oxide_components.rollout.changing_node import ChangingNode
 
 from . import program
 from .life import Life, Trouble
@@ -56,12 +57,12 @@ def _apply_every_config(patch: pytest.MonkeyPatch) -> None:
 
 BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "a control plane is wiped while it is a member": (
-        lambda patch: patch.setattr(removal.NodeRemoval, "_leave_etcd", _nothing),
+        lambda patch: patch.setattr(removal.RemovedNode, "_leave_etcd", _nothing),
         _SCALE_DOWN,
         "took etcd's quorum",
     ),
-    "a removed keeps its Node object": (
-        lambda patch: patch.setattr(removal.NodeRemoval, "_leave", _nothing),
+    "a removed node keeps its Node object": (
+        lambda patch: patch.setattr(removal.RemovedNode, "leave", _nothing),
         _FEWER_WORKERS,
         "Node objects",
     ),
@@ -112,28 +113,25 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "the next control plane does not wait for the API": (
         lambda patch: [
             patch.setattr(gates.Gate, "before_control_plane", _nothing),
-            patch.setattr(cluster_node.ClusterNode, "finish", _nothing),
+            patch.setattr(ChangingNode, "finish", _nothing),
         ],
         (_step("api_argument", 1),),
         "nothing served the API",
     ),
     "nodes stay cordoned": (
-        lambda patch: [
-            patch.setattr(cordon, "put_back", _nothing),
-            patch.setattr(cluster_node, "put_back", _nothing),
-        ],
+        lambda patch: patch.setattr(ClusterNode, "put_back", _nothing),
         _REBOOT,
         "cordoned|not in service",
     ),
     "nodes that people have cordoned are opened": (
         lambda patch: patch.setattr(
-            cluster_node, "put_back", lambda api, name: api.set_unschedulable(name, False)
+            ClusterNode, "put_back", lambda node: node.api.set_unschedulable(node.name, False)
         ),
         (Step(what="cordon by hand", value=4), *_REBOOT),
         "cordoned",
     ),
     "protected servers are wiped before Hetzner refuses to delete them": (
-        lambda patch: patch.setattr(leaving, "refusal", _nothing),
+        lambda patch: patch.setattr(deletions, "protection_refusal", _nothing),
         (Step(what="protect or not", value=4), *_FEWER_WORKERS),
         "protected at Hetzner, and touched",
     ),

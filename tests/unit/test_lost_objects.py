@@ -7,8 +7,9 @@ import pytest
 
 from oxide_components.facts import naming
 from oxide_components.facts.naming import LABEL_UID
-from oxide_components.hetzner.lost_objects import LOAD_BALANCER, NETWORK, SERVER, View
-from oxide_components.hetzner.pending_creates import LISTS, PRIMARY_IP, PendingCreate, existing_ids
+from oxide_components.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, PRIMARY_IP, SERVER
+from oxide_components.hetzner.lost_objects import View
+from oxide_components.hetzner.pending_creates import PendingCreate, existing_ids
 
 GROUP = "hcloud:index/placementGroup:PlacementGroup"
 FIREWALL = "hcloud:index/firewall:Firewall"
@@ -222,4 +223,4 @@ def test_a_node_has_the_server_on_record_whatever_people_have_done_to_it() -> No
 
 def test_servers_and_load_balancers_tell_what_they_hang_on() -> None:
     """Their types are those that Hetzner lists."""
-    assert {NETWORK, SERVER, LOAD_BALANCER, GROUP} <= LISTS.keys()
+    assert {NETWORK, SERVER, LOAD_BALANCER, GROUP} <= KINDS.keys()

@@ -18,12 +18,11 @@ from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import LABEL_UID
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.hetzner.lost_objects import SERVER, View
+from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER
+from oxide_components.hetzner.lost_objects import View
 from oxide_components.hetzner.pending_creates import (
-    LISTS,
     MADE_AGAIN,
     PARTS,
-    PRIMARY_IP,
     PendingCreate,
     existing_ids,
     pending_creates,
@@ -212,7 +211,7 @@ def test_every_kind_of_object_that_oxide_makes_at_hetzner_is_known() -> None:
 
     # No stack of the golden files leaves one out.
     assert {kind.split(":")[-1] for kind in declared} == made
-    assert declared == {*LISTS, *PARTS, *MADE_AGAIN}
+    assert declared == {*KINDS, *PARTS, *MADE_AGAIN}
 
 
 def test_kinds_that_hetzner_does_not_know_are_forgotten() -> None:

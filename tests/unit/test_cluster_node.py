@@ -7,9 +7,10 @@ import pytest
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
-from oxide_components.kubernetes import cordon
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import CORDONED, KubeNode
+from oxide_components.nodes import cluster_node
+from oxide_components.nodes.cluster_node import ClusterNode, DrainInputs, back_on_failure
 
 
 class _Api(KubernetesApi):
@@ -43,6 +44,10 @@ def _node(name: str) -> dict[str, Any]:
     }
 
 
+def _in_hand(api: _Api, name: str) -> ClusterNode:
+    return ClusterNode(api, DrainInputs(cluster_name="demo", drain_timeout=0), name)
+
+
 def _merge(target: dict[str, Any], patch: Mapping[str, Any]) -> None:
     for key, value in patch.items():
         if value is None:
@@ -59,38 +64,38 @@ def api() -> _Api:
 
 
 def test_what_oxide_cordons_it_puts_back_without_a_trace(api: _Api) -> None:
-    cordon.cordon(api, "one")
+    _in_hand(api, "one").cordon()
     assert api.nodes["one"]["spec"] == {"unschedulable": True}
     assert CORDONED in api.nodes["one"]["metadata"]["annotations"]
 
-    cordon.put_back(api, "one")
+    _in_hand(api, "one").put_back()
     assert api.nodes["one"] == _node("one")
 
 
 def test_what_a_person_has_cordoned_stays_cordoned(api: _Api) -> None:
     api.nodes["one"]["spec"]["unschedulable"] = True
-    cordon.cordon(api, "one")
-    cordon.put_back(api, "one")
+    _in_hand(api, "one").cordon()
+    _in_hand(api, "one").put_back()
 
     assert api.nodes["one"]["spec"] == {"unschedulable": True}
     assert CORDONED not in api.nodes["one"]["metadata"]["annotations"]
 
 
 def test_what_a_cut_run_has_cordoned_is_put_back_by_the_next(api: _Api) -> None:
-    cordon.cordon(api, "one")
+    _in_hand(api, "one").cordon()
     # The next run finds it cordoned.
-    cordon.cordon(api, "one")
-    cordon.put_back(api, "one")
+    _in_hand(api, "one").cordon()
+    _in_hand(api, "one").put_back()
 
     assert api.nodes["one"] == _node("one")
 
 
 def test_a_node_out_of_service_is_no_target_of_load_balancers(api: _Api) -> None:
-    cordon.cordon(api, "one")
-    cordon.drain_if_possible(api, "one", timeout=0, urn=None)
+    _in_hand(api, "one").cordon()
+    _in_hand(api, "one").drain()
     assert NOT_A_LOAD_BALANCER_TARGET in api.nodes["one"]["metadata"]["labels"]
 
-    cordon.put_back(api, "one")
+    _in_hand(api, "one").put_back()
     assert api.nodes["one"] == _node("one")
 
 
@@ -98,17 +103,17 @@ def test_a_node_out_of_service_is_no_target_of_load_balancers(api: _Api) -> None
 def test_a_node_that_a_person_keeps_out_of_load_balancers_stays_out(api: _Api, value: str) -> None:
     labels = api.nodes["one"]["metadata"]["labels"]
     labels[NOT_A_LOAD_BALANCER_TARGET] = value
-    cordon.cordon(api, "one")
-    cordon.drain_if_possible(api, "one", timeout=0, urn=None)
-    cordon.put_back(api, "one")
+    _in_hand(api, "one").cordon()
+    _in_hand(api, "one").drain()
+    _in_hand(api, "one").put_back()
 
     assert labels == {NOT_A_LOAD_BALANCER_TARGET: value}
 
 
 def test_a_node_that_does_not_exist_is_no_error(api: _Api) -> None:
-    cordon.cordon(api, "gone")
-    cordon.drain_if_possible(api, "gone", timeout=0, urn=None)
-    cordon.put_back(api, "gone")
+    _in_hand(api, "gone").cordon()
+    _in_hand(api, "gone").drain()
+    _in_hand(api, "gone").put_back()
 
 
 @pytest.mark.parametrize("unavailable", [["two"], []])
@@ -116,11 +121,11 @@ def test_without_another_place_pods_stay_with_a_warning(
     api: _Api, monkeypatch: pytest.MonkeyPatch, unavailable: list[str]
 ) -> None:
     said: list[str] = []
-    monkeypatch.setattr(cordon, "log_warning", lambda _urn, text: said.append(text))
+    monkeypatch.setattr(cluster_node, "log_warning", lambda _urn, text: said.append(text))
     if not unavailable:
         api.nodes["two"]["spec"]["unschedulable"] = True
     api.pods = [{"metadata": {"name": "web", "namespace": "default"}}]
-    cordon.drain_if_possible(api, "one", timeout=0, urn=None, unavailable=unavailable)
+    _in_hand(api, "one").drain(unavailable=unavailable)
 
     assert api.evicted == []
     assert api.nodes["one"]["metadata"]["labels"] == {}, "it may be the only target"
@@ -133,7 +138,7 @@ def test_pods_that_cannot_leave_are_named(api: _Api) -> None:
     api.pods = [{"metadata": {"name": "web", "namespace": "default"}}]
 
     with pytest.raises(OxideError, match=r"pod default/web \(a budget holds it\)"):
-        cordon.drain_if_possible(api, "one", timeout=0, urn=None)
+        _in_hand(api, "one").drain()
 
     assert api.evicted == ["web"]
     assert api.nodes["one"]["metadata"]["labels"] == {}, "what stays goes on serving"
@@ -144,17 +149,17 @@ def test_the_reason_of_a_failure_is_told_whatever_becomes_of_the_way_back(
     api: _Api, monkeypatch: pytest.MonkeyPatch, way_back: str
 ) -> None:
     said: list[str] = []
-    monkeypatch.setattr(cordon, "log_warning", lambda _urn, text: said.append(text))
+    monkeypatch.setattr(cluster_node, "log_warning", lambda _urn, text: said.append(text))
 
     def undo() -> None:
         if way_back == "fails":
             raise ApiUnavailableError("timed out")
-        cordon.put_back(api, "one")
+        _in_hand(api, "one").put_back()
 
-    cordon.cordon(api, "one")
+    _in_hand(api, "one").cordon()
     with (
         pytest.raises(OxideError, match="budget web holds pod default/web"),
-        cordon.back_on_failure(None, "one", undo),
+        back_on_failure(None, "one", undo),
     ):
         raise OxideError("budget web holds pod default/web")
 

@@ -9,10 +9,9 @@ from oxide_components import go_yaml
 from oxide_components.engine.progress import comes_true, log_progress, log_warning
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.hetzner import api as hetzner_api
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.cordon import back_on_failure, cordon, drain_if_possible, put_back
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
@@ -33,23 +32,20 @@ STEP_TIMEOUT = 1800
 _one_at_a_time = threading.Lock()
 
 
-class ClusterNode:
-    """One node under change, with everything around it."""
+class ChangingNode(ClusterNode):
+    """A node with its Talos API, and with the gates that keep it from going down together with others."""
 
     def __init__(
         self, talosctl: Talosctl, props: OneNode, *, is_unfinished: bool, is_new: bool = False
     ) -> None:
+        super().__init__(KubernetesApi(props.kubeconfig), props, props.node_name)
         self.talosctl, self.props = talosctl, props
-        self.name, self.urn = props.node_name, props.urn
-        self.api = KubernetesApi(props.kubeconfig)
         self.machine = TalosNode(talosctl, self.name, props.private_address, props.control_planes)
         self.gate = Gate(talosctl, self.api, props, self.machine)
         self.is_new = is_new
         """The server is new under this name, so that nothing runs on it yet."""
         self.is_unfinished = is_unfinished
         """The last run has waited for this node already, and in vain."""
-        self.went_down = False
-        """It has gone down for a restart in this turn."""
         self._boot_id = ""
         """The last boot that was seen, which its kubelet has to report before the node is healthy. Empty until one is known."""
 
@@ -72,42 +68,28 @@ class ClusterNode:
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
-        """
-        Cordon and drain the node, and take it off the API's load balancer, for a restart inside. Afterwards the caller has to `finish` it.
-
-        Where something fails before it `went_down`, it is put back at once.
-        """
-
-        def undo() -> None:
-            if not self.went_down:
-                self.put_back()
-
-        with back_on_failure(self.urn, self.name, undo):
-            while not self._try_cordon():
-                self.wait_for_others(goes_down=True)
-            drain_if_possible(
-                self.api,
-                self.name,
-                timeout=self.props.drain_timeout,
-                urn=self.urn,
-                unavailable=self.props.skip_nodes,
-                comes_back=True,
-            )
+        """Drain the node, too, and take it off the API's load balancer, for a restart inside. Afterwards the caller has to `finish` it."""
+        with super().out_of_service():
+            self.drain(unavailable=self.props.skip_nodes, comes_back=True)
             # Much may have happened while pods were moving.
             self.wait_for_others(goes_down=True)
             self.leave_load_balancer()
             yield
 
-    def _try_cordon(self) -> bool:
-        """Cordon the node if it may go down at this moment; there is no waiting here, because other nodes may have to change first."""
-        # Of two that look at the same time, each would see the other in service.
-        with _one_at_a_time:
-            try:
-                self.wait_for_others(goes_down=True, waits=False)
-            except OxideError:
-                return False
-            cordon(self.api, self.name)
-        return True
+    def cordon(self) -> None:
+        """Cordon the node at a moment at which it may go down."""
+        while True:
+            # Of two that look at the same time, each would see the other in service. Waiting here would keep others from changing first.
+            with _one_at_a_time:
+                if self._may_go_down():
+                    return super().cordon()
+            self.wait_for_others(goes_down=True)
+
+    def _may_go_down(self) -> bool:
+        with suppress(OxideError):
+            self.wait_for_others(goes_down=True, waits=False)
+            return True
+        return False
 
     def restart(self) -> None:
         """Reboot the node and wait until it has booted."""
@@ -178,23 +160,18 @@ class ClusterNode:
         """Let the node take pods again, if Oxide has cordoned it, and a control plane requests."""
         # In this order: whatever Hetzner answers, a healthy node is of use.
         try:
-            put_back(self.api, self.name)
+            super().put_back()
         finally:
             # Which control planes have left is not recorded: each run finds out, however the last one ended.
-            if self._set_target(on=True):
+            if self.props.is_control_plane and self.set_balancer_target(on=True):
                 self.say(f"is behind load balancer {self.props.load_balancer} again")
 
     def leave_load_balancer(self) -> None:
-        if self._set_target(on=False):
+        if self.props.is_control_plane and self.set_balancer_target(on=False):
             self.say(f"leaves load balancer {self.props.load_balancer}")
 
-    def _set_target(self, *, on: bool) -> bool:
-        """Let the API's load balancer, where there is one, send requests to this control plane or not; whether that was needed."""
-        props = self.props
-        if not props.is_control_plane or not props.load_balancer:
-            return False
-        server = int(props.server_id)
-        return hetzner_api.serve(props.cluster_name, props.load_balancer, server, on=on)
+    def server_id(self) -> int:
+        return int(self.props.server_id)
 
     def finish(self) -> None:
         """Wait until the node is healthy, then let it take pods again."""

@@ -1,0 +1,140 @@
+"""A node that exists, in the hands of a change, a removal or an autoscaled pool: cordoned, drained, and put back if Oxide took it out."""
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
+
+from oxide_components.engine.progress import log_warning
+from oxide_components.engine.properties import record
+from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.hetzner.project import Project
+from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.drain import can_move_pods, drain, lone_pods
+from oxide_components.kubernetes.objects import BY_OXIDE, KubeNode
+from oxide_components.talos.cluster_access import ClusterAccess
+
+DRAIN_TIMEOUT = 600
+
+
+@record
+class DrainInputs(ClusterAccess):
+    """What it takes to get nodes out of service."""
+
+    drain_timeout: float = DRAIN_TIMEOUT
+    """Seconds that the drain of one node may take."""
+    load_balancer: str = ""
+    """Name of the load balancer that control planes leave before they go down. Empty for none."""
+
+
+class ClusterNode:
+    """Its Node object, its pods and its place behind load balancers. Every step bears repetition, and a missing Node object."""
+
+    went_down = False
+    """It has gone down for a restart."""
+
+    def __init__(self, api: KubernetesApi, cluster: DrainInputs, name: str) -> None:
+        self.api, self.cluster, self.name, self.urn = api, cluster, name, cluster.urn
+
+    @contextmanager
+    def out_of_service(self) -> Iterator[None]:
+        """Cordon the node for the work inside. If that fails before the node `went_down`, it is put back at once."""
+
+        def undo() -> None:
+            if not self.went_down:
+                self.put_back()
+
+        with back_on_failure(self.urn, self.name, undo):
+            self.cordon()
+            yield
+
+    def cordon(self) -> None:
+        """Keep new pods away; a node that a person has cordoned stays as it is."""
+        node = self.api.node(self.name)
+        if node is not None and not node.is_cordoned:
+            self.api.set_unschedulable(self.name, True)
+
+    def drain(
+        self,
+        *,
+        unavailable: Collection[str] = (),
+        place_will_come: bool = False,
+        comes_back: bool = False,
+    ) -> bool:
+        """
+        Move the pods of the cordoned node, and tell whether they are gone: if no other node takes them they stay, with a warning.
+
+        The node leaves the load balancers of Services first: the cloud controller keeps a cordoned node as a target, and health checks
+        need seconds to notice a reboot. A node that keeps its pods stays a target, because it may be the only one.
+
+        Args:
+            unavailable: Names of nodes that take no pods although they look as if they did.
+            place_will_come: Whether the cluster gets another node for pods that find no place, so that they go in any case.
+            comes_back: Whether the node only restarts, see `kubernetes.drain`.
+        """
+        api, name, urn = self.api, self.name, self.urn
+        node = api.node(name)
+        if node is None:
+            return True
+        if not place_will_come and not can_move_pods(api, node, {name, *unavailable}, urn):
+            log_warning(
+                urn, f"{name} is not drained: no other Ready node takes its pods; they stop with it"
+            )
+            return False
+        if NOT_A_LOAD_BALANCER_TARGET not in node.labels:
+            self._exclude_from_services(BY_OXIDE)
+        if comes_back and (alone := lone_pods(api, name)):
+            log_warning(
+                urn, f"{', '.join(alone)} will end with the restart: no controller makes them anew"
+            )
+        # Pods that stay still serve.
+        with back_on_failure(urn, name, self._include_in_services):
+            drain(api, name, self.cluster.drain_timeout, urn, comes_back=comes_back)
+        return True
+
+    def put_back(self) -> None:
+        """Undo what Oxide has done to the Node object, in this run or in one that was cut off."""
+        node = self._include_in_services()
+        if node and node.is_marked:
+            self.api.set_unschedulable(self.name, False)
+
+    def set_balancer_target(self, *, on: bool) -> bool:
+        """Put a control plane behind the API's load balancer, if there is one, or take it away; tell whether that was needed."""
+        if not self.cluster.load_balancer or (server_id := self.server_id()) is None:
+            return False
+        return self.project.set_target(self.cluster.load_balancer, server_id, on=on)
+
+    @property
+    def project(self) -> Project:
+        """Its cluster at Hetzner."""
+        return Project(self.cluster.cluster_name)
+
+    def server_id(self) -> int | None:
+        """Id of its server; None if it has none."""
+        server = self.project.by_node().get(self.name)
+        return None if server is None else int(server.id)
+
+    def _include_in_services(self) -> KubeNode | None:
+        node = self.api.node(self.name)
+        if node and node.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE:
+            self._exclude_from_services(None)
+        return node
+
+    def _exclude_from_services(self, by: str | None) -> None:
+        self.api.patch_node(self.name, {"metadata": {"labels": {NOT_A_LOAD_BALANCER_TARGET: by}}})
+
+
+@contextmanager
+def back_on_failure(
+    urn: str | None,
+    name: str,
+    undo: Callable[[], object],
+    after: tuple[type[Exception], ...] = (Exception,),
+) -> Iterator[None]:
+    """Bring a node back into service `after` a failure of the work inside. The error is that of the work, even if `undo` fails, too."""
+    try:
+        yield
+    except after:
+        try:
+            undo()
+        except Exception as error:
+            log_warning(urn, f"{name} is not back in service yet: {error}. Run `pulumi up` again")
+        raise
