@@ -119,22 +119,3 @@ class ApiLoadBalancer(pulumi.ComponentResource):
             private_address=self.private_address,
             public_addresses=self.public_addresses,
         )
-
-
-def load_balancer_target(
-    name: str,
-    balancer: LoadBalancerAccess,
-    server: hcloud.Server,
-    *,
-    parent: pulumi.Resource,
-    parent_opts: pulumi.ResourceOptions | None,
-) -> hcloud.LoadBalancerTarget:
-    """One target per server and no label selector, so that each can leave by itself before it goes down."""
-    return hcloud.LoadBalancerTarget(
-        name,
-        type="server",
-        load_balancer_id=balancer["load_balancer_id"],
-        server_id=server.id.apply(int),
-        use_private_ip=True,
-        opts=child_options(parent, parent_opts),
-    )

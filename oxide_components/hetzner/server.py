@@ -144,6 +144,34 @@ class ServerPool:
         wanted = (self.subnet_id, self._firewalls(), labels, node.name)
         return later_of(_lacking, address, server.firewall_ids, server.labels, server.name, *wanted)
 
+    def reverse_dns(
+        self,
+        node: PlannedNode,
+        server: hcloud.Server,
+        primary_ip: hcloud.PrimaryIp | None,
+        opts: pulumi.ResourceOptions | None,
+    ) -> list[pulumi.Resource]:
+        """Entries that name a public server's addresses after it. That of IPv6 is for the network's first address, which Talos takes."""
+        if not self.rdns:
+            return []
+        name, text = (
+            f"{self.resource_name(node)}-rdns",
+            computed(self.rdns.replace, "{name}", node.name),
+        )
+
+        def entry(name: str, address: pulumi.Output[str], **owner: Any) -> hcloud.Rdns:
+            options = child_options(self.parent, opts)
+            return hcloud.Rdns(name, ip_address=address, dns_ptr=text, opts=options, **owner)
+
+        if primary_ip is None:
+            found = [entry(name, server.ipv4_address, server_id=server.id.apply(int))]
+        else:
+            found = [entry(name, primary_ip.ip_address, primary_ip_id=primary_ip.id.apply(int))]
+        # Another program does not tell before its run.
+        if self.ipv6 is True:
+            found.append(entry(f"{name}-ipv6", server.ipv6_address, server_id=server.id.apply(int)))
+        return found
+
     def _group(self, node: PlannedNode) -> hcloud.PlacementGroup:
         """The spread group that a node shares with up to nine others, so that one failing host takes one of them."""
         number = naming.group_index(node.index)

@@ -9,7 +9,6 @@ import pulumi_hcloud as hcloud
 from oxide_components.engine.component import computed, later_of
 from oxide_components.engine.properties import typed, written
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.hetzner.reverse_dns import reverse_dns
 from oxide_components.hetzner.server import ServerPool
 from oxide_components.talos import provider_functions
 from oxide_components.talos.machine_config import (
@@ -88,19 +87,6 @@ def declare_node(
         public = primary_ip.ip_address if primary_ip else pulumi.Output.from_input("")
     else:
         public = later_of(lambda ok, ipv4: ipv4 if ok else "", servers.public, server.ipv4_address)
-    names: list[pulumi.Resource] = []
-    if servers.rdns:
-        names = reverse_dns(
-            servers.resource_name(node),
-            template=servers.rdns,
-            server_name=node.name,
-            server=server,
-            primary_ip=primary_ip,
-            # Another program does not tell before its run.
-            ipv6=servers.ipv6 is True,
-            parent=servers.parent,
-            parent_opts=opts,
-        )
     return NodeInfo(
         resource_name=servers.resource_name(node),
         name=node.name,
@@ -110,7 +96,7 @@ def declare_node(
         public_address=public,
         address=later_of(lambda one, other: one or other, public, private),
         server=server,
-        names=names,
+        names=servers.reverse_dns(node, server, primary_ip, opts),
         lacks=lacks,
         server_type=servers.server_type,
         machine_configuration=config,

@@ -14,7 +14,7 @@ from oxide_components.engine.properties import later, typed, written
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, PlannedNode
-from oxide_components.hetzner.load_balancer import LoadBalancerAccess, load_balancer_target
+from oxide_components.hetzner.load_balancer import LoadBalancerAccess
 from oxide_components.hetzner.server import ServerPool
 from oxide_components.kubernetes.api_gate import ApiGate, ApiGateProps
 from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
@@ -142,13 +142,15 @@ class ControlPlane(pulumi.ComponentResource):
             self.nodes.append(declare_node(servers, fixed, config, ready, primary_ip))
         bootstrap = self._bootstrap(name, args)
         founded = pulumi.ResourceOptions(depends_on=waits_for([bootstrap]))
+        # One target per server and no label selector, so that each can leave by itself before it goes down.
         self.targets = [
-            load_balancer_target(
+            hcloud.LoadBalancerTarget(
                 f"{name}-{index}-target",
-                balancer,
-                node["server"],
-                parent=self,
-                parent_opts=founded,
+                type="server",
+                load_balancer_id=balancer["load_balancer_id"],
+                server_id=node["server"].id.apply(int),
+                use_private_ip=True,
+                opts=child_options(self, founded),
             )
             for index, node in enumerate(self.nodes, start=1)
             if balancer

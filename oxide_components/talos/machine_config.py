@@ -73,7 +73,7 @@ class NodeFacts:
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     taints: Sequence[Mapping[str, str]] = ()
-    """Each with key, value and effect."""
+    """Those of a worker, each with key, value and effect."""
 
 
 def cluster_endpoint(cluster_name: str) -> str:
@@ -87,11 +87,6 @@ def control_plane_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Docu
     if cluster.get("schedulable_control_planes"):
         # The only nodes there are: load balancers must be allowed to send traffic to them.
         machine["nodeLabels"][NOT_A_LOAD_BALANCER_TARGET] = {"$patch": "delete"}
-    if node.taints:
-        machine["nodeTaints"] = {
-            taint["key"]: ":".join(filter(None, (taint.get("value"), taint["effect"])))
-            for taint in node.taints
-        }
     return _documents(
         cluster,
         node,

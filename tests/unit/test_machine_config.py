@@ -122,16 +122,6 @@ def test_worker_taints_are_given_at_registration_because_kubelets_may_not_add_th
     assert "nodeTaints" not in machine
 
 
-def test_a_control_plane_taint_without_value_is_written_as_its_effect() -> None:
-    tainted = NodeFacts(
-        name="demo-cp-1", pool="cp", taints=[{"key": "a", "value": "", "effect": "NoExecute"}]
-    )
-
-    machine = control_plane_documents(CLUSTER, tainted)[0]["machine"]
-
-    assert machine["nodeTaints"] == {"a": "NoExecute"}
-
-
 def test_the_cloud_provider_and_the_serving_certificates_are_settings_of_every_node() -> None:
     """Off, they leave the configs as they are; the golden files hold that."""
     switched_on = ClusterFacts(
