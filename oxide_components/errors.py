@@ -3,7 +3,7 @@
 import json
 import re
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal, Self
@@ -26,6 +26,12 @@ _QUOTED_VALUE = re.compile(r"(!!\w+) `[^`]*`")
 
 SECRET_TEXT = "[secret]"
 """What a message shows in place of a value that is stored encrypted."""
+
+
+def listed(names: Sequence[str], most: int = 5, before_count: str = ", ") -> str:
+    """The first few names for a message, and how many more there are."""
+    more = f"{before_count}{len(names) - most} more" if len(names) > most else ""
+    return ", ".join(names[:most]) + more
 
 
 class OxideError(Exception):

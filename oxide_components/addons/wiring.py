@@ -20,7 +20,7 @@ from oxide_components.settings.upgrade_steps import volumes_deadline
 
 from .certificate_approver import certificate_approver
 from .chart_values import cloud_controller_values, csi_values, metrics_server_values
-from .cloud_cleanup import CloudCleanup, CloudCleanupProps
+from .cloud_cleanup import CloudCleanup, CloudCleanupProps, ClusterNetwork
 from .cloud_nodes import CloudNodes, CloudNodesProps
 from .credentials import Credentials, hcloud_credentials
 from .destroy_guard import DestroyGuard, DestroyGuardProps
@@ -51,9 +51,7 @@ def cloud_cleanup(
     return CloudCleanup(
         scope.name("cloud-cleanup"),
         CloudCleanupProps(
-            cluster_name=config.cluster_name,
-            network_id=later(id_text(network_id)),
-            subnets=_subnets(config),
+            **vars(_network(config, network_id)),
             pod_cidr=str(config.pod_cidr),
             delete_volumes=config.delete_volumes,
             encrypted_volumes=ENCRYPTION in guarded_addons(config),
@@ -180,9 +178,7 @@ def destroy_guard(
     DestroyGuard(
         scope.name("destroy-guard"),
         DestroyGuardProps(
-            cluster_name=config.cluster_name,
-            network_id=later(id_text(network_id)),
-            subnets=_subnets(config),
+            **vars(_network(config, network_id)),
             pools=[naming.CONTROL_PLANE_POOL, *(pool.name for pool in config.pools)],
             stack=stack_label(),
             own_network=config.network.id is None,
@@ -196,5 +192,7 @@ def destroy_guard(
     )
 
 
-def _subnets(config: ClusterConfig) -> list[str]:
-    return [str(config.network.control_plane_subnet), str(config.network.worker_subnet)]
+def _network(config: ClusterConfig, network_id: pulumi.Input[int]) -> ClusterNetwork:
+    subnets = [str(config.network.control_plane_subnet), str(config.network.worker_subnet)]
+    id_ = later(id_text(network_id))
+    return ClusterNetwork(cluster_name=config.cluster_name, network_id=id_, subnets=subnets)

@@ -1,12 +1,9 @@
 """Whether another cluster of the Hetzner project has a name already."""
 
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_UID
 from oxide_components.hetzner.api import Thing, look
 from oxide_components.hetzner.project import Project
-
-_SHOWN = 3
-"""Objects that a message names."""
 
 
 def _existing(cluster_name: str) -> list[Thing]:
@@ -18,8 +15,7 @@ def _existing(cluster_name: str) -> list[Thing]:
 
 
 def _named(found: list[Thing]) -> str:
-    shown = [f"{kind} {one.name}" for kind, one in found[:_SHOWN]]
-    return ", ".join(shown) + (f" and {len(found) - _SHOWN} more" if found[_SHOWN:] else "")
+    return listed([f"{kind} {one.name}" for kind, one in found], 3, " and ")
 
 
 def taken_refusal(cluster_name: str) -> str | None:

@@ -54,7 +54,7 @@ def etcd_findings(talosconfig: str, control_planes: Sequence[Endpoint]) -> Itera
         quorum = quorum_of(control_planes, failed)
         addresses = {node.name: node.private_address for node in failed}
         given_up = _given_up(talosctl, control_planes, addresses, "etcd")
-        is_founded = quorum.voting > 0 or any(_may_hold_data(talosctl, node) for node in failed)
+        is_founded = quorum.voting > 0 or etcd.may_hold_data(talosctl, failed)
     for name, event in given_up.items():
         restart = f"run `talosctl -n {addresses[name]} reboot`, since nothing else starts it again"
         step = restart if is_founded else "run `pulumi up`, which bootstraps it again"
@@ -100,13 +100,6 @@ def _given_up(
     with ThreadPoolExecutor() as threads:
         events = dict(zip(addresses, threads.map(event, addresses), strict=True))
     return {name: text for name, text in events.items() if text}
-
-
-def _may_hold_data(talosctl: Talosctl, node: Endpoint) -> bool:
-    try:
-        return etcd.holds_data(talosctl, node)
-    except TalosError:
-        return True
 
 
 def backup_findings(api: KubernetesApi) -> Iterator[Finding]:

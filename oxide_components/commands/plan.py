@@ -11,12 +11,12 @@ from textwrap import wrap
 from typing import Final
 
 from oxide_components.cluster.identity import ClusterIdentity, IdentityProps
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.drain import listed, pods_to_move
+from oxide_components.kubernetes.drain import pods_to_move
 from oxide_components.kubernetes.places import left_behind
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.node import Node, NodeProps
@@ -131,7 +131,7 @@ def as_text(plan: Plan, *, markdown: bool, width: int = _WIDTH) -> str:
         lines.append(f"- Takes about {max(plan.minutes, 1)} min, more if pods are slow to end")
     lines += [f"- {one}" for one in plan.obstacles]
     if plan.others:
-        lines.append(f"- Beside the nodes: {_abridged(plan.others)}")
+        lines.append(f"- Beside the nodes: {listed(plan.others, 8)}")
     if plan.monthly_price:
         prices = ("unknown" if one is None else f"{one:.2f}" for one in plan.monthly_price)
         price = " -> ".join(dict.fromkeys(prices))
@@ -144,8 +144,8 @@ def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
     # Nodes that stay in service share a row.
     for _, found in groupby(steps, lambda one: (one.change, one.effect.takes_out and one.node)):
         group = list(found)
-        one, names = group[0], _abridged(_spans(each.node for each in group))
-        yield names, one.change, one.effect, _abridged(_spans(one.after)), one.etcd
+        one, names = group[0], listed(_spans(each.node for each in group), 8)
+        yield names, one.change, one.effect, listed(_spans(one.after), 8), one.etcd
 
 
 def _markdown(rows: Sequence[Sequence[str]]) -> Iterator[str]:
@@ -175,11 +175,6 @@ def _spans(names: Iterable[str]) -> list[str]:
         else:
             found.append([name])
     return [one[0] + (f"..{one[-1].rpartition('-')[2]}" if len(one) > 1 else "") for one in found]
-
-
-def _abridged(names: Sequence[str]) -> str:
-    more = [f"{len(names) - 8} more"] if len(names) > 8 else []
-    return ", ".join([*names[:8], *more])
 
 
 def plan(pulumi: PulumiCli, *, markdown: bool, as_json: bool, detailed: bool) -> int:

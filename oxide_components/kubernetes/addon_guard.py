@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.settings.charts import ENCRYPTED_VOLUMES
 
 from .api import LOOK_UP_TIMEOUT, KubernetesApi
@@ -14,8 +14,6 @@ ENCRYPTION = "csi.encryptedStorageClass"
 
 CSI_DRIVER = "csi.hetzner.cloud"
 """Name of Hetzner's CSI driver in PersistentVolumes."""
-
-_NAMED = 5
 
 
 class _Users(NamedTuple):
@@ -73,8 +71,7 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
             continue
         if names := [_name(one["metadata"]) for one in found if users.are(one["spec"])]:
             count = f"{len(names)} {users.kind}{'s' if len(names) > 1 else ''}"
-            more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
-            reason = users.refusal.format(count=count, names=", ".join(names[:_NAMED]) + more)
+            reason = users.refusal.format(count=count, names=listed(names, 5, " and "))
             refusals.append(f"oxide:addons.{name} cannot be switched off: {reason}")
     return refusals
 

@@ -13,10 +13,10 @@ from urllib.parse import quote
 from urllib3 import PoolManager, ProxyManager, make_headers
 from urllib3.exceptions import HTTPError, ProtocolError
 
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 
 from .kubeconfig import credentials
-from .objects import CORDONED, KubeNode
+from .objects import CORDONED, KubeNode, claims_of
 
 LOOK_UP_TIMEOUT = 5.0
 """Seconds that one control plane may take to answer: a preview waits for it."""
@@ -25,8 +25,6 @@ ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
 MERGE_PATCH = "application/merge-patch+json"
 _JSON = "application/json"
 _Body = Mapping[str, Any] | None
-
-_CHECKS_NAMED = 3
 
 _KEPT = 30.0
 """Seconds without a request after which connections are made anew: a network on the way may have forgotten them."""
@@ -118,8 +116,7 @@ class KubernetesApi:
             return None
         checks = [line for line in body.decode(errors="replace").splitlines() if "[-]" in line]
         failed = [check.removeprefix("[-]").split(" ")[0] for check in checks]
-        more = f" and {len(failed) - _CHECKS_NAMED} more" if len(failed) > _CHECKS_NAMED else ""
-        return f"HTTP {status} {', '.join(failed[:_CHECKS_NAMED])}{more}".strip()
+        return f"HTTP {status} {listed(failed, 3, ' and ')}".strip()
 
     def call(
         self, method: str, path: str, body: _Body = None, content_type: str = _JSON
@@ -156,14 +153,8 @@ class KubernetesApi:
 
     def volumes_of(self, pods: Sequence[Mapping[str, Any]]) -> set[str]:
         """Names of the persistent volumes that pods have claimed."""
-        claims = {
-            (pod["metadata"]["namespace"], volume["persistentVolumeClaim"]["claimName"])
-            for pod in pods
-            for volume in pod.get("spec", {}).get("volumes") or []
-            if "persistentVolumeClaim" in volume
-        }
         found = set()
-        for namespace, name in claims:
+        for namespace, name in {claim for pod in pods for claim in claims_of(pod)}:
             path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
             claim = self.call("GET", path) or {}
             found.add(str(claim.get("spec", {}).get("volumeName") or ""))

@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import Any
 
 from oxide_components.engine.progress import comes_true, log_progress, wait_until
+from oxide_components.errors import listed
 
 from .api import ApiUnavailableError, KubernetesApi
 from .objects import NETWORK_NOT_READY, KubeNode
@@ -42,7 +43,6 @@ _UNDER_PRESSURE = frozenset(
 _PASSING = frozenset({_CORDON, *_SETTLING, *_UNDER_PRESSURE})
 """Taints that say nothing of which pods belong on a node. Every cordoned node has the cordon's, beside `unschedulable`."""
 _ENDING = "is terminating"
-_NAMED = 5
 
 REFUGE_TIMEOUT = 30.0
 """Seconds that a node which could take the pods of another may take to become Ready and free of pressure."""
@@ -77,12 +77,6 @@ def has_controller(pod: Mapping[str, Any]) -> bool:
 def pod_name(pod: Mapping[str, Any]) -> str:
     """Its name with its namespace."""
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
-
-
-def listed(names: Sequence[str]) -> str:
-    """The first few, and how many more."""
-    more = len(names) - _NAMED
-    return ", ".join([*names[:_NAMED], *([f"{more} more"] if more > 0 else [])])
 
 
 def keeps_away(taints: Collection[Mapping[str, Any]], pod: Mapping[str, Any]) -> bool:

@@ -104,3 +104,12 @@ def ready_condition(thing: Mapping[str, Any]) -> Mapping[str, Any]:
     """The Ready condition of a Node object or a pod; empty where there is none."""
     conditions = (thing.get("status") or {}).get("conditions") or ()
     return next((one for one in conditions if one.get("type") == "Ready"), {})
+
+
+def claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:
+    """Namespace and name of each claim of a pod that outlives it."""
+    return {
+        (pod["metadata"]["namespace"], volume["persistentVolumeClaim"]["claimName"])
+        for volume in pod.get("spec", {}).get("volumes") or ()
+        if "persistentVolumeClaim" in volume
+    }

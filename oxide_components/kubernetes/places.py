@@ -5,12 +5,12 @@ from dataclasses import dataclass, field
 from typing import Any, Final, Self
 
 from oxide_components.engine.progress import comes_true
-from oxide_components.errors import UntouchedError
+from oxide_components.errors import UntouchedError, listed
 from oxide_components.facts.naming import CLUSTER_AUTOSCALER, NODE_GROUP_LABEL, POOL_NODE_LABEL
 
 from .api import ApiUnavailableError, KubernetesApi
-from .drain import has_controller, keeps_away, listed, pod_name, pods_to_move
-from .objects import KubeNode
+from .drain import has_controller, keeps_away, pod_name, pods_to_move
+from .objects import KubeNode, claims_of
 
 PLACE_TIMEOUT = 60.0
 """Seconds that other nodes may take to be Ready and tell their location."""
@@ -155,8 +155,8 @@ def left_behind(
         if not pod["metadata"].get("deletionTimestamp")
     ]
     for name, pod in pods:
-        namespace, text = pod["metadata"]["namespace"], f"pod {pod_name(pod)}"
-        claims = {(namespace, claim) for claim in _claims(pod)} & volumes.keys()
+        text = f"pod {pod_name(pod)}"
+        claims = claims_of(pod) & volumes.keys()
         bonds = [(f"claim {claim[1]}", volumes[claim]) for claim in sorted(claims)]
         bonds.append(("it", _selector_terms(pod)))
         if not has_controller(pod):
@@ -254,15 +254,6 @@ def _volume_terms(volume: Mapping[str, Any]) -> _Terms:
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     terms: _Terms = required.get("nodeSelectorTerms") or ()
     return terms if volume.get("status", {}).get("phase") == "Bound" else ()
-
-
-def _claims(pod: Mapping[str, Any]) -> list[str]:
-    """Claims that outlive the pod."""
-    return [
-        volume["persistentVolumeClaim"]["claimName"]
-        for volume in pod.get("spec", {}).get("volumes") or ()
-        if "persistentVolumeClaim" in volume
-    ]
 
 
 def _place(node: KubeNode) -> Place:

@@ -5,12 +5,11 @@ from collections.abc import Collection, Iterable
 
 from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.api import LOOK
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.drain import listed
 from oxide_components.kubernetes.places import LeftBehind, LeftBehindError, Place, left_behind
 from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.talosctl import Talosctl

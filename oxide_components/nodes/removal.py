@@ -88,10 +88,10 @@ def _ready_to_leave(
             f"{', '.join(names)} cannot leave, no control plane that stays answers: {silence}. Nothing was touched. Check that "
             f"your address is in adminCidrs and that the control planes run, then run `pulumi up` again. {NEVER_UP}"
         )
-    if not silence and not _is_founded(talosctl, staying):
+    if not silence and not etcd.may_hold_data(talosctl, staying):
         # Removed ones may hold all of etcd's data, while those that stay are new and empty.
         there = project.with_server(known)
-        if not _is_founded(talosctl, [node for node in recorded if node.name in there]):
+        if not etcd.may_hold_data(talosctl, [node for node in recorded if node.name in there]):
             # There is no cluster to leave yet. Nodes that are off cannot join it later either.
             for name in names:
                 project.power(name, on=False)
@@ -119,14 +119,6 @@ def _cordon_all(nodes: Sequence["RemovedNode"], urn: str | None) -> None:
     with back_on_failure(urn, ", ".join(node.name for node in nodes), put_back):
         for node in nodes:
             node.cordon()
-
-
-def _is_founded(talosctl: Talosctl, control_planes: Iterable[Endpoint]) -> bool:
-    try:
-        return any(etcd.holds_data(talosctl, node) for node in control_planes)
-    except TalosError:
-        # A node that cannot tell counts as a member.
-        return True
 
 
 def _leave_in_turn(nodes: Sequence["RemovedNode"]) -> list[str]:

@@ -5,9 +5,9 @@ from typing import Any, Final
 
 from oxide_components.addons.expected_node import ExpectedNode
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.drain import listed, pod_name
+from oxide_components.kubernetes.drain import pod_name
 from oxide_components.kubernetes.places import Place, left_behind
 from oxide_components.nodes.waiting import wait_for
 

@@ -5,7 +5,7 @@ A control plane that does not answer is a TalosError.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import urlsplit
@@ -57,6 +57,13 @@ def holds_data(talosctl: Talosctl, node: Endpoint) -> bool:
             raise TalosError(f"{node.name} has not mounted its disk ({_DISK} is empty)")
         found = _entries(talosctl, node, _DATA)
     return found is not None and "member" in found
+
+
+def may_hold_data(talosctl: Talosctl, control_planes: Iterable[Endpoint]) -> bool:
+    """Whether etcd may have been founded on these control planes. One that cannot tell counts as a member."""
+    with suppress(TalosError):
+        return any(holds_data(talosctl, node) for node in control_planes)
+    return True
 
 
 def _entries(talosctl: Talosctl, node: Endpoint, directory: str) -> list[str] | None:
