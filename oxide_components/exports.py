@@ -39,7 +39,7 @@ from .hetzner.network import Network as Network
 from .hetzner.network import NetworkArgs as NetworkArgs
 from .nodes.cluster_args import ClusterArgs as ClusterArgs
 from .nodes.control_plane import ControlPlane as ControlPlane
-from .nodes.control_plane_args import ControlPlaneArgs as ControlPlaneArgs
+from .nodes.control_plane import ControlPlaneArgs as ControlPlaneArgs
 from .nodes.join import JoinArgs as JoinArgs
 from .nodes.node_info import NodeInfo as NodeInfo
 from .nodes.node_info import RosterNode as RosterNode

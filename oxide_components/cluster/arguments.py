@@ -12,8 +12,7 @@ from oxide_components.facts import naming
 from oxide_components.hetzner.images import image_for
 from oxide_components.kubernetes.helm_release import NAMESPACE
 from oxide_components.nodes.cluster_args import ClusterArgs
-from oxide_components.nodes.control_plane import ControlPlane
-from oxide_components.nodes.control_plane_args import ControlPlaneArgs
+from oxide_components.nodes.control_plane import ControlPlane, ControlPlaneArgs
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.workers import PlannedPool
 from oxide_components.rollout.inputs import Rollout
