@@ -21,7 +21,7 @@ from oxide_components.rollout.stored_snapshot import snapshot_file
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.exposure import NO_LOAD_BALANCER
-from oxide_components.talos.machine_config import etcd_backup_patch
+from oxide_components.talos.machine_config import etcd_backup_patch, facts_of
 
 from .foundation import Foundation
 from .identity import ClusterIdentity, ClusterIdentityArgs
@@ -65,25 +65,15 @@ def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
 
 def facts(base: Foundation) -> ClusterArgs:
     """What the machine configs of all nodes have in common."""
-    config, identity, plan = base.config, base.identity, base.config.address_plan
-    addresses = plan.control_plane_addresses(config.control_planes)
-    return {
-        **plan.texts,
-        "name": config.cluster_name,
-        "control_plane_addresses": [str(address) for address in addresses],
-        "talos_version": identity.talos_version,
-        "kubernetes_version": identity.kubernetes_version,
-        "config_contract": identity.contract,
-        "schematic_id": config.talos.schematic_id,
-        "api_hostname": config.api_hostname,
-        "network_gateway": str(plan.gateway),
-        "schedulable_control_planes": config.worker_count == 0,
-        "external_cloud_provider": config.addons.cloud_controller is not None,
-        "kubelet_serving_certificates": config.addons.metrics_server is not None,
-        "machine_secrets": base.secrets.machine_secrets,
-        "uid": identity.uid,
-        "config_patches": config.talos.patches.all,
-    }
+    config, identity = base.config, base.identity
+    return ClusterArgs(
+        **facts_of(config, identity.talos_version),
+        kubernetes_version=identity.kubernetes_version,
+        config_contract=identity.contract,
+        machine_secrets=base.secrets.machine_secrets,
+        uid=identity.uid,
+        config_patches=config.talos.patches.all,
+    )
 
 
 def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]]:

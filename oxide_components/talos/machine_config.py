@@ -18,6 +18,7 @@ from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET, POOL_NODE_LABEL, api_hostname
 from oxide_components.facts.ports import KUBEPRISM_PORT, KUBERNETES_API_PORT
+from oxide_components.settings.schema import Settings
 
 Document = dict[str, Any]
 
@@ -59,6 +60,24 @@ class ClusterFacts(Ranges):
     """Let a cloud controller initialise the nodes; without one they take no pods. Default: false."""
     kubelet_serving_certificates: NotRequired[bool]
     """Let kubelets ask for serving certificates, which the cluster has to approve. Default: false."""
+
+
+def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFacts:
+    """What the settings of a stack tell all machine configs."""
+    plan = settings.address_plan
+    addresses = plan.control_plane_addresses(settings.control_planes)
+    return {
+        **plan.texts,
+        "name": settings.cluster_name,
+        "control_plane_addresses": [str(address) for address in addresses],
+        "talos_version": talos_version,
+        "schematic_id": settings.talos.schematic_id,
+        "api_hostname": settings.api_hostname,
+        "network_gateway": str(plan.gateway),
+        "schedulable_control_planes": settings.worker_count == 0,
+        "external_cloud_provider": settings.addons.cloud_controller is not None,
+        "kubelet_serving_certificates": settings.addons.metrics_server is not None,
+    }
 
 
 @dataclass(frozen=True, kw_only=True)
