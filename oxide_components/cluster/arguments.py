@@ -15,7 +15,7 @@ from oxide_components.nodes.cluster_args import ClusterArgs
 from oxide_components.nodes.control_plane import ControlPlane, ControlPlaneArgs
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.workers import PlannedPool
-from oxide_components.rollout.inputs import Rollout
+from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.rollout.node import WantedSystem
 from oxide_components.rollout.stored_snapshot import snapshot_file
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -98,7 +98,7 @@ def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
     )
 
 
-def join_of_others(base: Foundation, join: JoinArgs, rollout: Rollout) -> JoinArgs:
+def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> JoinArgs:
     """The same for pools beside the cluster's own, with what they need to change and remove their nodes."""
     config, patches = base.config, base.config.talos.patches
     return {
@@ -164,10 +164,10 @@ def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
     return "rollout.canary" if waits else ""
 
 
-def rollout(base: Foundation, control_plane: ControlPlane) -> Rollout:
+def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
     """How changes reach existing nodes."""
     config = base.config
-    return Rollout(
+    return ChangeInputs(
         cluster_name=config.cluster_name,
         control_planes=control_plane.endpoints,
         kubeconfig=later(control_plane.provider_kubeconfig),

@@ -20,7 +20,7 @@ from oxide_components.hetzner.server import user_data
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.workers import worker_configuration
 from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
-from oxide_components.rollout.inputs import Rollout
+from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.settings.schema import WorkerPoolConfig
 
 from .arguments import held
@@ -30,7 +30,7 @@ from .foundation import Foundation
 def autoscaled_pools(
     base: Foundation,
     join: JoinArgs,
-    rollout: Rollout,
+    rollout: ChangeInputs,
     credentials: Credentials | None,
     in_cluster: pulumi.ResourceOptions,
     after: Sequence[pulumi.Resource],

@@ -19,7 +19,7 @@ from oxide_components.nodes.join import JoinArgs, separate_fields
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.nodes.roster import Roster, RosterProps
 from oxide_components.nodes.workers import PlannedPool, WorkerPoolArgs, declare_workers
-from oxide_components.rollout.inputs import Rollout
+from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.rollout.node import WantedSystem
 from oxide_components.rollout.order import nodes_as_wanted
 from oxide_components.settings.worker_pools import read_pool
@@ -69,7 +69,7 @@ class WorkerPool(pulumi.ComponentResource):
         times: dict[str, Any] = {
             key: later(join[key]) for key in ("drain_timeout", "node_timeout") if key in join
         }
-        rollout = Rollout(
+        rollout = ChangeInputs(
             cluster_name=later(join["name"]),
             control_planes=_endpoints(join),
             kubeconfig=later(join["kubeconfig"]),

@@ -32,7 +32,7 @@ from .findings import (
     control_planes_of,
     etcd_findings,
     kubelet_findings,
-    quorum_of,
+    quorum_without,
 )
 from .stack import PulumiCli, hetzner_client, view_of
 
@@ -125,7 +125,7 @@ def _servers(known: Mapping[str, Any], nodes: Nodes) -> Iterator[Finding]:
         return
     control_planes = [node["name"] for node in nodes if node["role"] == ROLE_CONTROL_PLANE]
     lost = [name for name in control_planes if servers[name] is None]
-    if lost and not quorum_of(control_planes, lost).holds:
+    if lost and not quorum_without(control_planes, lost).holds:
         yield Finding("etcd", f"has lost its quorum: {', '.join(lost)} have no server", restore)
         servers = {name: server for name, server in servers.items() if name not in lost}
     for name, server in servers.items():

@@ -40,7 +40,7 @@ def control_planes_of(nodes: Nodes) -> list[Endpoint]:
     ]
 
 
-def quorum_of(control_planes: Sized, lost: Sized) -> etcd.Quorum:
+def quorum_without(control_planes: Sized, lost: Sized) -> etcd.Quorum:
     """The quorum of etcd without some of its members."""
     return etcd.Quorum(members=len(control_planes), voting=len(control_planes) - len(lost))
 
@@ -51,7 +51,7 @@ def etcd_findings(talosconfig: str, control_planes: Sequence[Endpoint]) -> Itera
         # Each that is silent takes its time.
         answers = threads.map(lambda node: etcd.unhealthy_reasons(talosctl, [node]), control_planes)
         failed = {node: why[0] for node, why in zip(control_planes, answers, strict=True) if why}
-        quorum = quorum_of(control_planes, failed)
+        quorum = quorum_without(control_planes, failed)
         addresses = {node.name: node.private_address for node in failed}
         given_up = _given_up(talosctl, control_planes, addresses, "etcd")
         is_founded = quorum.voting > 0 or etcd.may_hold_data(talosctl, failed)
@@ -87,13 +87,16 @@ def kubelet_findings(
 
 
 def _given_up(
-    talosctl: Talosctl, ways: Sequence[Endpoint], addresses: Mapping[str, str], service: str
+    talosctl: Talosctl,
+    control_planes: Sequence[Endpoint],
+    addresses: Mapping[str, str],
+    service: str,
 ) -> dict[str, str]:
     """What happened to a service on the nodes where it has failed for good, as without its image; silent nodes tell nothing."""
 
     def event(name: str) -> str:
         with suppress(TalosError):
-            found = TalosNode(talosctl, name, addresses[name], ways).service(service)
+            found = TalosNode(talosctl, name, addresses[name], control_planes).service(service)
             return found.event if found.is_given_up else ""
         return ""
 

@@ -49,23 +49,26 @@ def move_in(file: str, node: str | None) -> str:
     """
     talosconfig, machine, endpoints = _read(file)
     with Talosctl(talosconfig) as talosctl:
-        way = _answering(talosctl, [node] if node else endpoints)
-        machine = machine or TalosNode(talosctl, way.name, way.private_address, [way]).config()
+        endpoint = _answering(talosctl, [node] if node else endpoints)
+        machine = (
+            machine
+            or TalosNode(talosctl, endpoint.name, endpoint.private_address, [endpoint]).config()
+        )
         secrets = _secrets_of(talosctl, machine)
-        raw = ask(talosctl, way, "kubeconfig", "-")
+        raw = ask(talosctl, endpoint, "kubeconfig", "-")
         cluster = go_yaml.load(raw)["clusters"][0]
         name, server = str(cluster["name"]), str(cluster["cluster"]["server"])
-        api = KubernetesApi(people_kubeconfig(raw, name, [(name, way.public_address)], None))
+        api = KubernetesApi(people_kubeconfig(raw, name, [(name, endpoint.public_address)], None))
         nodes = api.list_nodes(CONTROL_PLANE)
         found = list(differences(api, nodes[0], go_yaml.load_all(machine), server))
         _keep_secrets(secrets)
-        snapshot = _keep_snapshot(talosctl, way, name)
+        snapshot = _keep_snapshot(talosctl, endpoint, name)
     ips = [one for node in nodes for one in node.addresses("ExternalIP", "InternalIP")]
     settings = {key: value for one in found for key, value in one.settings.items()}
     backup = {
         "backup.secretsFile": f"./{SECRETS}",
         "backup.restoreFrom": f"./{snapshot}",
-        "backup.movedFrom": ",".join(dict.fromkeys([*endpoints, way.public_address, *ips])),
+        "backup.movedFrom": ",".join(dict.fromkeys([*endpoints, endpoint.public_address, *ips])),
     }
     rows = [("", "old cluster", "new cluster"), *(one[:3] for one in found)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
@@ -115,13 +118,13 @@ def _secrets_of(talosctl: Talosctl, machine: str) -> str:
 def _answering(talosctl: Talosctl, addresses: Sequence[str]) -> Endpoint:
     reasons = [] if addresses else ["the file names none"]
     for one in addresses:
-        way = Endpoint(name=one, private_address=one, public_address=one)
+        endpoint = Endpoint(name=one, private_address=one, public_address=one)
         try:
-            ask(talosctl, way, "version")
+            ask(talosctl, endpoint, "version")
         except TalosError as error:
             reasons.append(str(error))
         else:
-            return way
+            return endpoint
     reason = "; ".join(reasons)
     raise OxideError(f"no control plane answers: {reason}. Name the address of one with --node")
 
@@ -136,10 +139,10 @@ def _keep_secrets(secrets: str) -> None:
         raise OxideError(f"{SECRETS} is there already and has other secrets; {fix}") from None
 
 
-def _keep_snapshot(talosctl: Talosctl, way: Endpoint, name: str) -> str:
+def _keep_snapshot(talosctl: Talosctl, endpoint: Endpoint, name: str) -> str:
     file = f"{name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
     with tempfile.TemporaryDirectory(prefix=".oxide-", dir=".") as passing:
-        if reasons := take(talosctl, [way], Path(passing) / file):
+        if reasons := take(talosctl, [endpoint], Path(passing) / file):
             raise OxideError(f"no snapshot of etcd: {reasons}")
         # Unlike a renamed file, a link never replaces another one.
         os.link(Path(passing) / file, file)

@@ -13,7 +13,7 @@ from oxide_components.nodes.replaced_workers import ReplacedWorkers
 from oxide_components.nodes.roster import Roster, RosterProps, who_leaves
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
-from oxide_components.rollout.inputs import OneNode
+from oxide_components.rollout.inputs import NodeInputs
 from oxide_components.rollout.kubernetes_version import KubernetesVersion, KubernetesVersionProps
 from oxide_components.rollout.node import Node, NodeProps
 from oxide_components.rollout.node_config import NodeConfig, NodeConfigProps
@@ -145,7 +145,7 @@ def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
             yield from _announced(preview, urn, node)
 
 
-def _announced(preview: Preview, urn: str, node: OneNode) -> Iterator[NodeStep]:
+def _announced(preview: Preview, urn: str, node: NodeInputs) -> Iterator[NodeStep]:
     """What a life cycle has announced, for this node. What no node notices is changed without a word."""
     if (found := preview.facts.get(urn)) is not None:
         effect = Effect(found["effect"])

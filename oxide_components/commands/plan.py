@@ -205,24 +205,24 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
         drained = [one for one in steps if one.cluster == name and one.effect.takes_out]
         comes_back = {one.node: one.effect == Effect.REBOOTED for one in drained}
         try:
-            yield from _held(api, comes_back)
+            yield from _blocked_drains(api, comes_back)
             yield from _homeless(api, [node for node in comes_back if comes_back[node]])
         except OxideError as error:
             yield f"Budgets and pods are not checked, because {name} does not answer: {error}"
 
 
-def _held(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Iterator[str]:
+def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Iterator[str]:
     """Budgets that let no pod go now, and the nodes whose drain waits for them. They go, or only restart."""
     budgets = api.items("/apis/policy/v1/poddisruptionbudgets") if comes_back else ()
     used_up = [one for one in budgets if not one.get("status", {}).get("disruptionsAllowed")]
     strict = {one["metadata"]["namespace"] for one in used_up}
-    held = defaultdict[str, dict[str, None]](dict)
+    blocked = defaultdict[str, dict[str, None]](dict)
     for node in comes_back if strict else ():
         for pod in pods_to_move(api, node, comes_back=comes_back[node]):
             namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
             if namespace in strict and (why := api.evict(namespace, name, is_trial=True)):
-                held[f"{namespace}: {why}"][node] = None
-    for why, waiting in held.items():
+                blocked[f"{namespace}: {why}"][node] = None
+    for why, waiting in blocked.items():
         yield f"The drain of {listed([*waiting])} will wait for pods of {why}"
 
 

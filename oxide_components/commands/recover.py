@@ -55,7 +55,7 @@ _SECRET = "[secret]"
 """What a preview prints in place of a secret."""
 
 
-def strangers(view: View) -> list[str]:
+def unrecorded_warnings(view: View) -> list[str]:
     """Objects with this cluster's label that the state does not know. They are named and left alone: another stack may own them."""
     return [
         f"{label} {found.name} (id {id_}) carries this cluster's label but is not in the stack's state. It may be of a pool of another "
@@ -99,7 +99,7 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     # Its preview refuses what must not begin, such as new control planes for an etcd that has lost its quorum.
     code = code or pulumi.show("up", *yes)
     if code == 0:
-        for line in strangers(view_of(pulumi, client)):
+        for line in unrecorded_warnings(view_of(pulumi, client)):
             print(f"warning: {line}", file=sys.stderr)
     return code
 
@@ -132,7 +132,7 @@ def _with_addresses(deployment: Mapping[str, Any], client: Client) -> dict[str, 
                     # It may be gone. If not, the new one needs its name, and the end of this command tells of it.
                     left = client.primary_ips.get_by_id(int(before))
                     left.update(name=f"{left.name}-{before}")
-                resource.update(_made(resource, str(found.primary_ipv4.id)))
+                resource.update(_with_id(resource, str(found.primary_ipv4.id)))
     return current
 
 
@@ -217,7 +217,7 @@ def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[
     for operation in inner.get("pending_operations") or []:
         resource = operation["resource"]
         if operation.get("type") == "creating" and resource["urn"] in found:
-            made[resource["urn"]] = _made(resource, found[resource["urn"]])
+            made[resource["urn"]] = _with_id(resource, found[resource["urn"]])
         else:
             pending.append(operation)
     # One that was being replaced is recorded until its successor is, and what depends on it stands behind it.
@@ -229,7 +229,7 @@ def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[
     return {**deployment, "deployment": inner}
 
 
-def _made(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:
+def _with_id(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:
     """A resource with the id of its object. The provider looks for the id among the outputs too."""
     inputs = {k: v for k, v in resource["inputs"].items() if k not in _NEVER_RETURNED}
     return {**resource, "id": id_, "inputs": inputs, "outputs": {**inputs, "id": id_}}
@@ -247,7 +247,7 @@ def with_lost(
             parent = {"parent": resource["parent"]} if resource.get("parent") in known else {}
             depends = [urn for urn in resource.get("dependencies") or () if urn in known]
             kept = {key: resource[key] for key in ("urn", "custom", "type", "provider", "inputs")}
-            made = _made({**kept, **parent, "dependencies": depends}, found[resource["urn"]])
+            made = _with_id({**kept, **parent, "dependencies": depends}, found[resource["urn"]])
             resources.append(made)
             known.add(resource["urn"])
     return {**deployment, "deployment": {**deployment["deployment"], "resources": resources}}

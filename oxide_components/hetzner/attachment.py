@@ -47,7 +47,9 @@ class Lacking:
         return ", ".join(name for name, missing in parts.items() if missing)
 
 
-def give_back(server_id: str, lacks: Lacking, address: str, say: Callable[[str], None]) -> str:
+def restore_missing(
+    server_id: str, lacks: Lacking, address: str, say: Callable[[str], None]
+) -> str:
     """
     Give a server what it lacks.
 

@@ -54,13 +54,13 @@ class Firewall(pulumi.ComponentResource):
     ) -> None:
         with_run_error(_refuse_openings)(name, args)
         super().__init__(naming.TYPE_FIREWALL, name, {}, opts)
-        self.control_plane_id = self._made("controlPlane", naming.ROLE_CONTROL_PLANE, args, opts)
-        self.worker_id = self._made("worker", naming.ROLE_WORKER, args, opts)
+        self.control_plane_id = self._create("controlPlane", naming.ROLE_CONTROL_PLANE, args, opts)
+        self.worker_id = self._create("worker", naming.ROLE_WORKER, args, opts)
         self.register_outputs(
             {"control_plane_id": self.control_plane_id, "worker_id": self.worker_id}
         )
 
-    def _made(
+    def _create(
         self, role: Role, label: str, args: FirewallArgs, opts: pulumi.ResourceOptions | None
     ) -> pulumi.Output[int]:
         def rules(admin_cidrs: Sequence[str]) -> list[hcloud.FirewallRuleArgs]:

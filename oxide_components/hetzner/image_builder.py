@@ -123,7 +123,7 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
         unmarked = [one for one in there if naming.LABEL_UID not in one.labels]
         candidates = [*ours, *(one for one in unmarked if str(one.id) == recorded)]
         found = next((one for one in candidates if _is_from(one, source)), None)
-        image = found or _made(hetzner, source, location)
+        image = found or _create(hetzner, source, location)
         if source.uid and image in ours and image in unmarked:
             image.update(labels=with_uid(image.labels, source.uid))
         _remove_images([one for one in ours if one.id != image.id], source.urn)
@@ -232,7 +232,7 @@ def _unfinished(action: BoundAction) -> str | None:
     return None if action.status == action.STATUS_SUCCESS else f"{action.progress} %"
 
 
-def _made(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
+def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
     # Its import takes longer than most runs, which make no image, need for all the rest.
     import paramiko
 

@@ -32,7 +32,7 @@ from oxide_components.nodes.cluster_node import ClusterNode, back_on_failure
 from . import autoscaler_groups
 from .gates import Gate
 from .homeless import HomelessError, homeless_reason, owners_of, wait_for_places, waiting_pods
-from .inputs import Rollout
+from .inputs import ChangeInputs
 
 _CUT_OFF = ""
 """Recorded in place of the config where a refresh finds nodes that a run has left out of service."""
@@ -44,7 +44,7 @@ _one_removal = threading.Lock()
 
 
 @record
-class AutoscaledPoolProps(Rollout):
+class AutoscaledPoolProps(ChangeInputs):
     """The nodes that the cluster autoscaler has made for one pool."""
 
     pool: str

@@ -18,7 +18,7 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from .gates import GATE_TIMEOUT, Gate
-from .inputs import OneNode
+from .inputs import NodeInputs
 
 ANSWER_TIMEOUT = 60.0
 """Seconds that a node that is to be changed may take to answer."""
@@ -36,7 +36,7 @@ class ChangingNode(ClusterNode):
     """A node with its Talos API, and with the gates that keep it from going down together with others."""
 
     def __init__(
-        self, talosctl: Talosctl, props: OneNode, *, is_unfinished: bool, is_new: bool = False
+        self, talosctl: Talosctl, props: NodeInputs, *, is_unfinished: bool, is_new: bool = False
     ) -> None:
         super().__init__(KubernetesApi(props.kubeconfig), props, props.node_name)
         self.talosctl, self.props = talosctl, props

@@ -12,7 +12,7 @@ from oxide_components.settings.etcd_snapshots import Bucket, snapshot_problem
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 from . import object_storage
-from .inputs import Rollout
+from .inputs import ChangeInputs
 
 SNAPSHOT_TIMEOUT = 600.0
 """Seconds that a snapshot may take; etcd holds at most a few gigabytes."""
@@ -21,7 +21,7 @@ _taken: set[str] = set()
 """Clusters of which this run has one."""
 
 
-def take_once(talosctl: Talosctl, props: Rollout) -> None:
+def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
     """Keep a snapshot of etcd as `<cluster>-<UTC time>.db`, once in a run: in a file that only its owner can read, in a bucket, or both."""
     cluster, urn = props.cluster_name, props.urn
     directory, bucket = props.etcd_snapshot_directory or "", props.etcd_snapshot_bucket

@@ -27,7 +27,7 @@ from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
-from .inputs import Rollout
+from .inputs import ChangeInputs
 
 GATE_TIMEOUT = 300.0
 """Seconds that the other nodes may take to be healthy before one is touched."""
@@ -56,7 +56,7 @@ class Gate:
         self,
         talosctl: Talosctl,
         api: KubernetesApi,
-        cluster: Rollout,
+        cluster: ChangeInputs,
         machine: TalosNode | None = None,
     ) -> None:
         self._talosctl, self._api, self._urn = talosctl, api, cluster.urn

@@ -13,7 +13,7 @@ from oxide_components.settings.etcd_snapshots import Bucket
 
 
 @record
-class Rollout(DrainInputs):
+class ChangeInputs(DrainInputs):
     """Facts of a cluster that every change of a node needs, beside its credentials and how nodes leave service."""
 
     max_unavailable: int = 1
@@ -29,7 +29,7 @@ class Rollout(DrainInputs):
 
 
 @record
-class OneNode(Rollout):
+class NodeInputs(ChangeInputs):
     """The node that is changed."""
 
     node_name: str
@@ -53,11 +53,13 @@ class OneNode(Rollout):
         return self.node_name in self.skip_nodes
 
 
-def one_node(node: NodeInfo, rollout: Rollout, *, takes_snapshots: bool = False) -> OneNode:
+def node_inputs(
+    node: NodeInfo, rollout: ChangeInputs, *, takes_snapshots: bool = False
+) -> NodeInputs:
     """A node of a program. Only a control plane whose resource `takes_snapshots` of etcd is told where they are kept."""
     if not takes_snapshots or node["role"] != naming.ROLE_CONTROL_PLANE:
         rollout = replace(rollout, etcd_snapshot_directory=None, etcd_snapshot_bucket=None)
-    return OneNode(
+    return NodeInputs(
         **vars(rollout),
         node_name=later(node["name"]),
         role=node["role"],

@@ -24,14 +24,14 @@ from oxide_components.settings.upgrade_steps import (
 from . import etcd_snapshot
 from .announcement import Effect, announce
 from .gates import COMPONENTS, Gate
-from .inputs import Rollout
+from .inputs import ChangeInputs
 
 UPGRADE_TIMEOUT_PER_NODE = 600
 """Seconds for one node: talosctl gives each of its components up to five minutes, and its kubelet three."""
 
 
 @record
-class KubernetesVersionProps(Rollout):
+class KubernetesVersionProps(ChangeInputs):
     """The Kubernetes version that a cluster is meant to run."""
 
     version: str

@@ -13,7 +13,7 @@ from oxide_components.engine.properties import is_known, later, record, written
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.hetzner.attachment import Lacking, give_back
+from oxide_components.hetzner.attachment import Lacking, restore_missing
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.node_info import NodeInfo
@@ -23,7 +23,7 @@ from oxide_components.talos.talosctl import Talosctl
 from . import server_type
 from .announcement import Effect, announce
 from .changing_node import ChangingNode
-from .inputs import OneNode, Rollout, failure, one_node
+from .inputs import ChangeInputs, NodeInputs, failure, node_inputs
 from .server_type import TypeChange
 from .talos_upgrade import System, TalosUpgrade
 
@@ -51,7 +51,7 @@ class WantedSystem:
 
 
 @record
-class NodeProps(OneNode):
+class NodeProps(NodeInputs):
     """One node, and the system that it is meant to run."""
 
     server_type: str
@@ -141,14 +141,14 @@ class Node(Resource[NodeProps], life_cycle=NodeLifeCycle):
         cls,
         name: str,
         node: NodeInfo,
-        rollout: Rollout,
+        rollout: ChangeInputs,
         system: WantedSystem,
         opts: pulumi.ResourceOptions,
     ) -> "Node":
         """Declare a node of a program."""
         lacks = node.get("lacks", pulumi.Output.from_input(Lacking()))
         properties = NodeProps(
-            **vars(one_node(node, rollout, takes_snapshots=True)),
+            **vars(node_inputs(node, rollout, takes_snapshots=True)),
             server_type=later(node["server_type"]),
             made_as=later(node["server"].server_type),
             server_urn=later(node["server"].urn),
@@ -217,7 +217,9 @@ class _Turn:
         try:
             if wanted.lacks:
                 say = partial(log_warning, wanted.urn)
-                address = give_back(wanted.server_id, wanted.lacks, wanted.private_address, say)
+                address = restore_missing(
+                    wanted.server_id, wanted.lacks, wanted.private_address, say
+                )
                 self.wanted = replace(wanted, private_address=address)
             if self._concerns_node():
                 with wanted.locked() as talosctl:
@@ -237,15 +239,15 @@ class _Turn:
         wanted, had = self.wanted, self.had
         is_unfinished = not self.is_new and bool(had.pending)
         node = ChangingNode(talosctl, wanted, is_new=self.is_new, is_unfinished=is_unfinished)
-        is_held = bool(wanted.held) and not self.is_new
+        is_paused = bool(wanted.held) and not self.is_new
         self.talos = talos = TalosUpgrade(
             node,
-            had.system if is_held else wanted.system,
+            had.system if is_paused else wanted.system,
             needs_schematic=had.schematic_id != wanted.schematic_id,
             boots_other=is_unfinished and had.boots_other is not False,
         )
         new_type = self._start(node)
-        if is_held:
+        if is_paused:
             # The upgrade is still to come, unless the node has got it in a run in which only its type was refused.
             running = talos.revert_unbooted()
             self.wanted = replace(wanted, talos_version=running, schematic_id=had.schematic_id)

@@ -33,7 +33,7 @@ from oxide_components.talos.volume_changes import fixed_changes, waits_for_boot
 from . import taints
 from .announcement import Effect, announce
 from .changing_node import ChangingNode
-from .inputs import OneNode, Rollout, failure, one_node
+from .inputs import ChangeInputs, NodeInputs, failure, node_inputs
 
 SETTLE = 2.0
 """Seconds that Talos gets to hand a new config on to its services before their health is asked for."""
@@ -62,7 +62,7 @@ _OF_MANIFESTS = ("cluster.inlineManifests", "cluster.extraManifests", "cluster.c
 
 
 @record
-class NodeConfigProps(OneNode):
+class NodeConfigProps(NodeInputs):
     """One node, and the machine config that it is meant to run with."""
 
     machine_configuration: Secret = ""
@@ -149,11 +149,13 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
 
     @classmethod
     def of(
-        cls, name: str, node: NodeInfo, rollout: Rollout, opts: pulumi.ResourceOptions
+        cls, name: str, node: NodeInfo, rollout: ChangeInputs, opts: pulumi.ResourceOptions
     ) -> "NodeConfig":
         """Declare that of a node of a program."""
         config = later(node["machine_configuration"].apply(pack))
-        properties = NodeConfigProps(**vars(one_node(node, rollout)), machine_configuration=config)
+        properties = NodeConfigProps(
+            **vars(node_inputs(node, rollout)), machine_configuration=config
+        )
         return cls(name, properties, opts)
 
 
@@ -187,7 +189,7 @@ def _is_unnoticed(keys: Sequence[str]) -> bool:
     return all(key.startswith(_OF_THE_INSTALLER) for key in keys)
 
 
-def _keys_for_reboot(keys: Sequence[str], node: OneNode) -> list[str]:
+def _keys_for_reboot(keys: Sequence[str], node: NodeInputs) -> list[str]:
     """
     Keys for which the node reboots.
 
@@ -295,7 +297,7 @@ def _has_drifted(props: NodeConfigProps) -> bool:
     return bool(changed_keys(live, with_versions_of(live, unpack(props.machine_configuration))))
 
 
-def _config_of_pool(props: OneNode) -> str | None:
+def _config_of_pool(props: NodeInputs) -> str | None:
     """Machine config of an existing node of the same pool; empty where there is none, None where the cluster does not tell."""
     names = re.compile(rf"{re.escape(props.cluster_name)}-{re.escape(props.pool)}(-g\d+)?-\d+")
     try:
@@ -308,6 +310,6 @@ def _config_of_pool(props: OneNode) -> str | None:
     return ""
 
 
-def _config_of(cluster: Rollout, name: str, address: str) -> str:
+def _config_of(cluster: ChangeInputs, name: str, address: str) -> str:
     with Talosctl(cluster.talosconfig) as talosctl:
         return TalosNode(talosctl, name, address, cluster.control_planes).config()

@@ -12,7 +12,7 @@ from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.nodes.replaced_workers import ReplacedWorkers, ReplacedWorkersProps
 from oxide_components.nodes.roster import Roster
 
-from .inputs import Rollout
+from .inputs import ChangeInputs
 from .kubernetes_version import KubernetesVersion, KubernetesVersionProps
 from .node import Node, WantedSystem
 from .node_config import NodeConfig
@@ -20,7 +20,7 @@ from .node_config import NodeConfig
 
 def nodes_as_wanted(
     stages: Sequence[Sequence[NodeInfo]],
-    rollout: Rollout,
+    rollout: ChangeInputs,
     roster: Roster,
     system: WantedSystem,
     *,

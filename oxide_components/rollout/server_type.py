@@ -21,7 +21,7 @@ from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.settings.hetzner_client import ERRORS, is_refusal
 
 from .changing_node import STEP_TIMEOUT, ChangingNode
-from .inputs import OneNode
+from .inputs import NodeInputs
 
 SHUTDOWN_TIMEOUT = 180.0
 """Seconds that a node may take to shut down by itself before its power is cut."""
@@ -39,7 +39,7 @@ _silent_until: dict[str, float] = {}
 """When previews ask Hetzner again about nodes of a cluster, after it has not answered for one of them."""
 
 
-def architecture_problem(node: OneNode, made_as: str, wanted: str) -> str | None:
+def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | None:
     """Why an existing server cannot have the wanted type, as its name tells; None if it can, or is yet to be created."""
     if not (made_as and is_known(made_as) and is_known(wanted)):
         return None
@@ -63,13 +63,13 @@ def architecture_problem(node: OneNode, made_as: str, wanted: str) -> str | None
     return f"{key}: {wanted}: {node.node_name} {reason}; {fix}"
 
 
-def _generation(node: OneNode) -> str:
+def _generation(node: NodeInputs) -> str:
     """The setting that replaces the workers of a node's pool. Control planes have none."""
     is_default = node.pool == naming.DEFAULT_WORKER_POOL
     return "rollout.workersGeneration" if is_default else "the pool's generation"
 
 
-def preview(client: Client, node: OneNode, wanted: str) -> None:
+def preview(client: Client, node: NodeInputs, wanted: str) -> None:
     """Refuse a type that the server can never have. One that is sold out gets a warning: it may be free again for the run."""
     if time.monotonic() < _silent_until.get(node.cluster_name, float("-inf")):
         return
@@ -86,7 +86,9 @@ def preview(client: Client, node: OneNode, wanted: str) -> None:
         log_warning(node.urn, f"{node.node_name}: {passing}")
 
 
-def _obstacles(client: Client, server: BoundServer, wanted: str, node: OneNode) -> tuple[str, str]:
+def _obstacles(
+    client: Client, server: BoundServer, wanted: str, node: NodeInputs
+) -> tuple[str, str]:
     """Why the server can never have this type, and why it cannot now; empty where nothing is known to be in the way."""
     kind = client.server_types.get_by_name(wanted)
     if kind is None:

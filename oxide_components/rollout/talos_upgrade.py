@@ -60,7 +60,7 @@ class TalosUpgrade:
         if self._is_wanted(running):
             if node.is_unfinished:
                 # It may have failed on the way to a different version, for which etcd was prepared.
-                self._admit_to_etcd()
+                self._prepare_minor()
                 self._rename_flag()
             return
         if problem := talosctl_problem(node.talosctl.client_version(), version):
@@ -106,7 +106,7 @@ class TalosUpgrade:
         node.wait_for_others(goes_down=True)
         # First, because on a downgrade etcd converts its data, which either version can be restored from then.
         what = f"etcd to be ready for Talos {self.wanted.version}"
-        wait_for(what, node.urn, GATE_TIMEOUT, self._admit_to_etcd)
+        wait_for(what, node.urn, GATE_TIMEOUT, self._prepare_minor)
         # The others are healthy. Where its own etcd does not run, a node would be silent for as long as a snapshot may take.
         others_first = sorted(node.props.control_planes, key=lambda one: one.name == node.name)
         etcd_snapshot.take_once(node.talosctl, replace(node.props, control_planes=others_first))
@@ -196,12 +196,12 @@ class TalosUpgrade:
             if renamed != config:
                 self.node.machine.apply(renamed)
 
-    def _admit_to_etcd(self) -> str | None:
+    def _prepare_minor(self) -> str | None:
         """Have etcd admit a control plane with the wanted version; why it does not yet."""
         minor = etcd_of(self.wanted.version)
         if minor is None or not self.node.props.is_control_plane:
             return None
-        return etcd.admit(self.node.talosctl, self.node.props.control_planes, minor)
+        return etcd.prepare_for_minor(self.node.talosctl, self.node.props.control_planes, minor)
 
     def _is_etcd_too_old(self, running: str) -> bool:
         """Whether the node's data belongs to a newer etcd, as after a downgrade of Talos alone. Refuses a version that does not help."""

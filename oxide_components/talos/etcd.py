@@ -155,7 +155,9 @@ def remove_member(talosctl: Talosctl, via: Endpoint, member: Member) -> None:
     ask(talosctl, via, "etcd", "remove-member", member.id, timeout=60)
 
 
-def admit(talosctl: Talosctl, control_planes: Sequence[Endpoint], minor: Minor) -> str | None:
+def prepare_for_minor(
+    talosctl: Talosctl, control_planes: Sequence[Endpoint], minor: Minor
+) -> str | None:
     """
     Have etcd take members of this minor, and say why none may start yet; None once one may.
 

@@ -68,7 +68,7 @@ class TalosNode:
         self.name = name
         self._talosctl = talosctl
         self._address = address
-        self._ways = sorted(control_planes, key=lambda way: way.name == name)
+        self._endpoints = sorted(control_planes, key=lambda via: via.name == name)
 
     def silent_reason(self) -> str | None:
         """None when the node answers, else why not."""
@@ -131,18 +131,18 @@ class TalosNode:
 
     def run(self, *args: str, timeout: float = 30) -> str:
         """One call, made exactly once, through a control plane that has just got a harmless one to the node."""
-        way, _ = self._through("version")
+        via, _ = self._through("version")
         return self._talosctl.run(
-            *args, node=self._address, endpoint=way.public_address, timeout=timeout
+            *args, node=self._address, endpoint=via.public_address, timeout=timeout
         )
 
     def _through(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> tuple[Endpoint, str]:
         """The first control plane that gets a call to the node, and the answer; it may be made through several."""
         error = TalosError(f"{self.name}: no control plane to go through")
-        for way in self._ways:
+        for via in self._endpoints:
             try:
-                return way, self._talosctl.run(
-                    *args, node=self._address, endpoint=way.public_address, timeout=timeout
+                return via, self._talosctl.run(
+                    *args, node=self._address, endpoint=via.public_address, timeout=timeout
                 )
             except TalosError as caught:
                 error = caught

@@ -12,7 +12,7 @@ import pytest
 from oxide_components.engine.properties import typed
 from oxide_components.errors import OxideError
 from oxide_components.rollout import etcd_snapshot
-from oxide_components.rollout.inputs import Rollout
+from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.talos.talosctl import TalosError
 from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 
@@ -66,7 +66,7 @@ def _take_once(talosctl: FakeTalosctl, **props: Any) -> None:
     ]
     known: Any = talosctl
     given = {"cluster_name": "demo", "control_planes": control_planes, **props}
-    etcd_snapshot.take_once(known, typed(Rollout, given))
+    etcd_snapshot.take_once(known, typed(ChangeInputs, given))
 
 
 def _bucket(endpoint: str, **changes: str) -> dict[str, str]:

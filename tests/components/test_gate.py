@@ -10,7 +10,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
 from oxide_components.kubernetes.objects import CORDONED
 from oxide_components.rollout.gates import GATE_TIMEOUT, Gate
-from oxide_components.rollout.inputs import Rollout
+from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
 from oxide_components.talos.node_api import TalosNode
 from tests.by_text import ByText
@@ -20,7 +20,7 @@ from .living import LABELS, Living, config, update
 
 def _gate(living: Living, skipped: Collection[str] = ()) -> Gate:
     fakes: Any = living.cluster
-    cluster = Rollout(
+    cluster = ChangeInputs(
         cluster_name="demo", control_planes=living.endpoints, skip_nodes=tuple(skipped)
     )
     return Gate(fakes, fakes, cluster)
@@ -53,7 +53,7 @@ def test_a_healthy_cluster_lets_every_node_be_touched_at_once(
 def test_the_only_control_plane_may_go_down(living: Living) -> None:
     fakes: Any = living.cluster
     (only, *_) = living.endpoints
-    cluster = Rollout(cluster_name="demo", control_planes=[only])
+    cluster = ChangeInputs(cluster_name="demo", control_planes=[only])
     Gate(fakes, fakes, cluster).before_control_plane("demo-cp-1", goes_down=True)
 
     assert living.cluster.clock.now == 0
@@ -348,7 +348,7 @@ def test_a_kubelet_that_talos_has_given_up_is_started_again(living: Living, name
     _not_ready(living, name)
     living.cluster.given_up[f"kubelet {name}"] = NO_IMAGE
     machine = TalosNode(fakes, name, living.cluster.addresses[name], living.endpoints)
-    cluster = Rollout(cluster_name="demo", control_planes=living.endpoints)
+    cluster = ChangeInputs(cluster_name="demo", control_planes=living.endpoints)
 
     Gate(fakes, fakes, cluster, machine).after(name, 300, is_new=True)
 

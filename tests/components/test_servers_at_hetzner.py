@@ -21,7 +21,7 @@ from oxide_components.nodes import bootstrap_refusals
 from oxide_components.nodes.bootstrap import BootstrapLifeCycle
 from oxide_components.nodes.bootstrap_refusals import BootstrapNode, BootstrapProps
 from oxide_components.rollout import server_type
-from oxide_components.rollout.inputs import OneNode
+from oxide_components.rollout.inputs import NodeInputs
 from tests.by_text import ByText
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 
@@ -48,7 +48,7 @@ def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
     given = {"subnet_id": subnet, "labels": LABELS, "firewall_ids": [float(own.id)]}
     lacks = typed(attachment.Lacking, given)
 
-    address = attachment.give_back(str(server.id), lacks, "", said.append)
+    address = attachment.restore_missing(str(server.id), lacks, "", said.append)
 
     server.reload()
     assert [(link.network.id, link.ip) for link in server.private_net] == [(network.id, address)]
@@ -59,7 +59,7 @@ def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
     assert "demo-worker-1 is not in the cluster's network" in said[0]
 
     said.clear()
-    assert attachment.give_back(str(server.id), lacks, "", said.append) == address
+    assert attachment.restore_missing(str(server.id), lacks, "", said.append) == address
     assert said == []
 
 
@@ -73,7 +73,7 @@ def test_swapped_names_are_set_back_and_those_of_strangers_stay(cloud: Client) -
 
     for index, server in servers.items():
         lacks = attachment.Lacking(name=f"demo-worker-{index}")
-        attachment.give_back(str(server.id), lacks, "", said.append)
+        attachment.restore_missing(str(server.id), lacks, "", said.append)
 
     names = {one.id: one.name for one in cloud.servers.get_all()}
     assert [names[one.id] for one in servers.values()] == ["demo-worker-1", "demo-worker-2", "db"]
@@ -87,7 +87,7 @@ def test_a_new_server_leaves_the_name_of_its_node_to_the_one_before_it(cloud: Cl
     before, after = (new_server(cloud, name, labels=labels) for name in ("demo-worker-1", "new"))
 
     lacks = attachment.Lacking(name="demo-worker-1")
-    attachment.give_back(str(after.id), lacks, "", lambda _: None)
+    attachment.restore_missing(str(after.id), lacks, "", lambda _: None)
 
     assert cloud.servers.get_by_id(before.id).name == "demo-worker-1"
     assert cloud.servers.get_by_id(after.id).name == "new"
@@ -102,7 +102,7 @@ def test_an_address_that_another_server_has_is_named(cloud: Client) -> None:
     with pytest.raises(
         OxideError, match=r"demo-cp-1 cannot be attached.*another server there has 10\.0\.0\.11"
     ):
-        attachment.give_back(str(server.id), lacks, "10.0.0.11", print)
+        attachment.restore_missing(str(server.id), lacks, "10.0.0.11", print)
 
 
 def test_a_server_without_public_addresses_starts_once_it_is_in_its_network(cloud: Client) -> None:
@@ -225,7 +225,7 @@ def test_the_way_to_a_smaller_disk_is_one_that_the_node_has(
     cloud: Client, pool: str, fix: str
 ) -> None:
     name = f"demo-{pool}-1"
-    node = OneNode(
+    node = NodeInputs(
         cluster_name="demo",
         node_name=name,
         role="control-plane" if pool == "cp" else "worker",
@@ -249,7 +249,7 @@ def test_a_type_that_the_server_can_never_have_is_refused_in_the_preview(
     cloud: Client, wanted: str, reason: str
 ) -> None:
     server = new_server(cloud, "demo-worker-1")
-    node = OneNode(
+    node = NodeInputs(
         cluster_name="demo",
         node_name="demo-worker-1",
         role="worker",

@@ -12,7 +12,12 @@ from hcloud import APIException
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.commands import recover, stack
-from oxide_components.commands.recover import strangers, taken_over, wait_for_api, with_lost
+from oxide_components.commands.recover import (
+    taken_over,
+    unrecorded_warnings,
+    wait_for_api,
+    with_lost,
+)
 from oxide_components.commands.stack import PulumiError
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -223,7 +228,7 @@ def test_labelled_objects_outside_the_state_are_named_with_the_command_that_remo
     ]
     client = _client((7, "demo-cp-1", "demo"), (8, "demo-cp-2", "demo"), (9, "x", "other"))
 
-    (line,) = strangers(View(resources, client))
+    (line,) = unrecorded_warnings(View(resources, client))
 
     assert "demo-cp-2" in line
     assert "hcloud server delete 8" in line
