@@ -1,7 +1,6 @@
 """`oxide diagnose`: what is wrong with a cluster, and what to do next."""
 
 import json
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from functools import partial
@@ -34,7 +33,7 @@ from .findings import (
     kubelet_findings,
     quorum_without,
 )
-from .stack import PulumiCli, hetzner_client, view_of
+from .stack import PulumiCli, for_stack, hetzner_client, view_of
 
 _API_TIMEOUT = 5.0
 """Seconds that a server of the Kubernetes API may take for one answer."""
@@ -240,10 +239,8 @@ def _budgets(api: KubernetesApi) -> Iterator[Finding]:
 def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     """Print what is wrong; 0 where nothing is."""
     found = findings(pulumi)
-    if pulumi.stack:
-        command = rf"`pulumi \1 --stack {pulumi.stack}"
-        for one in found:
-            one.next_step = re.sub(r"`pulumi (config set|up)", command, one.next_step)
+    for one in found:
+        one.next_step = for_stack(one.next_step, pulumi.stack)
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))
     elif not found:

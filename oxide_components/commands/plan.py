@@ -23,7 +23,7 @@ from oxide_components.rollout.node import Node, NodeProps
 
 from .node_steps import READERS, NodeStep, node_steps
 from .preview import Preview, next_run
-from .stack import PulumiCli, PulumiError, apis_of, exported
+from .stack import PulumiCli, PulumiError, apis_of, exported, for_stack
 
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, those of `terraform plan -detailed-exitcode`."""
@@ -197,7 +197,7 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
         return
     begun = state.get("deployment", {}).get("pending_operations") or ()
     if names := [one["resource"]["urn"].rpartition("::")[2] for one in begun]:
-        fix = "wait for it, or finish it with `oxide recover`"
+        fix = for_stack("wait for it, or finish it with `oxide recover`", pulumi.stack)
         yield f"Another run is changing {listed(names)}, or was killed: {fix}"
     for name, api in apis_of(state, LOOK_UP_TIMEOUT):
         # The same lists count for each node.

@@ -1,6 +1,7 @@
 """A stack as the commands reach it: through the command line of Pulumi. Whatever that refuses is a `PulumiError`."""
 
 import json
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
@@ -72,6 +73,12 @@ class PulumiCli:
     def stack_name(self) -> str:
         """Name of the stack with its organization and project."""
         return self.read("stack", "--show-name", "--fully-qualify-stack-names").strip()
+
+
+def for_stack(advice: str, stack: str | None) -> str:
+    """Advice whose commands act on this stack when they are pasted, whichever is selected."""
+    commands = r"`(pulumi config set|pulumi up|oxide recover)"
+    return re.sub(commands, rf"`\1 --stack {stack}", advice) if stack else advice
 
 
 def outputs_of(

@@ -312,3 +312,23 @@ def test_services_that_talos_has_given_up_are_named_with_what_revives_them(
     found = {one.subject: one.next_step for one in diagnose._nodes(api, CONTROL_PLANES, kubelets)}
     assert found.keys() == {one["name"] for one in CONTROL_PLANES}
     assert found["demo-cp-2"] == "run `talosctl -n 10.0.0.12 service kubelet start`"
+
+
+@pytest.mark.parametrize(
+    ("stack", "printed"),
+    [
+        (None, "run `oxide recover`, then `pulumi up --refresh`"),
+        ("prod", "run `oxide recover --stack prod`, then `pulumi up --stack prod --refresh`"),
+    ],
+)
+def test_pasted_advice_acts_on_the_stack_that_was_looked_at(
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    stack: str | None,
+    printed: str,
+) -> None:
+    found = [Finding("demo-cp-1", "is lost", "run `oxide recover`, then `pulumi up --refresh`")]
+    monkeypatch.setattr(diagnose, "findings", lambda _: found)
+
+    assert diagnose.diagnose(SimpleNamespace(stack=stack), as_json=False) == 1
+    assert capsys.readouterr().out.endswith(f"-> {printed}\n")
