@@ -192,15 +192,14 @@ class RemovedNode(ClusterNode):
         if self.is_control_plane:
             self.set_balancer_target(on=False)
             self._leave_etcd(by_itself=lives)
-        if lives:
-            # Graceful, a control plane would try to leave etcd once more and not power off when it cannot.
-            self._reset(graceful=is_drained and not self.is_control_plane)
-        else:
+        if not lives:
             what = "etcd and Kubernetes" if self.is_control_plane else "Kubernetes"
             log_warning(
                 self.urn, f"{self.name} does not answer: it is removed from {what} without a reset"
             )
-            # It would register again once it is back.
+        # Graceful, a control plane would try to leave etcd once more and not power off when it cannot.
+        if not (lives and self._reset(graceful=is_drained and not self.is_control_plane)):
+            # A node that runs on would register again.
             self.project.power(self.name, on=False)
         if self.is_control_plane:
             # A control plane that was about to join may have done so in the meantime.
@@ -246,7 +245,8 @@ class RemovedNode(ClusterNode):
 
         wait_for(f"etcd to let {self.name} go", self.urn, ETCD_TIMEOUT, reason)
 
-    def _reset(self, *, graceful: bool) -> None:
+    def _reset(self, *, graceful: bool) -> bool:
+        """Have the node wipe its disk and power off, and tell whether it has."""
         log_progress(self.urn, f"{self.name}: wiping its disk")
         try:
             # Through several control planes if it has to be: a reset may begin twice.
@@ -263,11 +263,13 @@ class RemovedNode(ClusterNode):
         except TalosError as error:
             # The disk goes with the server; the cluster itself needs nothing more from this node.
             log_warning(self.urn, f"{self.name} is not wiped: {error}")
-            return
+            return False
         # Through one control plane, because each waits for a node that is off.
         machine = TalosNode(self._talosctl, self.name, self._address, self._staying[:1])
-        if not comes_true(lambda: machine.silent_reason() is not None, RESET_TIMEOUT):
+        is_off = comes_true(lambda: machine.silent_reason() is not None, RESET_TIMEOUT)
+        if not is_off:
             log_warning(self.urn, f"{self.name} was not off {RESET_TIMEOUT:.0f} s after its reset")
+        return is_off
 
     def left_cordoned(self) -> str:
         """What to add to the reason why it did not leave."""

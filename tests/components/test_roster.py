@@ -582,3 +582,24 @@ def test_a_preview_that_does_not_know_the_cluster_lets_no_node_leave(announced: 
 
     assert ByText(RosterLifeCycle()).diff("demo", {"nodes": [node]}, {"nodes": [unknown]}).changes
     assert announced == []
+
+
+@pytest.mark.parametrize("reset", ["is refused", "hangs"])
+def test_a_node_that_its_reset_leaves_running_loses_its_power(
+    cluster: FakeCluster, warnings: list[str], monkeypatch: pytest.MonkeyPatch, reset: str
+) -> None:
+    """Another resource may fail before its server is deleted, and the node would register again, uncordoned."""
+    run = cluster.run
+
+    def without_reset(*args: str, **options: Any) -> str:
+        if args[0] == "reset" and reset == "is refused":
+            raise TalosError("permission denied")
+        return "" if args[0] == "reset" else run(*args, **options)
+
+    monkeypatch.setattr(cluster, "run", without_reset)
+    monkeypatch.setattr(removal, "RESET_TIMEOUT", 0.0)
+
+    update_roster(roster_props(3, 3), roster_props(3, 2))
+
+    assert cluster.done[-2:] == ["power off demo-worker-3", "delete demo-worker-3"]
+    assert len(warnings) == 1
