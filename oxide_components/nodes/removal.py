@@ -24,7 +24,7 @@ from .cluster_node import ClusterNode, DrainInputs, back_on_failure
 from .reaching import NEVER_UP, answering, working_api
 from .waiting import wait_for
 
-SILENCE = 20.0
+DEAD_AFTER = 20.0
 """Seconds without an answer after which a node counts as dead."""
 
 ETCD_TIMEOUT = 120.0
@@ -49,6 +49,7 @@ def let_leave(
     """Let nodes leave; the error names each that did not, and why. `recorded` are the control planes of the last run."""
     if not (names := [node.name for node in removed]):
         return
+    # Until the end of this function, the engine may delete nothing of theirs.
     departures.begin(names)
     try:
         refusal = deletion_refusal(Project(cluster.cluster_name), names)
@@ -82,13 +83,13 @@ def _ready_to_leave(
     # A control plane that is yet to be created can carry nothing.
     known = {node.name for node in recorded}
     staying = [node for node in cluster.control_planes if node.name in known]
-    reachable, silence = answering(talosctl, staying)
+    reachable, why_silent = answering(talosctl, staying)
     if not reachable:
         raise UntouchedError(
-            f"{', '.join(names)} cannot leave, no control plane that stays answers: {silence}. Nothing was touched. Check that "
+            f"{', '.join(names)} cannot leave, no control plane that stays answers: {why_silent}. Nothing was touched. Check that "
             f"your address is in adminCidrs and that the control planes run, then run `pulumi up` again. {NEVER_UP}"
         )
-    if not silence and not etcd.may_hold_data(talosctl, staying):
+    if not why_silent and not etcd.may_hold_data(talosctl, staying):
         # Removed ones may hold all of etcd's data, while those that stay are new and empty.
         there = project.with_server(known)
         if not etcd.may_hold_data(talosctl, [node for node in recorded if node.name in there]):
@@ -208,7 +209,7 @@ class RemovedNode(ClusterNode):
     def _lives(self) -> bool:
         """Whether the node itself answers: Hetzner gives the address of a worker that is gone to the next server."""
         log_progress(self.urn, f"asking {self.name} for a sign of life")
-        if not comes_true(self.answers, SILENCE):
+        if not comes_true(self.answers, DEAD_AFTER):
             return False
 
         def is_same() -> bool:
@@ -217,11 +218,11 @@ class RemovedNode(ClusterNode):
 
         silence = (ApiUnavailableError, TalosError)
         try:
-            if self._planned.private_address or comes_true(is_same, SILENCE, silence=silence):
+            if self._planned.private_address or comes_true(is_same, DEAD_AFTER, silence=silence):
                 return True
         except silence as silent:
             raise OxideError(
-                f"it answered, and then no more for {SILENCE:.0f} s ({silent}); run `pulumi up` again"
+                f"it answered, and then no more for {DEAD_AFTER:.0f} s ({silent}); run `pulumi up` again"
             ) from None
         text = f"another machine has the address of {self.name} by now: {self._address}"
         log_warning(self.urn, text)

@@ -2,7 +2,7 @@
 The roster: which nodes a cluster is meant to have.
 
 A node that it no longer lists leaves in the roster's update (`removal`), which comes before that of every server. At the end of a run that
-succeeds, the engine deletes the server, because the program no longer declares it.
+succeeds, the engine deletes the server, because the program no longer declares it. `departures` keeps it from doing so before the node has left.
 """
 
 from collections.abc import Iterable, Sequence
@@ -104,6 +104,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         """Refuse what would cost the quorum or move a server, in the preview already."""
         olds = olds or RosterProps(cluster_name=news.cluster_name)
         before, after = olds.planned, news.planned
+        # If no roster is asked in a run, as with --target, no node may be deleted.
         departures.begin(())
         refusal = (
             taken_refusal(after, news.taken_pools)
@@ -147,7 +148,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
         """Let nodes leave that are no longer wanted, then record the others."""
         if refusal := quorum_refusal(olds.planned, news.planned):
-            # After a run that failed, the check compares with what that one wanted.
+            # After a failed run, `check` has got that run's inputs as `olds`. Only here are they the nodes that exist.
             raise OxideError(refusal)
         olds = olds.without_deleted(PATIENCE)
         now, after_others = who_leaves(olds, news)

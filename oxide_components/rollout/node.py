@@ -253,6 +253,7 @@ class _Turn:
             self.wanted = replace(wanted, talos_version=running, schematic_id=had.schematic_id)
         else:
             if self.recorded and self.recorded.talos_version == wanted.talos_version:
+                # The version may have been set back after a failed upgrade, whose installation would still boot next.
                 talos.revert_unbooted()
             talos.run(new_type.restart if new_type else node.restart)
         if new_type and not node.went_down:

@@ -2,6 +2,7 @@
 A different Talos version, or schematic, for an existing node.
 
 Snapshot of etcd, drain, installation, restart, with gates between them. `node` then waits until the node is healthy, and uncordons it.
+A control plane stays a member of etcd, and is away from the load balancer meanwhile. `order` has each wait for the one before it.
 """
 
 from collections.abc import Callable, Iterator
@@ -56,7 +57,7 @@ class TalosUpgrade:
         """Upgrade the node unless it runs the wanted system. After an upgrade it is still out of service, and the caller finishes it."""
         node, version = self.node, self.wanted.version
         running = node.version()
-        is_etcd_too_old = self._is_etcd_too_old(running)
+        repairs_etcd = self._repairs_etcd(running)
         if self._is_wanted(running):
             if node.is_unfinished:
                 # It may have failed on the way to a different version, for which etcd was prepared.
@@ -67,7 +68,7 @@ class TalosUpgrade:
             raise OxideError(problem)
         self._rename_flag()
         old = self._system(running)
-        if is_etcd_too_old and not node.has_api():
+        if repairs_etcd and not node.has_api():
             # Without its etcd there is no cluster: nothing to take a snapshot of, and no API to drain the node.
             node.say(f"installs Talos {version} over {running}, whose etcd is too old for its data")
             self._install(self.wanted)
@@ -125,7 +126,8 @@ class TalosUpgrade:
         except OxideError as error:
             reason = f"{self.node.name} keeps Talos {old.version}: {error}"
             # After a lost answer or Ctrl-C, Talos continues by itself.
-            self.boots_other |= is_lost(error) or not isinstance(error, TalosError)
+            was_interrupted = not isinstance(error, TalosError)
+            self.boots_other |= is_lost(error) or was_interrupted
             if is_lost(error):
                 self._revert(old, reason)
             raise OxideError(reason) from None
@@ -203,8 +205,8 @@ class TalosUpgrade:
             return None
         return etcd.prepare_for_minor(self.node.talosctl, self.node.props.control_planes, minor)
 
-    def _is_etcd_too_old(self, running: str) -> bool:
-        """Whether the node's data belongs to a newer etcd, as after a downgrade of Talos alone. Refuses a version that does not help."""
+    def _repairs_etcd(self, running: str) -> bool:
+        """Whether the node's etcd is too old for its data, as after a downgrade of Talos alone, and the wanted version cures that. One that does not is refused."""
         node, version = self.node, self.wanted.version
         if not (node.props.is_control_plane and node.is_unfinished):
             return False

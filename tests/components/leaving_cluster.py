@@ -82,7 +82,7 @@ def leaving_cluster(
     cluster = LeavingCluster(control_planes=control_planes, workers=workers)
     # The lock of another run of these tests is not meant.
     monkeypatch.setattr("tempfile.tempdir", str(directory))
-    monkeypatch.setattr(removal, "SILENCE", 0.0)
+    monkeypatch.setattr(removal, "DEAD_AFTER", 0.0)
     monkeypatch.setattr(removal, "ETCD_TIMEOUT", 0.0)
     monkeypatch.setattr("time.sleep", lambda _seconds: None)
     monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: cluster)

@@ -258,7 +258,7 @@ def _lose(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, answers: int) -
             left.pop()
             raise TalosError("talosctl read on node: connection reset by peer")
 
-    monkeypatch.setattr(removal, "SILENCE", 5.0)
+    monkeypatch.setattr(removal, "DEAD_AFTER", 5.0)
     cluster.during["read"] = lose
 
 
@@ -276,7 +276,7 @@ def test_a_worker_that_answers_no_more_may_be_itself_and_stays(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _lose(cluster, monkeypatch, 10**6)
-    monkeypatch.setattr(removal, "SILENCE", 0.01)
+    monkeypatch.setattr(removal, "DEAD_AFTER", 0.01)
 
     with pytest.raises(OxideError, match="demo-worker-3: it answered, and then no more for"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
