@@ -22,7 +22,7 @@ from .ownership import with_stack, with_uid
 _AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
 """
 Inputs that matter when the server is made. For a changed one of the first four the provider would replace the server,
-for the last two it would power it off hard, for public_nets it would even delete primary IPs.
+for the last two it would power it off hard, for public_nets it would even delete primary IPs. `rollout/` changes existing nodes.
 """
 
 _LEFT_ALONE = [

@@ -130,7 +130,7 @@ class ClusterConfig(Settings):
         if refused:
             raise ConfigError(refused)
         prices = catalogue.prices if catalogue else {}
-        # Where it is None, the operator's public address is looked up.
+        # Where it is None, the operator's public address is looked up. Without public nodes there is no firewall to admit anybody.
         admin_cidrs = None if settings.admin_cidrs is None else normalise(settings.admin_cidrs)
         if not settings.network.public_control_planes:
             admin_cidrs = ()
