@@ -229,7 +229,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             def undo() -> None:
                 autoscaler_groups.start(api, before)
                 for node in nodes():
-                    node.put_back()
+                    # A removal sets no annotation for the autoscaler, so that one that is there is the user's.
+                    ClusterNode.put_back(node)
 
             with back_on_failure(props.urn, f"pool {props.pool}", undo):
                 autoscaler_groups.dismiss(api, before, props.id, props.urn)

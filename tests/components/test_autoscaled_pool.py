@@ -364,10 +364,14 @@ def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
     """The operator may want it back, and Pulumi would see no difference."""
     pool.serves = [GROUP]
     pool.cluster.blocked = {"demo-worker-2"}
+    kept = {"cluster-autoscaler.kubernetes.io/scale-down-disabled": "true"}
+    metadata = pool.cluster.nodes["demo-worker-3"]["metadata"]
+    metadata["annotations"] = dict(kept)
 
     with pytest.raises(OxideError, match="demo-worker-2: the drain: not within"):
         ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert pool.cluster.cordoned() == []
+    assert metadata["annotations"] == kept, "it is the user's"
     assert f"the autoscaler serves {GROUP}" in pool.cluster.done
 
 
