@@ -255,11 +255,19 @@ class _Turn:
             if self.recorded and self.recorded.talos_version == wanted.talos_version:
                 # The version may have been set back after a failed upgrade, whose installation would still boot next.
                 talos.revert_unbooted()
-            talos.run(new_type.restart if new_type else node.restart)
+            talos.run(self._running(node), new_type.restart if new_type else node.restart)
         if new_type and not node.went_down:
             with node.out_of_service():
                 new_type.restart()
         node.finish()
+
+    def _running(self, node: ChangingNode) -> str:
+        """Its Talos version. After an upgrade by hand, the preview has checked the step from the wrong one."""
+        running = node.version()
+        if not (node.is_new or node.is_unfinished) and running != self.had.talos_version:
+            self.had = replace(self.had, talos_version=running)
+            _check_step(running, self.wanted)
+        return running
 
     def _start(self, node: ChangingNode) -> TypeChange | None:
         """Have the server run, with nothing in the way of its etcd. Returns the change of its type, where that needs a restart."""

@@ -53,10 +53,9 @@ class TalosUpgrade:
     boots_other: bool
     """Whether the node may boot a different system than it runs. It is recorded after a failure, for the next run."""
 
-    def run(self, restart: Callable[[], None]) -> None:
+    def run(self, running: str, restart: Callable[[], None]) -> None:
         """Upgrade the node unless it runs the wanted system. After an upgrade it is still out of service, and the caller finishes it."""
         node, version = self.node, self.wanted.version
-        running = node.version()
         repairs_etcd = self._repairs_etcd(running)
         if self._is_wanted(running):
             if node.is_unfinished:
@@ -72,6 +71,7 @@ class TalosUpgrade:
             # Without its etcd there is no cluster: nothing to take a snapshot of, and no API to drain the node.
             node.say(f"installs Talos {version} over {running}, whose etcd is too old for its data")
             self._install(self.wanted)
+            self.boots_other = True
             restart()
         else:
             self._prepare_etcd()
@@ -82,8 +82,9 @@ class TalosUpgrade:
         self.boots_other = False
         if not self._is_wanted(now := node.machine.version()):
             node.finish()
+            image = f" with schematic {self.wanted.schematic[:8]}..." if now == version else ""
             raise OxideError(
-                f"{node.name} did not boot Talos {version} and has gone back to {now} by itself "
+                f"{node.name} did not boot Talos {version}{image} and has gone back to {now} by itself "
                 f"(`talosctl -n {node.props.private_address} dmesg` may tell why)"
             )
 

@@ -577,3 +577,32 @@ def test_who_waits_for_another_lets_that_one_pass(living: Living) -> None:
     assert passed == [True]
     assert recorded["talos_version"] == "v1.13.8"
     assert cluster.cordoned() == ["demo-worker-3"]
+
+
+@pytest.mark.parametrize(
+    ("running", "is_chosen", "refusal"),
+    [
+        ("v1.14.8", False, "talosVersion is not set"),
+        ("v1.15.0", True, "talosVersion: demo-worker-1"),
+    ],
+)
+def test_a_new_type_does_not_revert_an_upgrade_by_hand_unchecked(
+    living: Living, running: str, is_chosen: bool, refusal: str
+) -> None:
+    """Without a refresh, the preview has compared with the recorded version."""
+    name, wanted = "demo-worker-1", {"server_type": "cpx31", "is_chosen": is_chosen}
+    living.cluster.versions[name] = running
+
+    outs, reason = _failed(living, name, **wanted)
+
+    assert refusal in reason
+    assert _done(living) == []
+    # The next preview knows it.
+    with pytest.raises(OxideError, match=refusal):
+        ByText(NodeLifeCycle()).diff(name, outs, living.props(name, **wanted))
+
+
+def test_a_schematic_that_is_not_booted_is_named(living: Living) -> None:
+    _, reason = _failed(living, "demo-worker-1", schematic_id="0123456789")
+
+    assert "did not boot Talos v1.13.9 with schematic 01234567... and has gone back" in reason
