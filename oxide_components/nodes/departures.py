@@ -17,8 +17,8 @@ _is_told = threading.Event()
 """Whether a roster has said which nodes are to leave."""
 
 
-def begin(names: Iterable[str]) -> None:
-    """These nodes are to leave, and no others of their roster. A destroy lets no node leave, and deletes them all."""
+def begin(names: Iterable[str] = ()) -> None:
+    """A roster takes part in this run, and these nodes are to leave, too. A destroy lets no node leave, and deletes them all."""
     if has_program():
         _is_told.set()
         _open.update(names)

@@ -189,6 +189,7 @@ class RemovedNode(ClusterNode):
         has_pods = is_registered and (
             lives or self.api.last_report(self.name) not in (None, reported)
         )
+        # A budget that keeps a pod ends the removal with an error. Pods that no other node takes do not: they end with the node.
         is_drained = has_pods and self.drain(unavailable=removed)
         if self.is_control_plane:
             self.set_balancer_target(on=False)

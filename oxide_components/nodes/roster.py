@@ -104,8 +104,8 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         """Refuse what would cost the quorum or move a server, in the preview already."""
         olds = olds or RosterProps(cluster_name=news.cluster_name)
         before, after = olds.planned, news.planned
-        # If no roster is asked in a run, as with --target, no node may be deleted.
-        departures.begin(())
+        # Tells that a roster takes part. In a run that leaves it out, as with --target, no node may be deleted.
+        departures.begin()
         refusal = (
             taken_refusal(after, news.taken_pools)
             or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)

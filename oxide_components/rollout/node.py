@@ -239,6 +239,7 @@ class _Turn:
         wanted, had = self.wanted, self.had
         is_unfinished = not self.is_new and bool(had.pending)
         node = ChangingNode(talosctl, wanted, is_new=self.is_new, is_unfinished=is_unfinished)
+        # While a setting holds its upgrade back, the node is to keep the system that it has.
         is_paused = bool(wanted.held) and not self.is_new
         self.talos = talos = TalosUpgrade(
             node,

@@ -54,18 +54,18 @@ class TalosUpgrade:
     """Whether the node may boot a different system than it runs. It is recorded after a failure, for the next run."""
 
     def run(self, running: str, restart: Callable[[], None]) -> None:
-        """Upgrade the node unless it runs the wanted system. After an upgrade it is still out of service, and the caller finishes it."""
+        """Upgrade the node unless it runs the wanted system. Afterwards it is still out of service, unless it has failed before its restart."""
         node, version = self.node, self.wanted.version
-        repairs_etcd = self._repairs_etcd(running)
+        repairs_etcd = self._would_repair_etcd(running)
         if self._is_wanted(running):
             if node.is_unfinished:
                 # It may have failed on the way to a different version, for which etcd was prepared.
-                self._prepare_minor()
-                self._rename_flag()
+                self._prepare_etcd_minor()
+                self._rename_mask_size_flag()
             return
         if problem := talosctl_problem(node.talosctl.client_version(), version):
             raise OxideError(problem)
-        self._rename_flag()
+        self._rename_mask_size_flag()
         old = self._system(running)
         if repairs_etcd and not node.has_api():
             # Without its etcd there is no cluster: nothing to take a snapshot of, and no API to drain the node.
@@ -108,7 +108,7 @@ class TalosUpgrade:
         node.wait_for_others(goes_down=True)
         # First, because on a downgrade etcd converts its data, which either version can be restored from then.
         what = f"etcd to be ready for Talos {self.wanted.version}"
-        wait_for(what, node.urn, GATE_TIMEOUT, self._prepare_minor)
+        wait_for(what, node.urn, GATE_TIMEOUT, self._prepare_etcd_minor)
         # The others are healthy. Where its own etcd does not run, a node would be silent for as long as a snapshot may take.
         others_first = sorted(node.props.control_planes, key=lambda one: one.name == node.name)
         etcd_snapshot.take_once(node.talosctl, replace(node.props, control_planes=others_first))
@@ -179,7 +179,7 @@ class TalosUpgrade:
         wait_until(f"{node.name} to end an installation", node.urn, STEP_TIMEOUT, reason)
 
     def _is_in_doubt(self) -> bool:
-        """Whether an earlier run may have installed something that was never booted. One that was killed has left only its cordon."""
+        """Whether an earlier run may have installed something that was never booted. One that was killed has left only its mark on the Node object."""
         found = self.node.node()
         return self.boots_other or (found is not None and found.is_marked)
 
@@ -191,7 +191,7 @@ class TalosUpgrade:
     def _system(self, running: str) -> System:
         return System(running, self.node.schematic() or self.wanted.schematic)
 
-    def _rename_flag(self) -> None:
+    def _rename_mask_size_flag(self) -> None:
         """Have the controller manager of a control plane start on each Talos version. All else of a new config comes after the upgrade."""
         if self.node.props.is_control_plane:
             config = self.node.machine.config()
@@ -199,14 +199,14 @@ class TalosUpgrade:
             if renamed != config:
                 self.node.machine.apply(renamed)
 
-    def _prepare_minor(self) -> str | None:
+    def _prepare_etcd_minor(self) -> str | None:
         """Have etcd admit a control plane with the wanted version; why it does not yet."""
         minor = etcd_of(self.wanted.version)
         if minor is None or not self.node.props.is_control_plane:
             return None
         return etcd.prepare_for_minor(self.node.talosctl, self.node.props.control_planes, minor)
 
-    def _repairs_etcd(self, running: str) -> bool:
+    def _would_repair_etcd(self, running: str) -> bool:
         """Whether the node's etcd is too old for its data, as after a downgrade of Talos alone, and the wanted version cures that. One that does not is refused."""
         node, version = self.node, self.wanted.version
         if not (node.props.is_control_plane and node.is_unfinished):
