@@ -17,19 +17,19 @@ _is_told = threading.Event()
 """Whether a roster has said which nodes are to leave."""
 
 
-def begin(names: Iterable[str] = ()) -> None:
+def block_deletion(names: Iterable[str] = ()) -> None:
     """A roster takes part in this run, and these nodes are to leave, too. A destroy lets no node leave, and deletes them all."""
     if has_program():
         _is_told.set()
         _open.update(names)
 
 
-def end(names: Iterable[str]) -> None:
+def allow_deletion(names: Iterable[str]) -> None:
     """They have left."""
     _open.difference_update(names)
 
 
-def is_open(names: Iterable[str]) -> bool:
+def is_blocked(names: Iterable[str]) -> bool:
     """Whether one of them has yet to leave."""
     return not _open.isdisjoint(names)
 

@@ -49,8 +49,7 @@ def let_leave(
     """Let nodes leave; the error names each that did not, and why. `recorded` are the control planes of the last run."""
     if not (names := [node.name for node in removed]):
         return
-    # Until the end of this function, the engine may delete nothing of theirs.
-    departures.begin(names)
+    departures.block_deletion(names)
     try:
         refusal = deletion_refusal(Project(cluster.cluster_name), names)
     except OxideError as error:
@@ -68,7 +67,7 @@ def let_leave(
             "number back: those that have left are started and join again."
         )
         raise OxideError("\n  ".join([head, *failures, fix]))
-    departures.end(names)
+    departures.allow_deletion(names)
 
 
 def _ready_to_leave(
@@ -77,7 +76,7 @@ def _ready_to_leave(
     cluster: DrainInputs,
     recorded: Sequence[Endpoint],
 ) -> list["RemovedNode"]:
-    """The nodes in their order, if the control planes that stay answer, keep a quorum, and all pods find a place."""
+    """The nodes in their order, if the control planes that stay answer, keep a quorum, and no selector or volume binds a pod to them."""
     removed, project = leaving_order(removed), Project(cluster.cluster_name)
     names = [node.name for node in removed]
     # A control plane that is yet to be created can carry nothing.
@@ -189,7 +188,7 @@ class RemovedNode(ClusterNode):
         has_pods = is_registered and (
             lives or self.api.last_report(self.name) not in (None, reported)
         )
-        # A budget that keeps a pod ends the removal with an error. Pods that no other node takes do not: they end with the node.
+        # A budget that keeps a pod ends the removal with an error. Where no other node takes pods at all, they end with the node.
         is_drained = has_pods and self.drain(unavailable=removed)
         if self.is_control_plane:
             self.set_balancer_target(on=False)

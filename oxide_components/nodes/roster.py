@@ -52,7 +52,7 @@ class RosterProps(DrainInputs):
     superseded: Sequence[PlannedNode] | None = None
     """Workers that are to leave once the others are there."""
     leaving: Sequence[PlannedNode] | None = None
-    """Nodes that have begun to leave. Their servers are deleted at the end of a run that succeeds; until then they may be wanted again."""
+    """Nodes that have left, or begun to. Their servers are deleted at the end of a run that succeeds; until then they may be wanted again."""
 
     @property
     def planned(self) -> Sequence[PlannedNode]:
@@ -105,7 +105,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         olds = olds or RosterProps(cluster_name=news.cluster_name)
         before, after = olds.planned, news.planned
         # Tells that a roster takes part. In a run that leaves it out, as with --target, no node may be deleted.
-        departures.begin()
+        departures.block_deletion()
         refusal = (
             taken_refusal(after, news.taken_pools)
             or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
@@ -124,7 +124,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         # The engine asks in each run, also if it leaves out the update because something has failed before.
         if has_program():
             earlier = {node.name for node in olds.with_server(olds.superseded or ())}
-            departures.begin((earlier | olds.names) - news.names)
+            departures.block_deletion((earlier | olds.names) - news.names)
         if (
             set(olds.planned) == set(news.planned)
             and olds.autoscaled_pools == news.autoscaled_pools
@@ -151,7 +151,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # After a failed run, `check` has got that run's inputs as `olds`. Only here are they the nodes that exist.
             raise OxideError(refusal)
         olds = olds.without_deleted(PATIENCE)
-        now, after_others = who_leaves(olds, news)
+        now, superseded = who_leaves(olds, news)
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
             if names := _readmitted(olds, news):
@@ -164,7 +164,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Some nodes may have left: with the old number they come back.
             raise UnfinishedError(str(error), replace(olds, leaving=tuple(began))) from None
         leaving = tuple(node for node in began if node.name not in news.names)
-        return replace(news, superseded=tuple(after_others), leaving=leaving)
+        return replace(news, superseded=tuple(superseded), leaving=leaving)
 
 
 class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
@@ -175,7 +175,7 @@ class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
 
 
 def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode], list[PlannedNode]]:
-    """Removed nodes that leave now, and the workers that leave once new ones are Ready. Without a new worker, all leave now."""
+    """Removed nodes that leave now, and the workers that leave once new ones are Ready. Without a new worker, only earlier ones wait."""
     wanted = news.names
     # The workers that replace these may not be there yet: the run that was to create them has failed.
     earlier = [node for node in olds.superseded or () if node.name not in wanted]
@@ -186,8 +186,8 @@ def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode],
         if node.name not in wanted
     ]
     is_relieved = any(node.role == ROLE_WORKER for node in _new(olds, news))
-    after_others = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
-    return [node for node in removed if node not in after_others], [*earlier, *after_others]
+    superseded = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
+    return [node for node in removed if node not in superseded], [*earlier, *superseded]
 
 
 def _new(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
@@ -196,15 +196,15 @@ def _new(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
 
 
 def _announce(olds: RosterProps, news: RosterProps) -> None:
-    now, after_others = who_leaves(olds, news)
+    now, superseded = who_leaves(olds, news)
     for node in leaving_order(now):
         from_etcd = "leaves etcd, " if node.role == ROLE_CONTROL_PLANE else ""
         log_info(news.urn, f"{node.name} leaves: drained, {from_etcd}{_STEPS}")
     for name in _readmitted(olds, news):
         log_info(news.urn, f"{name} stays: it is started where it has left already")
-    for node in leaving_order(after_others):
+    for node in leaving_order(superseded):
         log_info(news.urn, f"{node.name} leaves once the new workers are Ready: drained, {_STEPS}")
-    leaving = {node.name for node in [*now, *after_others]}
+    leaving = {node.name for node in [*now, *superseded]}
     ended = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
     if leaving or ended:
         foresee(olds, leaving, _new(olds, news), ended)

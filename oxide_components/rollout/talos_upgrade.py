@@ -59,7 +59,7 @@ class TalosUpgrade:
         repairs_etcd = self._would_repair_etcd(running)
         if self._is_wanted(running):
             if node.is_unfinished:
-                # It may have failed on the way to a different version, for which etcd was prepared.
+                # It may have failed on the way to a different version, for which etcd was prepared. One attempt: `finish` waits for its member.
                 self._prepare_etcd_minor()
                 self._rename_mask_size_flag()
             return
@@ -76,6 +76,7 @@ class TalosUpgrade:
         else:
             self._prepare_etcd()
             is_resumed = self._is_in_doubt()
+            # Undone here after a failure before the restart, and otherwise by `finish`.
             with node.out_of_service():
                 self._install_over(old, is_resumed=is_resumed)
                 self._restart_or_revert(old, restart)
@@ -89,7 +90,7 @@ class TalosUpgrade:
             )
 
     def revert_unbooted(self) -> str:
-        """Have a node that runs the wanted version boot it again, whatever an earlier run has installed. Returns the version that it runs."""
+        """Have a node that runs the wanted version boot it again, whatever an earlier run has installed. Returns the version that it runs, if that is in doubt, else the wanted one."""
         node = self.node
         running = node.version() if self._is_in_doubt() else None
         if running == self.wanted.version:
