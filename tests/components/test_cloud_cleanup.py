@@ -53,6 +53,8 @@ class Cloud:
             get_all=self._listed(self.volume_objects), get_by_id=lambda _: self.volume_objects[0]
         )
         self.network_exists = True
+        self.routes = ["10.0.16.128/25", "192.168.0.0/24"]
+        """Destinations of the network's routes."""
 
     def thing(self, name: str, **fields: Any) -> Any:
         found = SimpleNamespace(name=name, protection={"delete": False}, **fields)
@@ -119,7 +121,7 @@ class Cloud:
             self.deleted.append(route.destination)
             return SimpleNamespace(wait_until_finished=lambda: None)
 
-        routes = [SimpleNamespace(destination=one) for one in ("10.0.16.128/25", "192.168.0.0/24")]
+        routes = [SimpleNamespace(destination=one) for one in self.routes]
         return SimpleNamespace(routes=routes, delete_route=delete_route)
 
 
@@ -152,6 +154,15 @@ def test_only_what_lies_in_the_clusters_own_subnets_goes(cloud: Cloud, said: lis
     (kept,) = (line for line in said if "volume" in line)
     assert "pvc-1 (12 GB)" in kept
     assert "hcloud volume delete 21" in kept
+
+
+def test_the_default_route_of_a_shared_network_stays(cloud: Cloud, said: list[str]) -> None:
+    """It covers the addresses of pods, too, and others reach the internet through it."""
+    cloud.routes.append("0.0.0.0/0")
+
+    destroy()
+
+    assert cloud.deleted == ["ours", "10.0.16.128/25"]
 
 
 def test_the_subnets_may_go_only_once_hetzner_is_done_with_the_load_balancers(

@@ -59,6 +59,26 @@ def test_a_node_is_out_of_service_while_it_is_upgraded(living: Living, name: str
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.8", False)
 
 
+def test_a_pod_without_a_controller_is_named_and_not_evicted_for_a_restart(
+    living: Living, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An eviction would delete it for good."""
+    items = living.cluster.items
+    evicted: list[str] = []
+    pod = {"metadata": {"name": "debug", "namespace": "shop"}}
+
+    def with_pod(path: str) -> list[dict[str, Any]]:
+        return [pod] if path.endswith("nodeName%3Ddemo-worker-1") and not evicted else items(path)
+
+    monkeypatch.setattr(living.cluster, "items", with_pod)
+    monkeypatch.setattr(living.cluster, "evict", lambda _namespace, name: evicted.append(name))
+
+    _upgrade(living, "demo-worker-1", **NEW)
+
+    assert evicted == []
+    assert any("shop/debug will end with the restart" in text for text in living.said)
+
+
 def test_a_control_plane_gets_a_flag_first_with_which_its_controller_manager_starts(
     living: Living,
 ) -> None:

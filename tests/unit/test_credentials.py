@@ -23,13 +23,13 @@ class Stack(PulumiCli):
         self.uid = cluster if uid == "" else uid
 
     def read(self, *args: str, text: str = "") -> str:
-        identity = {"cluster_name": "prod", "uid": self.uid}
+        identity = {"cluster_name": self.cluster or "prod", "uid": self.uid}
         resources = [{"type": "oxide:index:ClusterIdentity", "outputs": identity}]
         answers: dict[str, Any] = {
             "stack output": {
                 "kubeconfig": self.text,
                 "talosconfig": self.text,
-                "join": {"name": "prod"},
+                "join": {"name": self.cluster or "prod"},
             },
             "stack export": {"deployment": {"resources": resources}},
             "whoami --json": {"url": self.backend},
@@ -104,6 +104,16 @@ def test_a_renamed_stack_keeps_its_credentials_when_another_gets_its_name(home: 
 
     assert terminal.read_text() == stack.text
     assert known(home) == follower.text
+
+
+def test_each_cluster_of_a_stack_has_a_known_path_of_its_own(home: Path) -> None:
+    stacks = {"blue": Stack("s3://state", "a"), "green": Stack("s3://state", "b")}
+    for name, stack in stacks.items():
+        stack.cluster = name
+        opened(stack)
+
+    for name, stack in stacks.items():
+        assert (home / KNOWN_PATH / name / "kubeconfig").read_text() == stack.text
 
 
 def test_a_moved_backend_changes_no_path(home: Path) -> None:
