@@ -351,6 +351,11 @@ def _named(resources: list[dict[str, Any]], kind: str, key: str) -> list[str]:
     return sorted(r["outputs"][key] for r in resources if r["type"] == kind)
 
 
+def ready_rows(text: str) -> int:
+    """How many nodes `kubectl get nodes` shows as Ready in a terminal that has the progress of Pulumi, too."""
+    return len(re.findall(r"^\S+ +Ready ", text, re.MULTILINE))
+
+
 def typed(
     lab: Lab, project: Path, script: str, answer: str = ""
 ) -> subprocess.CompletedProcess[str]:

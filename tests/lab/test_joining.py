@@ -16,7 +16,7 @@ from tests.released import LAST, WHEELS
 
 from .availability import run_application
 from .released_state import RELEASED_TALOS, untouched_nodes
-from .stacks import SERVER, TRACEBACK, Stack, typed
+from .stacks import SERVER, TRACEBACK, Stack, ready_rows, typed
 
 ROOT = Path(__file__).parents[2]
 PROJECTS = Path(__file__).parent / "joining"
@@ -253,7 +253,7 @@ def test_a_project_lives_and_ends_as_it_is_printed(
     done = typed(lab, project, "\n".join(script), lab.token)
 
     assert done.returncode == 0, done.stdout
-    assert done.stdout.count(" Ready ") == 2
+    assert ready_rows(done.stdout) == 2
     assert TRACEBACK not in done.stdout
     assert re.search(r'whatNext +: "\.venv/bin/oxide access"', done.stdout)
     assert Stack(lab, project, "prod").cloud.servers.get_all(label_selector="cluster=printed") == []

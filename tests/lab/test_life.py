@@ -18,7 +18,7 @@ from oxide_components.kubernetes.objects import CORDONED
 from tests import vault
 
 from .documented_commands import NOT_RUN, SETTING, documented
-from .stacks import NODE, SERVER, TRACEBACK, Stack, typed
+from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
 
 ROOT = Path(__file__).parents[2]
 NODES = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-worker-1", "prod-worker-2"]
@@ -51,7 +51,7 @@ def life(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     assert done.returncode == 0, stack.log
     # With the passphrase, every further command would compute for a second to get the key.
     stack.ok("stack", "change-secrets-provider", vault.KEY)
-    assert done.stdout.count(" Ready ") == len(NODES)
+    assert ready_rows(done.stdout) == len(NODES)
     modes = {file.stat().st_mode & 0o777 for file in (home / ".oxide").rglob("*config")}
     assert modes == {0o600}
     return stack

@@ -8,7 +8,7 @@ import pytest
 from lab.instance import Lab
 
 from .addons import deploy_web
-from .stacks import Stack, typed
+from .stacks import Stack, ready_rows, typed
 
 ROOT = Path(__file__).parents[2]
 
@@ -46,7 +46,7 @@ def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     ]
     done = typed(lab, folder, "\n".join(script), lab.token)
     assert done.returncode == 0, done.stdout
-    assert done.stdout.count(" Ready ") == 2
+    assert ready_rows(done.stdout) == 2
     return Stack(lab, folder / "prod", "prod")
 
 
