@@ -189,7 +189,7 @@ class Engine:
                 self._leave_pending(goal, inputs)
             raise
         except UnfinishedError as error:
-            self._record(goal, error.id, inputs, error.outs, [str(error)])
+            self._record(goal, error.id, inputs, dict(error.outs), [str(error)])
             raise
         id_ = result.id if what == "create" else old.id if old else ""
         self._record(goal, id_, inputs, dict(result.outs))

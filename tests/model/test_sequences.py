@@ -87,3 +87,13 @@ def test_workers_that_have_left_come_back_where_their_servers_are_not_deleted_ye
         step.on(life)
 
     life.settle()
+
+
+def test_a_state_with_an_unfinished_change_is_recovered() -> None:
+    life = Life(58174)
+    Step(what="control_planes", value=1).on(life)
+    Step(what="sysctl", value=1, trouble=Trouble(apply_refusals=99)).on(life)
+    assert any(one.init_errors for one in life.engine.state.resources.values())
+
+    life.recover()
+    life.settle()
