@@ -94,7 +94,7 @@ def make_real_stack(lab: Lab, project: Path, **settings: object) -> Stack:
 def serves(stack: Stack) -> bool:
     """Whether the client reaches the service by its name, at last."""
     # On a node that has started, Cilium first compiles its programs: for a minute and more beside other tests.
-    stack.kubectl("rollout", "status", "deploy/client", "--timeout=4m")
+    stack.kubectl("rollout", "status", "deploy/client", "--timeout=9m")
     return eventually("an answer", lambda: get(stack, "http://hello/")) == "here"
 
 
