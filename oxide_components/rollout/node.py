@@ -263,10 +263,12 @@ class _Turn:
         node.finish()
 
     def _running(self, node: ChangingNode) -> str:
-        """Its Talos version. After an upgrade by hand, the preview has checked the step from the wrong one."""
+        """Its Talos version. After an upgrade by hand or an unfinished one, the preview has checked the step from the wrong one."""
         running = node.version()
-        if not (node.is_new or node.is_unfinished) and running != self.had.talos_version:
+        if not (node.is_new or node.is_unfinished):
             self.had = replace(self.had, talos_version=running)
+        # The way back from an unfinished upgrade is always open.
+        if not node.is_new and self.wanted.talos_version != self.had.talos_version:
             _check_step(running, self.wanted)
         return running
 

@@ -70,8 +70,8 @@ class TalosUpgrade:
         if repairs_etcd and not node.has_api():
             # Without its etcd there is no cluster: nothing to take a snapshot of, and no API to drain the node.
             node.say(f"installs Talos {version} over {running}, whose etcd is too old for its data")
-            self._install(self.wanted)
             self.boots_other = True
+            self._install(self.wanted)
             restart()
         else:
             self._prepare_etcd()

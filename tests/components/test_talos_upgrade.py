@@ -427,6 +427,20 @@ def test_an_only_control_plane_whose_etcd_is_left_behind_comes_back_with_the_new
     assert newer.cluster.etcd.is_running("demo-cp-1")
 
 
+def test_a_repair_whose_installation_is_cut_off_leaves_the_next_boot_in_doubt(
+    newer: Living,
+) -> None:
+    def interrupted() -> None:
+        raise OxideError("talosctl upgrade on 10.0.0.11: interrupted")
+
+    alone = _dead(newer)
+    newer.cluster.during["upgrade"] = interrupted
+    olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True, boots_other=False)
+    outs, _ = _failed(newer, "demo-cp-1", olds, **alone, **NEWER)
+
+    assert outs["boots_other"] is True
+
+
 def test_an_etcd_that_is_left_behind_is_named_with_the_talos_that_brings_it_back(
     newer: Living,
 ) -> None:
@@ -620,6 +634,19 @@ def test_a_new_type_does_not_revert_an_upgrade_by_hand_unchecked(
     # The next preview knows it.
     with pytest.raises(OxideError, match=refusal):
         ByText(NodeLifeCycle()).diff(name, outs, living.props(name, **wanted))
+
+
+def test_the_step_of_an_unfinished_node_is_checked_from_the_talos_that_it_has_booted(
+    living: Living,
+) -> None:
+    name = "demo-worker-1"
+    living.cluster.versions[name] = "v1.14.8"
+    olds = living.props(name, pending=True, boots_other=False)
+
+    _, reason = _failed(living, name, olds, talos_version="v1.12.9")
+
+    assert "Talos v1.14.8 cannot go to v1.12.9 at once" in reason
+    assert _done(living) == []
 
 
 def test_a_schematic_that_is_not_booted_is_named(living: Living) -> None:
