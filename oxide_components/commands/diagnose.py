@@ -18,11 +18,11 @@ from oxide_components.facts.naming import (
     is_dns_name,
     node_name,
 )
-from oxide_components.hetzner.api import SERVER, by_id, explained
+from oxide_components.hetzner.api import SERVER, explained
 from oxide_components.hetzner.lost_objects import View
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import not_ready_reason
-from oxide_components.settings.hetzner_client import ERRORS
+from oxide_components.settings.hetzner_client import ERRORS, by_id
 
 from .findings import (
     Finding,

@@ -71,16 +71,6 @@ def unless_gone() -> Iterator[None]:
             raise
 
 
-def by_id(part: Any, id_: int | str) -> Any:
-    """The object with this id, from a part of the client; None if Hetzner says that there is none."""
-    try:
-        return part.get_by_id(int(id_))
-    except APIException as error:
-        if error.code != "not_found":
-            raise
-        return None
-
-
 def noun(kind: Kind) -> str:
     """What the command `hcloud` calls a kind."""
     return kind.lower().replace(" ", "-")

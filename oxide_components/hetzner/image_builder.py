@@ -19,9 +19,9 @@ from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.image_factory import SCHEMATICS, disk_image, schematic_of
-from oxide_components.settings.hetzner_client import ERRORS, is_refusal
+from oxide_components.settings.hetzner_client import ERRORS, by_id, is_refusal
 
-from .api import CLEANING, HetznerError, by_id, cleaner, client, explained, look
+from .api import CLEANING, HetznerError, cleaner, client, explained, look
 from .ownership import with_uid
 from .project import Project
 

@@ -8,8 +8,9 @@ from hcloud import Client
 
 from oxide_components.facts import naming
 from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_INDEX, LABEL_UID
+from oxide_components.settings.hetzner_client import by_id
 
-from .api import KINDS, LOAD_BALANCER, NETWORK, SERVER, by_id, listing
+from .api import KINDS, LOAD_BALANCER, NETWORK, SERVER, listing
 
 Key = tuple[str, str]
 """Pulumi type and id of an object at Hetzner."""

@@ -13,6 +13,7 @@ from hcloud.load_balancers import LoadBalancerTarget
 from hcloud.servers import BoundServer, Server
 
 from oxide_components.facts import naming
+from oxide_components.settings.hetzner_client import by_id
 
 from . import api
 from .api import KINDS, Kind, Thing, explained
@@ -81,7 +82,7 @@ class Project:
     def network(self, network_id: int) -> Any:
         """The network with this id; None if it is gone."""
         with explained(f"network of {self.cluster}"):
-            return api.by_id(self.client.networks, network_id)
+            return by_id(self.client.networks, network_id)
 
     def volumes(self, network_id: int) -> list[Any]:
         """Volumes of the cluster's claims, which carry its name and the id of its network."""

@@ -8,13 +8,13 @@ from datetime import datetime
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
-from hcloud import APIException, Client
+from hcloud import Client
 
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.facts.naming import LABEL_CLUSTER, node_name
 
 from .groups import server_names
-from .hetzner_client import ERRORS, hetzner_client
+from .hetzner_client import ERRORS, by_id, hetzner_client
 from .schema import Settings
 from .unread import known
 
@@ -99,8 +99,8 @@ def _look(client: Client, settings: Settings) -> Catalogue:
     server_types, locations = types.result(), zones.result()
     offers = [(one.name, offer) for one in server_types for offer in one.locations or ()]
     nodes = {node_name(one.name, one.labels): one for one in servers}
-    image = _existing(client.images, known(lambda: settings.talos.image_id, None))
-    network = _existing(client.networks, known(lambda: settings.network.id, None))
+    image = by_id(client.images, known(lambda: settings.talos.image_id, None))
+    network = by_id(client.networks, known(lambda: settings.network.id, None))
     # Only the price list names the currency, and Hetzner's client has no call for that.
     has_new = own - nodes.keys()
     pricing = client.request(method="GET", url="/pricing")["pricing"] if has_new else {}
@@ -129,16 +129,6 @@ def _look(client: Client, settings: Settings) -> Catalogue:
         network=network and _network(client, network, cluster, begun=bool(servers)),
         image=image and ExistingImage(status=image.status, architecture=image.architecture),
     )
-
-
-def _existing(kind: Any, number: int | None) -> Any:
-    """What has that number at Hetzner; None where nothing has it."""
-    try:
-        return None if number is None else kind.get_by_id(number)
-    except APIException as error:
-        if error.code == "not_found":
-            return None
-        raise
 
 
 def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> ExistingNetwork:

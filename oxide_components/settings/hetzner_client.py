@@ -38,6 +38,16 @@ def is_refusal(error: Exception) -> bool:
     return code in _REFUSALS.split()
 
 
+def by_id(part: Any, id_: int | str | None) -> Any:
+    """The object with this id, from a part of the client; None without an id, or if Hetzner says that there is none."""
+    try:
+        return None if id_ is None else part.get_by_id(int(id_))
+    except APIException as error:
+        if error.code != "not_found":
+            raise
+        return None
+
+
 def hetzner_client(
     token: str,
     endpoint: str | None,
