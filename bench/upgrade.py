@@ -1,56 +1,59 @@
-"""How long an upgrade of Talos takes, against the time that its nodes are away one after another."""
+"""How long an upgrade of Talos takes: against the last release, and against the time that its nodes are away one after another."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from statistics import median
 
+from lab.instance import Lab
 from tests.lab import node_events
+from tests.lab.released_state import RELEASED_TALOS, use_release
 from tests.lab.stacks import Stack, make_stack
+from tests.released import LAST
 
 from .slow_lab import slow_lab, times
 
-LIMIT = 1.15
-"""Ratio that the roll-out is meant to stay within."""
+_CONTROL_PLANES, _WORKERS = 3, 2
 
-_CONTROL_PLANES = 3
-_WORKERS = 3
+_STEPS = ("v1.13.12", RELEASED_TALOS, "v1.13.12")
 
 
 def measure(directory: Path) -> str:
-    """
-    Upgrade three control planes, then three workers at once.
+    """Upgrade a cluster of the checkout and one of the last release at the same time, so that both have the same machine."""
+    with slow_lab(directory) as lab, ThreadPoolExecutor() as both:
+        ours, theirs = _stack(lab, directory, "now"), _stack(lab, directory, "released")
+        use_release(theirs.project)
+        list(both.map(Stack.up, (ours, theirs)))
+        rounds = [list(both.map(_upgrade, (ours, theirs), (step, step))) for step in _STEPS]
+        list(both.map(Stack.destroy, (ours, theirs)))
+    lines = [f"{_CONTROL_PLANES} + {_WORKERS} nodes, {times()}"]
+    for name, runs in zip(("checkout", LAST), zip(*rounds, strict=True), strict=True):
+        walls = ", ".join(f"{wall:.0f}" for wall, _ in runs)
+        added = median(wall - away for wall, away in runs)
+        lines.append(f"  {name}: {walls} s; in the median {added:.0f} s with no node away")
+    return "\n".join(lines)
 
-    The lower bound is the critical path: every control plane from its upgrade's begin until its Node is Ready and its static pods
-    run again, and the slowest of the workers. Nothing that checks each node before the next can be faster.
-    """
-    with slow_lab(directory) as lab:
-        project = directory / "project"
-        project.mkdir()
-        stack = make_stack(
-            lab,
-            project,
-            "bench",
-            controlPlanes=str(_CONTROL_PLANES),
-            workers=str(_WORKERS),
-            rollout__maxUnavailable=str(_WORKERS),
-        )
-        stack.up()
-        stack.set("talosVersion", "v1.13.8")
-        before = node_events.last_order(lab)
-        begin = time.monotonic()
-        stack.up()
-        wall = time.monotonic() - begin
-        away = _away(stack, before)
-        stack.destroy()
-    control_planes = [seconds for name, seconds in away.items() if "-cp-" in name]
-    workers = [seconds for name, seconds in away.items() if "-cp-" not in name]
-    if (len(control_planes), len(workers)) != (_CONTROL_PLANES, _WORKERS):
+
+def _stack(lab: Lab, directory: Path, name: str) -> Stack:
+    (directory / name).mkdir()
+    numbers = {"controlPlanes": _CONTROL_PLANES, "workers": _WORKERS}
+    stack = make_stack(lab, directory / name, name, talosVersion=RELEASED_TALOS, **numbers)
+    # The lab has no snapshot of a Talos that releases can run.
+    stack.unset("talos.image")
+    return stack
+
+
+def _upgrade(stack: Stack, version: str) -> tuple[float, float]:
+    """Seconds of the whole run, and those in which a node was away. Nothing that checks each node before the next can save these."""
+    stack.set("talosVersion", version)
+    before = node_events.last_order(stack.lab)
+    begin = time.monotonic()
+    stack.up()
+    wall = time.monotonic() - begin
+    away = _away(stack, before)
+    if len(away) != _CONTROL_PLANES + _WORKERS:
         raise RuntimeError(f"not every node was upgraded: {sorted(away)}")
-    path = sum(control_planes) + max(workers)
-    verdict = "within" if wall <= LIMIT * path else "ABOVE"
-    return (
-        f"{wall:.0f} s for a critical path of {path:.0f} s: {wall / path:.2f} x, {verdict} {LIMIT} x"
-        f" ({times()})"
-    )
+    return wall, sum(away.values())
 
 
 def _away(stack: Stack, after: int) -> dict[str, float]:
