@@ -39,7 +39,7 @@ DETACH_TIMEOUT = 60.0
 """Seconds that Hetzner may take to detach a volume from a server that has just been deleted."""
 
 GONE_TIMEOUT = 30.0
-"""Seconds that Hetzner may go on listing a server that has just been deleted."""
+"""Seconds that Hetzner may still list a server that has just been deleted."""
 
 
 @record

@@ -16,7 +16,7 @@ from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.hetzner.api import Kind, Thing, client, look
 from oxide_components.hetzner.deletions import is_protected, protection, used_by_others
-from oxide_components.hetzner.ownership import belongs, look_after
+from oxide_components.hetzner.ownership import belongs, remember_uid
 from oxide_components.hetzner.project import Project
 
 from .cloud_cleanup import ClusterNetwork
@@ -71,7 +71,7 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     marked = [one for one in inside if one.labels.get(naming.LABEL_STACK) == props.stack]
     known = [network, *marked] if network_goes else marked
     uids = (one.labels.get(naming.LABEL_UID) for one in known)
-    look_after(cluster, next(filter(None, uids), None))
+    remember_uid(cluster, next(filter(None, uids), None))
     nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
     foreign: list[Thing] = [("server", one) for one in inside if one not in nodes]
     foreign += [

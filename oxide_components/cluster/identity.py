@@ -26,7 +26,7 @@ from oxide_components.facts.versions import (
 )
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.image_builder import remove_snapshots
-from oxide_components.hetzner.ownership import look_after
+from oxide_components.hetzner.ownership import remember_uid
 from oxide_components.settings.upgrade_steps import deadline, newer_versions
 from oxide_components.settings.version_skew import UNTESTED, skew_problems
 from oxide_components.talos.talosctl import client_problem
@@ -137,7 +137,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
         """Refuse a changed identity, versions that do not fit together, and a taken name."""
-        look_after(news.cluster_name, olds.uid if olds else None)
+        remember_uid(news.cluster_name, olds.uid if olds else None)
         reasons = [_change_refusal(olds, news)] if olds else []
         if too_old := _too_old(news):
             reasons.append(too_old)
@@ -229,7 +229,7 @@ def _recorded(props: IdentityProps) -> IdentityProps:
     """The same with what is found out once."""
     admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
     uid = props.uid or secrets.token_hex(8)
-    look_after(props.cluster_name, uid)
+    remember_uid(props.cluster_name, uid)
     return replace(props, admin_cidrs=admin_cidrs, uid=uid)
 
 

@@ -130,7 +130,7 @@ def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> d
     if setting and setting.notes in _NUMBERS_TOO:
         return {"oneOf": [_TEXT, {"type": "integer"}]}
     if get_origin(kind) is Literal and setting:
-        # Relaxed: programs may go on to give any text.
+        # Relaxed: programs may still give any text.
         name = f"{setting.key[0].upper()}{setting.key[1:]}"
         types[f"oxide:index:{name}"] = {**_TEXT, "enum": [{"value": one} for one in inner]}
         return {"oneOf": [_TEXT, {"$ref": f"#/types/oxide:index:{name}"}]}

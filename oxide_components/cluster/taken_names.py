@@ -42,6 +42,6 @@ def other_stack_warning(name: str) -> str | None:
         return None
     return (
         f"another stack looks after a cluster {name} in this Hetzner project, which has {_named(found)}. If this stack's state is "
-        "an older copy of that one's, go on. If that is another cluster, destroy this stack and make yours with another clusterName; "
+        "an older copy of that one's, continue. If that is another cluster, destroy this stack and make yours with another clusterName; "
         "nothing of the other one is deleted"
     )

@@ -116,7 +116,7 @@ def _parser() -> argparse.ArgumentParser:
     finish.add_argument("--yes", action="store_true", help="do not ask")
     arrival = commands.add_parser(
         "move-in",
-        help="save what a new stack needs to go on with a Talos cluster of another tool",
+        help="save what a new stack needs to take over a Talos cluster of another tool",
         description="Saves the cluster's keys and a snapshot of etcd in this directory, and prints what will differ and the settings "
         "of the new stack (docs/move-in.md). Changes nothing in the cluster.",
     )

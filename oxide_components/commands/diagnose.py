@@ -185,7 +185,11 @@ def _nodes(
             step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
             yield Finding(name, reason, step)
         elif found.is_cordoned:
-            fix = "`pulumi up`, which goes on" if found.is_marked else f"`kubectl uncordon {name}`"
+            fix = (
+                "`pulumi up`, which resumes the change"
+                if found.is_marked
+                else f"`kubectl uncordon {name}`"
+            )
             yield Finding(name, "takes no new pods: it is cordoned", f"run {fix}")
 
 

@@ -64,7 +64,7 @@ def etcd_findings(talosconfig: str, control_planes: Sequence[Endpoint]) -> Itera
         reasons = "; ".join(failed.values())
         yield Finding(
             "etcd",
-            f"{quorum.voting} of {quorum.members} control planes say that it is well, and {quorum.needed} have to: {reasons}",
+            f"{quorum.voting} of {quorum.members} control planes say that it is healthy, and {quorum.needed} have to: {reasons}",
             "start servers that are off; run `pulumi up` if a certificate has expired; restore a snapshot only if disks are lost "
             "(docs/backups.md)",
         )

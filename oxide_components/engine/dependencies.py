@@ -19,7 +19,7 @@ def fact(value: _T) -> _T:
     """
     The same value without the resources that it comes from: what uses it waits for it, and does not depend on them.
 
-    With `--continue-on-error`, a run goes on without the values of what has failed. Those keep their resources, because the engine leaves out
+    With `--continue-on-error`, a run continues without the values of what has failed. Those keep their resources, because the engine leaves out
     what depends on them, and would make all else without the values.
     """
     found: Any = value

@@ -15,7 +15,7 @@ class UnfinishedError(OxideError):
     A change that was begun and not finished.
 
     The engine records these properties, marks the resource as unfinished and updates it in the next run, also with
-    unchanged inputs. Otherwise a setting that is taken back would show no difference, and the node would stay broken.
+    unchanged inputs. Otherwise a setting that is reverted would show no difference, and the node would stay broken.
     """
 
     def __init__(self, reason: str, recorded: Properties) -> None:

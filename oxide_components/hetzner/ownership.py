@@ -71,7 +71,7 @@ def with_stack(labels: Mapping[str, str]) -> dict[str, str]:
     return {**labels, LABEL_STACK: stack_label()}
 
 
-def look_after(cluster_name: str, uid: str | None) -> None:
+def remember_uid(cluster_name: str, uid: str | None) -> None:
     """Let `belongs` tell this cluster's objects from those of others with the same name."""
     if uid:
         _uids[cluster_name] = uid

@@ -57,7 +57,7 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
                 raise
             log_warning(
                 news.urn,
-                f"{error}. New servers go on with the image of Talos {olds.talos_version}, and the next run tries again",
+                f"{error}. New servers keep getting the image of Talos {olds.talos_version}, and the next run tries again",
             )
             return olds
 

@@ -101,7 +101,7 @@ class LeftBehind:
 
     @property
     def let_wait(self) -> str:
-        """How to go on all the same. Pods that are gone from their node hold nothing up."""
+        """How to continue all the same. Pods that are gone from their node hold nothing up."""
         # Otherwise kubectl refuses a node with such a pod.
         force = " --force" if self.lone_pods else ""
         return (

@@ -172,7 +172,7 @@ def _bootstrap(props: BootstrapProps) -> str | None:
 
 
 def _attach(props: BootstrapProps) -> None:
-    """Bring control planes into their network that are outside: their creation has failed half-way, and nobody else goes on with it."""
+    """Bring control planes into their network that are outside: their creation has failed half-way, and nobody else resumes it."""
     try:
         servers = {str(one.id): one for one in Project(props.cluster_name).all("server")}
     except HetznerError:

@@ -1,4 +1,4 @@
-"""When a run may not go on with the control planes that it finds: known in a preview, and before the engine deletes a server."""
+"""When a run may not continue with the control planes that it finds: known in a preview, and before the engine deletes a server."""
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -103,7 +103,7 @@ class BootstrapProps(ClusterAccess):
 
 
 def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
-    """Why control planes may not be made, or not made anew, as far as a preview can tell; None where the run may go on."""
+    """Why control planes may not be made, or not made anew, as far as a preview can tell; None where the run may continue."""
     if olds is None and news.restore_from and news.moved_from:
         own = [value for one in news.control_planes for value in vars(one).values()]
         return running_refusal(news.cluster_name, news.moved_from, own)

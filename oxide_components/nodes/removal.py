@@ -63,7 +63,7 @@ def let_leave(
     if failures:
         head = f"{len(failures)} of {len(removed)} nodes did not leave; no server was deleted:"
         fix = (
-            "Remove what blocks and run `pulumi up` again, which goes on from here. To keep the nodes instead, set the old "
+            "Remove what blocks and run `pulumi up` again, which resumes here. To keep the nodes instead, set the old "
             "number back: those that have left are started and join again."
         )
         raise OxideError("\n  ".join([head, *failures, fix]))

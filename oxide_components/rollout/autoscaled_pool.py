@@ -186,13 +186,13 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             wait_for_places(api, props.homeless, props.urn, props.node_timeout)
             for server in servers:
                 if server not in outdated:
-                    # A run that was cut off may have left it cordoned, and the setting is taken back since.
+                    # A run that was cut off may have left it cordoned, and the setting is reverted since.
                     AutoscaledNode(api, props, server).put_back()
             if outdated:
                 _replace_all(api, outdated, props)
         except OxideError as error:
             reason = (
-                f"{error}. No node after it is touched. Run `pulumi up` again, which goes on here"
+                f"{error}. No node after it is touched. Run `pulumi up` again, which resumes here"
             )
             # The next run compares with Hetzner, whatever is recorded.
             homeless = error.owners if isinstance(error, HomelessError) else ()

@@ -74,5 +74,5 @@ def failure(error: OxideError) -> str:
     """What a failed change says: the reason, and how to resume."""
     return (
         f"{error}. No node after it is touched. Correct the setting or repair the node, then run `pulumi up` again, which "
-        "goes on here"
+        "resumes here"
     )

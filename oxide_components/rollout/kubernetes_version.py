@@ -88,7 +88,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         try:
             behind = _upgrade(news)
         except OxideError as error:
-            reason = f"{error}. Components that have moved stay so. Repair what is named and run `pulumi up` again, which goes on from there"
+            reason = f"{error}. Components that have moved stay so. Repair what is named and run `pulumi up` again, which resumes from there"
             raise UnfinishedError(reason, unfinished) from None
         left_out = [name for name in behind if name in news.skip_nodes]
         if left_out != behind:

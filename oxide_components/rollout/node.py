@@ -96,7 +96,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
                 server_type.preview(client, news, news.server_type)
         changes = dict(_changes(olds, news))
         if olds.pending and {*changes.values()} <= {Effect.WAITING}:
-            changes["goes on: its last change was not finished"] = Effect.REBOOTED
+            changes["resumes: its last change was not finished"] = Effect.REBOOTED
         if not changes:
             return False
         effect = next(one for one in Effect if one in changes.values())
@@ -169,7 +169,7 @@ def _check_step(before: str, news: NodeProps) -> None:
     if not news.is_chosen:
         raise OxideError(
             f"talosVersion is not set: {news.node_name} runs {before}, and the last run wanted {after}. Set the version that all "
-            f"nodes are to have: `pulumi config set talosVersion {before}` goes back, {after} goes on"
+            f"nodes are to have: `pulumi config set talosVersion {before}` goes back, {after} continues"
         )
     if problem := talos_step_problem(before, after, runs_etcd=news.is_control_plane):
         raise OxideError(f"talosVersion: {news.node_name}: {problem}")

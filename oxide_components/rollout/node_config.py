@@ -119,7 +119,7 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         if what or olds.pending:
             needs_reboot = bool(olds.pending or _keys_for_reboot(keys, news))
             effect = Effect.REBOOTED if needs_reboot else Effect.SERVING
-            announce(news.urn, what or "goes on: it does not run with its config yet", effect)
+            announce(news.urn, what or "resumes: it does not run with its config yet", effect)
         if any(key.startswith(_OF_MANIFESTS) for key in keys):
             # Until `talosctl upgrade-k8s` compares them.
             text = "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist"

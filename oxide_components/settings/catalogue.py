@@ -31,7 +31,7 @@ class ExistingNetwork:
     """Range and network zone of each."""
     routes: Mapping[IPv4Network, IPv4Address] = field(default_factory=dict)
     """Gateway of each route by its destination."""
-    strangers: Mapping[IPv4Address, str] = field(default_factory=dict)
+    occupants: Mapping[IPv4Address, str] = field(default_factory=dict)
     """Servers and load balancers in it that are not the cluster's; looked up only where no run has begun with the cluster."""
     begun: bool = False
     """Whether a run has begun with the cluster: its servers, or what outlives them, exist."""
@@ -140,7 +140,7 @@ def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> Exis
     own = f"{LABEL_CLUSTER}={cluster}"
     # Whoever has lost all servers still has these, beside subnets and routes of the cluster's own.
     begun = begun or bool(client.placement_groups.get_all(label_selector=own))
-    strangers: dict[IPv4Address, str] = {}
+    occupants: dict[IPv4Address, str] = {}
     if not begun:
         servers = client.servers.get_all() if network.servers else []
         for one in (*servers, *client.load_balancers.get_all()):
@@ -148,11 +148,11 @@ def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> Exis
             # Nobody can tell whose Service a load balancer stands for; it may have outlived this cluster's servers.
             if labels.get(LABEL_CLUSTER) != cluster and SERVICE_LABEL not in labels:
                 links = (link for link in one.private_net or () if link.network.id == network.id)
-                strangers |= {IPv4Address(link.ip): str(one.name) for link in links}
+                occupants |= {IPv4Address(link.ip): str(one.name) for link in links}
     return ExistingNetwork(
         range=IPv4Network(network.ip_range),
         subnets={IPv4Network(one.ip_range): str(one.network_zone) for one in network.subnets or ()},
         routes=routes,
-        strangers=strangers,
+        occupants=occupants,
         begun=begun,
     )

@@ -147,13 +147,13 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
         yield Problem("network.cidr", str(own.cidr), reason, f"set it to {right}", correction)
     # Hetzner would refuse the subnet too, but only after the identity has fixed its range.
     for key, cidr in settings.address_plan.subnets.items():
-        strangers = sorted({one for at, one in network.strangers.items() if at in cidr})
+        occupants = sorted({one for at, one in network.occupants.items() if at in cidr})
         for subnet in network.subnets:
             if subnet != cidr and subnet.overlaps(cidr):
                 reason = f"overlaps subnet {subnet} of network {number}"
                 yield Problem(key, str(cidr), reason, _ELSEWHERE)
-            elif subnet == cidr and strangers:
-                names = ", ".join(strangers[:5])
+            elif subnet == cidr and occupants:
+                names = ", ".join(occupants[:5])
                 reason = f"is a subnet of network {number} where others live: {names}"
                 yield Problem(key, str(cidr), reason, _ELSEWHERE)
             elif subnet == cidr and not catalogue.servers:

@@ -158,7 +158,7 @@ def test_an_unfinished_change_goes_on(living: Living) -> None:
     news = living.props("demo-worker-1")
 
     assert living.preview(ByText(NodeLifeCycle()), {**news, "pending": True}, news)
-    assert "goes on" in living.said[0]
+    assert "resumes" in living.said[0]
 
 
 # New and replaced servers

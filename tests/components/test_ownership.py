@@ -290,7 +290,7 @@ def test_an_image_that_somebody_protects_stays_and_stops_nothing(cloud: Client) 
 
 
 def test_no_server_of_another_cluster_is_found_or_loses_its_power(cloud: Client) -> None:
-    ownership.look_after("demo", "own")
+    ownership.remember_uid("demo", "own")
     theirs = new_server(cloud, "demo-worker-1", labels={**CLUSTER, "cluster-uid": "first"})
     # The cluster autoscaler's servers have no uid, nor have those of 0.1.0.
     new_server(cloud, "demo-worker-2", labels=CLUSTER)

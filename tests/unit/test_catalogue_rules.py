@@ -332,12 +332,12 @@ def test_subnets_in_which_nobody_lives_are_those_of_an_earlier_run_or_somebody_e
 
 
 def test_a_subnet_in_which_others_live_is_refused_before_a_run_has_begun() -> None:
-    strangers = {
+    occupants = {
         IPv4Address("10.0.1.7"): "web",
         IPv4Address("10.0.1.8"): "balancer",
         IPv4Address("10.0.200.2"): "nat",
     }
-    network = replace(NETWORK, subnets={**NETWORK.subnets, **OWN}, strangers=strangers)
+    network = replace(NETWORK, subnets={**NETWORK.subnets, **OWN}, occupants=occupants)
     assert _problems(IN_NETWORK, _in(network)) == (
         "oxide:network.workerSubnet: 10.0.1.0/24 is a subnet of network 7 where others live: balancer, web; "
         "choose a free part of the network",
@@ -525,7 +525,7 @@ def test_the_image_is_looked_up_where_the_stack_names_one(
 
 
 @pytest.mark.parametrize(
-    ("own", "groups", "asked", "strangers"),
+    ("own", "groups", "asked", "occupants"),
     [
         (
             False,
@@ -547,7 +547,7 @@ def test_others_in_the_network_are_looked_up_until_a_run_has_begun(
     own: bool,
     groups: bool,
     asked: list[str],
-    strangers: dict[IPv4Address, str],
+    occupants: dict[IPv4Address, str],
 ) -> None:
     project = _Project(own, groups)
     monkeypatch.setattr(catalogue, "hetzner_client", lambda *_, **__: project)
@@ -561,7 +561,7 @@ def test_others_in_the_network_are_looked_up_until_a_run_has_begun(
         range=IPv4Network("10.0.0.0/16"),
         subnets={IPv4Network("10.0.1.0/24"): "eu-central"},
         routes={IPv4Network("0.0.0.0/0"): IPv4Address("10.0.200.2")},
-        strangers=strangers,
+        occupants=occupants,
         begun=own or groups,
     )
     assert project.asked == asked

@@ -982,7 +982,7 @@ BAD = [
         {"cilium.chart": "./charts/cilium", "cilium.repository": "https://helm.cilium.io"},
         "cilium.repository",
         "https://helm.cilium.io",
-        "names the chart's place",
+        "names the chart's source",
         "remove cilium.repository",
     ),
     Bad(
