@@ -63,35 +63,42 @@ def _ipv6_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem
         yield Problem("network.ipv6", "true", reason, fix)
 
 
-def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
-    server_type, location = group.pool.server_type, group.pool.location
-    now, offers = datetime.now(UTC), catalogue.server_types.get(server_type, {})
-    end, known = offers.get(location), location in catalogue.locations
+def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
+    """The fix that names other server types, and its end that names other locations where there are some."""
+    server_type, location, now = group.pool.server_type, group.pool.location, datetime.now(UTC)
     free = {
         name: {where for where, last in ends.items() if not last or last > now}
         - {where for sold_out, where in catalogue.sold_out if sold_out == name}
         for name, ends in catalogue.server_types.items()
     }
     zone = catalogue.locations.get(location)
-    near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
-    elsewhere = f", or {' or '.join(sorted(near))}, where it is free" if near else ""
     # What a location has that Hetzner does not know is anybody's guess.
-    others = [one for one in free if one != server_type and (not known or location in free[one])]
+    others = [one for one in free if one != server_type and (not zone or location in free[one])]
     named = ", ".join(_likely(others, server_type, location, catalogue))
-    use = f"use {f'one that {location} has:' if known else 'another, such as'} {named}"
     # A changed type would restart the nodes that there are.
     if group.names & catalogue.servers or (group.pool.autoscale and catalogue.servers):
-        use, elsewhere = f"put new nodes into a pool with another type: {named}", ""
+        use = "put new nodes into a pool with another type"
         if group.pool.name == CONTROL_PLANE_POOL:
-            use = f"take another type, which restarts the control planes one after another: {named}"
+            use = "take another type, which restarts the control planes one after another"
+        return f"{use}: {named}", ""
+    near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
+    elsewhere = f", or {' or '.join(sorted(near))}, where it is free" if near else ""
+    return f"use {f'one that {location} has:' if zone else 'another, such as'} {named}", elsewhere
+
+
+def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
+    server_type, location = group.pool.server_type, group.pool.location
+    offers = catalogue.server_types.get(server_type, {})
+    end = offers.get(location)
+    use, elsewhere = _instead(group, catalogue)
     problem = partial(Problem, group.type_path, server_type)
     if not offers:
         yield problem("does not exist at Hetzner", use)
-    elif not known:
+    elif location not in catalogue.locations:
         return
     elif location not in offers:
         yield problem(f"is not to be had in {location}", use)
-    elif end and end <= now:
+    elif end and end <= datetime.now(UTC):
         yield problem(f"can no longer be ordered in {location} since {end:%Y-%m-%d}", use)
     elif (server_type, location) in catalogue.sold_out:
         # The run may have other things to do than to create servers.
@@ -145,21 +152,7 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
         reason, right = f"is not the range of network {number}, {network.range}", str(network.range)
         correction = ("network.cidr", right)
         yield Problem("network.cidr", str(own.cidr), reason, f"set it to {right}", correction)
-    # Hetzner would refuse the subnet too, but only after the identity has fixed its range.
-    for key, cidr in settings.address_plan.subnets.items():
-        occupants = sorted({one for at, one in network.occupants.items() if at in cidr})
-        for subnet in network.subnets:
-            if subnet != cidr and subnet.overlaps(cidr):
-                reason = f"overlaps subnet {subnet} of network {number}"
-                yield Problem(key, str(cidr), reason, _ELSEWHERE)
-            elif subnet == cidr and occupants:
-                names = ", ".join(occupants[:5])
-                reason = f"is a subnet of network {number} where others live: {names}"
-                yield Problem(key, str(cidr), reason, _ELSEWHERE)
-            elif subnet == cidr and not catalogue.servers:
-                reason = f"is a subnet of network {number} already, and Hetzner takes no second one"
-                fix = f"if an earlier run of this stack made it, all is well; else {_ELSEWHERE}, or delete it"
-                yield Problem(key, str(cidr), reason, fix, level=WARNING)
+    yield from _subnet_problems(settings, network, has_servers=bool(catalogue.servers))
     zone = catalogue.locations.get(settings.location)
     for other in sorted({*network.subnets.values()} - {zone}) if zone else ():
         reason = f"has subnets in zone {other} and the cluster is in {zone}"
@@ -171,6 +164,27 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
         yield Problem("network.publicNodes", own.public_nodes, reason, fix)
     if settings.cilium.routing_mode == "native":
         yield from _route_problems(settings, network)
+
+
+def _subnet_problems(
+    settings: Settings, network: ExistingNetwork, *, has_servers: bool
+) -> Iterator[Problem]:
+    """Subnets that are taken. Hetzner would refuse them too, but only after the identity has fixed their ranges."""
+    name = f"network {settings.network.id}"
+    for key, cidr in settings.address_plan.subnets.items():
+        occupants = sorted({one for at, one in network.occupants.items() if at in cidr})
+        for subnet in network.subnets:
+            if subnet != cidr and subnet.overlaps(cidr):
+                reason = f"overlaps subnet {subnet} of {name}"
+                yield Problem(key, str(cidr), reason, _ELSEWHERE)
+            elif subnet == cidr and occupants:
+                names = ", ".join(occupants[:5])
+                reason = f"is a subnet of {name} where others live: {names}"
+                yield Problem(key, str(cidr), reason, _ELSEWHERE)
+            elif subnet == cidr and not has_servers:
+                reason = f"is a subnet of {name} already, and Hetzner takes no second one"
+                fix = f"if an earlier run of this stack made it, all is well; else {_ELSEWHERE}, or delete it"
+                yield Problem(key, str(cidr), reason, fix, level=WARNING)
 
 
 def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Problem]:

@@ -63,22 +63,25 @@ def flaw(text: str) -> tuple[str, str, str] | None:
         reason = f"is not YAML: {getattr(error, 'problem', None) or 'cannot be read'}"
         # What stands at the end of a line often shows in the next one.
         return _cause(text, line - 2, line) or (f"line {line}", reason, "correct it")
-    for node in go_yaml.nodes(documents):
-        start = node.start_mark
-        line = f"line {start.line + 1}"
-        if isinstance(node, yaml.MappingNode):
-            for key, _ in node.value:
-                if re.search(f"[{_BLANKS}\ufffd]", str(key.value)):
-                    return _cause(text, key.start_mark.line, key.start_mark.line + 1)
-        elif node.tag == go_yaml.TIMESTAMP:
-            return line, "has a date, and Talos takes texts", "put it in quotes"
-        elif isinstance(node, yaml.ScalarNode):
-            before = text[start.index - start.column : start.index]
-            if node.style == '"' and _SLASH.search(text[start.index : node.end_mark.index]):
-                return line, "has a backslash before a slash, which YAML does not know", "remove it"
-            if not node.style and _PART.match(node.value) and not before.strip(" -"):
-                return _cause(text, start.line, start.line + 1)
-    return None
+    return next((one for node in go_yaml.nodes(documents) for one in _flaws(text, node)), None)
+
+
+def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
+    """The same for one part of a text that is YAML."""
+    start = node.start_mark
+    line = f"line {start.line + 1}"
+    if isinstance(node, yaml.MappingNode):
+        for key, _ in node.value:
+            if re.search(f"[{_BLANKS}\ufffd]", str(key.value)):
+                yield _cause(text, key.start_mark.line, key.start_mark.line + 1)
+    elif node.tag == go_yaml.TIMESTAMP:
+        yield line, "has a date, and Talos takes texts", "put it in quotes"
+    elif isinstance(node, yaml.ScalarNode):
+        before = text[start.index - start.column : start.index]
+        if node.style == '"' and _SLASH.search(text[start.index : node.end_mark.index]):
+            yield line, "has a backslash before a slash, which YAML does not know", "remove it"
+        if not node.style and _PART.match(node.value) and not before.strip(" -"):
+            yield _cause(text, start.line, start.line + 1)
 
 
 def doubts(text: str) -> Iterator[tuple[str, str, str]]:

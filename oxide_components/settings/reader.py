@@ -67,13 +67,11 @@ class Reader(Report):
         if value is UNREAD:
             return UNREAD
         if value is None:
-            if setting.default is MISSING:
-                return self._unread(path, None, WrongError("is missing", setting.choices))
             if is_switch and setting.key in values and self.from_stack:
                 fix = "switch it on, or remove the key"
                 error = WrongError("has nothing below it and stays off", fix, "true")
                 self._remember(path, None, error, WARNING)
-            return setting.default
+            return self._default(path, None, setting)
         if is_switch:
             text = "" if isinstance(value, dict | list) else tidy(str(value)).lower()
             if text in SWITCHES:
@@ -81,12 +79,18 @@ class Reader(Report):
         elif setting.members and setting.optional and not value:
             return None
         if isinstance(value, str) and not visible(value) and note.MAY_BE_EMPTY not in setting.notes:
-            if setting.optional or setting.default in ("", ()):
-                return setting.default
-            fix = f"give a value, or remove the key to use {show(str(setting.default))}"
-            error = WrongError("is empty", setting.choices if setting.default is MISSING else fix)
-            return self._unread(path, value, error)
+            return self._default(path, value, setting)
         return self._read(path, value, setting)
+
+    def _default(self, path: str, value: str | None, setting: Setting) -> Any:
+        """What a missing key or an empty text means."""
+        if setting.default is MISSING:
+            reason = "is missing" if value is None else "is empty"
+            return self._unread(path, value, WrongError(reason, setting.choices))
+        if value is None or setting.optional or setting.default in ("", ()):
+            return setting.default
+        fix = f"give a value, or remove the key to use {show(str(setting.default))}"
+        return self._unread(path, value, WrongError("is empty", fix))
 
     def _read(self, path: str, value: Any, setting: Setting) -> Any:
         """A value gets the shape of its setting, and then its parts are read in the same way."""

@@ -22,14 +22,12 @@ def split_keys(path: str, values: Any) -> Iterator[Problem]:
             yield from split_keys(f"{path}[{index}]", entry)
     if not isinstance(values, Mapping):
         return
-    for pattern, known in _MAPS.items():
-        if re.search(f"{pattern}$", path):
-            for key, value in values.items():
-                if not _is_entry(value, known):
-                    yield split_key(path, str(key), value, known)
-            return
+    known = next((keys for end, keys in _MAPS.items() if re.search(f"{end}$", path)), None)
     for key, value in values.items():
-        yield from split_keys(inside(path, str(key)), value)
+        if known is None:
+            yield from split_keys(inside(path, str(key)), value)
+        elif not _is_entry(value, known):
+            yield split_key(path, str(key), value, known)
 
 
 def split_key(path: str, key: str, value: object, known: Collection[str] = ()) -> Problem:
