@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 from lab import paths
-from lab.tools.build import GO_ENVIRONMENT
+from lab.tools.changed_modules import source
 
 _INSTALLER = """#!/bin/sh
 # Installs the program that belongs here when it is first used, and gives way to it.
@@ -29,17 +28,9 @@ def place_program_starter() -> None:
     module = paths.ROOT / "lab"
     if starter.exists() and starter.stat().st_mtime > (module / "go.mod").stat().st_mtime:
         return
-    command = ["go", "list", "-m", "-f", "{{.Dir}}", "github.com/pulumi/pulumi/sdk/v3"]
-    found = subprocess.run(
-        command,
-        cwd=module,
-        env={**os.environ, **GO_ENVIRONMENT},
-        capture_output=True,
-        text=True,
-        check=True,
-    )
+    sdk = source("github.com/pulumi/pulumi/sdk/v3", module)
     starter.unlink(missing_ok=True)
-    shutil.copyfile(Path(found.stdout.strip()) / "python" / "cmd" / starter.name, starter)
+    shutil.copyfile(sdk / "python" / "cmd" / starter.name, starter)
 
 
 def _write(file: Path, text: str) -> None:

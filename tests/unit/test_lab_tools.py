@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab import paths
-from lab.tools import install, on_path, stamps
+from lab.tools import install, launchers, on_path, stamps
 from lab.tools.catalog import Executable, Tool, catalog, parse_version
 from lab.tools.errors import InstallError
 from lab.tools.progress import duration
@@ -217,6 +217,22 @@ def test_a_missing_or_old_go_is_named_with_the_way_out(
 
     with pytest.raises(InstallError, match=f"{problem}.*install Go 1.26 or newer"):
         install.install({"thing"})
+
+
+def test_the_starter_of_programs_is_fetched_where_go_has_dropped_its_module(
+    script: Script, lab_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After `go clean -modcache`, `go list` names no directory, and succeeds."""
+    name, sdk = "pulumi-language-python-exec", lab_dir / "sdk"
+    script(sdk / "python" / "cmd" / name, "start")
+    script(
+        lab_dir / "new" / "go", f"""if [ "$2" = download ]; then echo '{{"Dir": "{sdk}"}}'; fi"""
+    )
+    monkeypatch.setenv("PATH", str(lab_dir / "new"))
+
+    launchers.place_program_starter()
+
+    assert "start" in (paths.BIN / name).read_text()
 
 
 def test_sources_count_without_their_tests(tmp_path: Path) -> None:
