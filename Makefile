@@ -6,10 +6,14 @@ MAIN_JOB := tests/lab/test_life.py tests/lab/test_errors.py
 # Several files at a time, each by itself in order: tests of one life build on each other. They wait more than they compute.
 # Programs in Go that share a busy machine spend an eighth less time when each uses one processor.
 PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --dist loadfile --no-loadscope-reorder --durations=15
+# Real nodes need most of two cores: beside other labs, Cilium compiles for longer than pods wait, or the API servers of those labs time out.
+REAL_LIFE := tests/lab/test_real_nodes.py
+EMULATED := -m "not real_nodes"
 # What has more to show than `make test` asks for.
 SOAK_TESTS := tests/model tests/unit tests/lab/test_killed_engine.py tests/lab/soak_killed_engine.py tests/lab/test_killed_upgrade.py \
   tests/lab/test_load_balancer.py tests/lab/test_matrix.py tests/lab/soak_newer_kubernetes.py tests/lab/soak_acceptance.py \
-  tests/lab/soak_real_nodes.py tests/lab/soak_talos_contract.py tests/lab/test_talos_bootstrap.py tests/lab/test_talos_changes.py
+  tests/lab/soak_real_nodes.py tests/lab/soak_talos_contract.py tests/lab/test_talos_bootstrap.py tests/lab/test_talos_changes.py \
+  tests/lab/test_rehearsal.py
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false" CGO_ENABLED=0 GOWORK=off go
 
@@ -53,14 +57,17 @@ smoke: install lint ## The checks and the life of one cluster in the lab; minute
 	@$(PYTEST) $(MAIN_JOB) $(QUICK_TESTS)
 
 test: install-all lint ## Everything, with whole clusters in the lab
-	@$(PYTEST) tests
+	@$(PYTEST) -n 2 $(REAL_LIFE) $(QUICK_TESTS)
+	@$(PYTEST) $(EMULATED) tests/lab
 
-soak: install-all ## Many random lives, points to kill at and combinations of settings; an hour, before a release
+soak: install-all ## Many random lives, points to kill at and combinations of settings; two hours, before a release
 	@seed=$${OXIDE_SOAK:-$$(date +%s)} && echo "OXIDE_SOAK=$$seed make soak runs the same examples" && \
-	  OXIDE_SOAK=$$seed $(PYTEST) --hypothesis-seed=$$seed $(SOAK_TESTS)
+	  export OXIDE_SOAK=$$seed && $(PYTEST) --hypothesis-seed=$$seed $(EMULATED) $(SOAK_TESTS) && \
+	  $(PYTEST) -n 0 -m real_nodes $(SOAK_TESTS)
 
 test-lab: install-all ## Only the tests that run clusters in the lab
-	@$(PYTEST) tests/lab
+	@$(PYTEST) -n 0 $(REAL_LIFE)
+	@$(PYTEST) $(EMULATED) tests/lab
 
 test-go: install ## Vet and test the lab's Go code
 	@cd lab && $(GO) vet ./... && $(GO) test ./...

@@ -42,13 +42,7 @@ def _no_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 ROOT = Path(__file__).parent
 
-LONGEST = (
-    "test_real_nodes",
-    "test_upgrades",
-    "test_restore",
-    "test_nodes_that_go",
-    "test_living_nodes",
-)
+LONGEST = ("test_upgrades", "test_restore", "test_nodes_that_go", "test_living_nodes")
 """Files in the order of their time, as `make test` tells it."""
 
 

@@ -64,7 +64,7 @@ def grow_and_shrink(stack: Stack, grow: Point, shrink: Point) -> None:
     grown = assert_whole(stack, control_planes=3, workers=2)
     assert {name: grown[name] for name in born} == born
     stack.kubectl("rollout", "restart", "deployment/web")
-    stack.kubectl("rollout", "status", "deployment/web", "--timeout=180s")
+    stack.kubectl("rollout", "status", "deployment/web", "--timeout=9m")
 
     stack.set("controlPlanes", "1")
     stack.set("workers", "1")

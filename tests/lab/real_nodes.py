@@ -20,9 +20,10 @@ from .talos_support import eventually
 
 _LACKS = missing()
 
-needs_real_nodes = pytest.mark.skipif(
-    bool(_LACKS), reason=f"real nodes need {' and '.join(_LACKS)}"
-)
+needs_real_nodes = [
+    pytest.mark.real_nodes,
+    pytest.mark.skipif(bool(_LACKS), reason=f"real nodes need {' and '.join(_LACKS)}"),
+]
 
 ROUTER, MOCK_PORT = "10.0.0.1", 8088
 
@@ -93,7 +94,7 @@ def make_real_stack(lab: Lab, project: Path, **settings: object) -> Stack:
 
 def serves(stack: Stack) -> bool:
     """Whether the client reaches the service by its name, at last."""
-    # On a node that has started, Cilium first compiles its programs: for a minute and more beside other tests.
+    # On a node that has started, Cilium first compiles its programs: for a minute, and for several on a busy machine.
     stack.kubectl("rollout", "status", "deploy/client", "--timeout=9m")
     return eventually("an answer", lambda: get(stack, "http://hello/")) == "here"
 

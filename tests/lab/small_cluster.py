@@ -4,12 +4,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.tools.real_nodes import missing
 from tests.soak import SOAK
 
+from .real_nodes import needs_real_nodes
 from .talos_support import NETWORK_PLUGIN, Cluster, NodeLab, eventually
 
-KINDS = ["emulated", "real"] if SOAK and not missing() else ["emulated"]
+KINDS = ["emulated", pytest.param("real", marks=needs_real_nodes)] if SOAK else ["emulated"]
 """Kinds of nodes that get the same questions."""
 
 CP, WORKER = "10.0.0.11", "10.0.1.1"

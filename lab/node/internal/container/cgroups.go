@@ -12,12 +12,7 @@ import (
 	"time"
 )
 
-const (
-	cgroupRoot = "/sys/fs/cgroup"
-	// cpuShares is the weight of all nodes of a lab: that of four other programs. Servers have processors of their own, and with a
-	// fifth of a busy computer, Cilium compiles its programs for longer than a pod waits for its network.
-	cpuShares = "4096"
-)
+const cgroupRoot = "/sys/fs/cgroup"
 
 // cgroups are where the processes of one container are counted: a directory in each hierarchy of the computer.
 type cgroups struct {
@@ -68,13 +63,6 @@ func (c cgroups) add(pid int) error {
 		// A new cpuset is empty, and takes nobody.
 		for _, name := range []string{"cpuset.cpus", "cpuset.mems"} {
 			if err := inherit(directory, name); err != nil {
-				return err
-			}
-		}
-
-		shares := filepath.Join(filepath.Dir(directory), "cpu.shares")
-		if exists(shares) {
-			if err := os.WriteFile(shares, []byte(cpuShares), 0o600); err != nil {
 				return err
 			}
 		}
