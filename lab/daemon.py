@@ -56,11 +56,11 @@ class Daemon:
         Raises:
             LabError: it ended or does not answer; with the last lines of its log.
         """
-        if self.running() is None:
-            self._spawn()
+        child = self._spawn() if self.running() is None else None
         deadline = time.monotonic() + START_SECONDS
         while not self.answers():
             if self.running() is None:
+                _collect(child)
                 raise LabError(f"{self.name} ended at its start:\n{self._tail()}")
             if time.monotonic() > deadline:
                 raise LabError(
@@ -90,8 +90,7 @@ class Daemon:
             for member in procfs.everything():
                 if member.session == process.pid:
                     _signal(member.pid, signal.SIGKILL)
-            if (child := _children.pop(process.pid, None)) is not None:
-                child.wait()
+            _collect(process.pid)
         self._pid_file.unlink(missing_ok=True)
         return process is not None
 
@@ -99,7 +98,7 @@ class Daemon:
     def _pid_file(self) -> Path:
         return self.directory / f"{self.name}.pid"
 
-    def _spawn(self) -> None:
+    def _spawn(self) -> int:
         self.directory.mkdir(parents=True, exist_ok=True)
         descriptor = os.open(self.log, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         with os.fdopen(descriptor, "w") as output:
@@ -123,6 +122,7 @@ class Daemon:
             noted = {"pid": process.pid, "started": process.started}
             self._pid_file.write_text(json.dumps(noted))
         _children[child.pid] = child
+        return child.pid
 
     def _tail(self) -> str:
         lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
@@ -134,6 +134,11 @@ _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 _children: dict[int, subprocess.Popen[bytes]] = {}
 """Daemons that this very process started: somebody has to collect their exit codes."""
+
+
+def _collect(pid: int | None) -> None:
+    if pid in _children:
+        _children.pop(pid).wait()
 
 
 def _signal(pid: int, number: signal.Signals) -> None:

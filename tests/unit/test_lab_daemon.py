@@ -69,6 +69,7 @@ def test_a_daemon_that_ends_at_once_shows_its_log(tmp_path: Path, port: int) -> 
 
     with pytest.raises(LabError, match=r"example ended at its start:\n  address already in use"):
         daemon.start()
+    assert daemon.command not in [child.args for child in module._children.values()]
 
 
 def test_another_daemon_at_its_port_is_not_mistaken_for_it(tmp_path: Path, port: int) -> None:
