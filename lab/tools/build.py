@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import re
 import shutil
@@ -80,6 +81,26 @@ def build(
         for one in executables:
             one.file.parent.mkdir(parents=True, exist_ok=True)
             built[_built_name(one, tool, built)].replace(one.file)
+
+
+def source(module: str, directory: Path, checksum: str = "") -> Path:
+    """Where Go keeps a module; without a version and a checksum, those of the go.mod in a directory count."""
+    result = subprocess.run(
+        ["go", "mod", "download", "-json", module],
+        cwd=directory,
+        env={**os.environ, **GO_ENVIRONMENT},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if result.returncode != 0:
+        raise InstallError(
+            f"{module} cannot be had: {result.stderr.strip() or result.stdout.strip()}"
+        )
+    found = json.loads(result.stdout)
+    if checksum and found["Sum"] != checksum:
+        raise InstallError(f"{module} has the checksum {found['Sum']}, not {checksum}")
+    return Path(found["Dir"])
 
 
 def remove_leftovers() -> None:

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import json
-import os
 import shutil
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
 from lab import paths
-from lab.tools.build import GO_ENVIRONMENT
+from lab.tools.build import source
 from lab.tools.errors import InstallError
 
 _LAB = paths.ROOT / "lab"
@@ -176,26 +173,6 @@ def prepare() -> None:
 def copy_of(name: str) -> Path:
     """Where the copy of a module lies; `name` is the last part of the module's."""
     return paths.LAB / "modules" / name
-
-
-def source(module: str, directory: Path, checksum: str = "") -> Path:
-    """Where Go keeps a module; without a version and a checksum, those of the go.mod in a directory count."""
-    result = subprocess.run(
-        ["go", "mod", "download", "-json", module],
-        cwd=directory,
-        env={**os.environ, **GO_ENVIRONMENT},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if result.returncode != 0:
-        raise InstallError(
-            f"{module} cannot be had: {result.stderr.strip() or result.stdout.strip()}"
-        )
-    found = json.loads(result.stdout)
-    if checksum and found["Sum"] != checksum:
-        raise InstallError(f"{module} has the checksum {found['Sum']}, not {checksum}")
-    return Path(found["Dir"])
 
 
 def copy(original: Path, target: Path) -> None:

@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 from lab import paths
-from lab.tools.changed_modules import source
+from lab.tools.build import source
 
 _INSTALLER = """#!/bin/sh
 # Installs the program that belongs here when it is first used, and gives way to it.

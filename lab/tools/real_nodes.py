@@ -9,7 +9,7 @@ from pathlib import Path
 
 from lab import paths
 from lab.tools import changed_modules, debian, stamps
-from lab.tools.build import build, recipe
+from lab.tools.build import build, recipe, source
 from lab.tools.catalog import Executable, Tool, kubernetes_variables, pinned
 from lab.tools.errors import InstallError
 from lab.tools.progress import Progress
@@ -236,7 +236,7 @@ def _lay_out_root() -> None:
         "lvm.conf": "etc/lvm/lvm.conf",
     }.items():
         shutil.copyfile(talos / "hack" / name, root / place)
-    machinery = changed_modules.source("github.com/siderolabs/talos/pkg/machinery", _SOURCE)
+    machinery = source("github.com/siderolabs/talos/pkg/machinery", _SOURCE)
     shutil.copyfile(machinery / "version" / "os-release", root / "etc/os-release")
     for name in (
         "extensions.yaml",
@@ -252,7 +252,7 @@ def _lay_out_root() -> None:
 
 def _lay_out_cilium() -> None:
     """The agent's files beside its programs, and the official chart."""
-    module = changed_modules.source("github.com/cilium/cilium", _SOURCE)
+    module = source("github.com/cilium/cilium", _SOURCE)
     agent = _IMAGES / "cilium" / pinned("github.com/cilium/cilium", _SOURCE)
     for folder in ("cni", "home/cilium", "var/lib/cilium"):
         (agent / folder).mkdir(parents=True, exist_ok=True)
