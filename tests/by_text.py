@@ -7,7 +7,7 @@ from typing import Any, get_type_hints
 
 from oxide_components import plugin
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.properties import typed, written
+from oxide_components.engine.properties import dump, load
 
 
 class Outs(dict[str, Any]):
@@ -18,7 +18,7 @@ class Outs(dict[str, Any]):
         self._kind = kind
 
     def __missing__(self, key: str) -> Any:
-        return written(typed(self._kind, self))[key]
+        return dump(load(self._kind, self))[key]
 
 
 def whole(kind: type[Any], given: Mapping[str, Any]) -> dict[str, Any]:
@@ -43,7 +43,7 @@ class ByText:
 
     def check(self, olds: Mapping[str, Any], news: Mapping[str, Any]) -> Any:
         before = self._typed(olds) if olds else None
-        after = self._life_cycle.completed(before, self._typed(news))
+        after = self._life_cycle.filled(before, self._typed(news))
         failures = [
             SimpleNamespace(property="", reason=reason)
             for reason in self._life_cycle.check(before, after)
@@ -72,11 +72,11 @@ class ByText:
         self._life_cycle.delete(self._typed(recorded))
 
     def _typed(self, given: Mapping[str, Any]) -> Any:
-        return typed(self._life_cycle.kind, whole(self._life_cycle.kind, given))
+        return load(self._life_cycle.kind, whole(self._life_cycle.kind, given))
 
     def _outs(self, given: Mapping[str, Any], found: Any) -> Outs:
         """What is recorded then, without what was not given and has not changed."""
-        before, after = written(self._typed(given)), written(found)
+        before, after = dump(self._typed(given)), dump(found)
         changes = {key: value for key, value in after.items() if value != before.get(key)}
         return Outs(self._life_cycle.kind, {**given, **changes})
 

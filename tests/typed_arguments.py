@@ -12,8 +12,8 @@ from oxide_components.settings.declaration import (
     BOOL_OR_MAPPING,
     Setting,
     meanings,
-    plain,
     settings_of,
+    unwrapped,
     without_pages,
 )
 from oxide_components.settings.kinds import ImageReference, Patch, PortRange
@@ -90,7 +90,7 @@ def default_text(setting: Setting) -> str:
 
 
 def _type(hint: Any, written: dict[str, str], setting: Setting | None = None) -> str:
-    kind, _, notes = plain(hint)
+    kind, _, notes = unwrapped(hint)
     if setting:
         notes = (*notes, *setting.notes)
     if _is(Patch, notes):

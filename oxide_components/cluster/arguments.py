@@ -7,7 +7,7 @@ import pulumi
 from oxide_components.addons.gateway_api import download_source
 from oxide_components.addons.wiring import guarded_addons
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.properties import later, written
+from oxide_components.engine.properties import dump, later
 from oxide_components.facts import naming
 from oxide_components.hetzner.images import image_for
 from oxide_components.kubernetes.helm_release import NAMESPACE
@@ -106,7 +106,7 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
         **join,
         "config_patches": pulumi.Output.secret([*patches.all, *patches.workers]),
         "identity": base.identity.urn,
-        "control_planes": written(rollout.control_planes),
+        "control_planes": dump(rollout.control_planes),
         "kubeconfig": rollout.kubeconfig,
         "talosconfig": rollout.talosconfig,
         "pools": [pool.name for pool in config.pools],

@@ -11,7 +11,7 @@ import pulumi
 from oxide_components.addons.gateway_api import unavailable_reason
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
-from oxide_components.engine.properties import Properties, record, typed
+from oxide_components.engine.properties import Properties, load, record
 from oxide_components.engine.resource import Resource
 from oxide_components.facts.addressing import Ranges
 from oxide_components.facts.versions import (
@@ -119,7 +119,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
     It is never replaced, so it can be the `deleted_with` of others.
     """
 
-    def completed(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
+    def filled(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
         """Fill in the versions that are recorded and not chosen anew."""
         recorded = olds.versions if olds else ("", "", "")
         at_creation = DEFAULT_TALOS_VERSION, DEFAULT_CILIUM_VERSION, DEFAULT_KUBERNETES_VERSION
@@ -202,7 +202,7 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     def __init__(
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        super().__init__(name, typed(IdentityProps, args), opts)
+        super().__init__(name, load(IdentityProps, args), opts)
 
 
 def _conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[str]:

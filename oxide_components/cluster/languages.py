@@ -17,8 +17,8 @@ from oxide_components.settings.declaration import (
     Setting,
     key_of,
     meanings,
-    plain,
     settings_of,
+    unwrapped,
     without_pages,
 )
 from oxide_components.settings.kinds import ImageReference, PortRange
@@ -121,7 +121,7 @@ def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> d
     if hint == Patch:
         # Text or a mapping.
         return dict(_ANY)
-    kind, _, notes = plain(hint)
+    kind, _, notes = unwrapped(hint)
     inner = get_args(kind)
     if is_dataclass(kind):
         found = {"$ref": f"#/types/{_declared(kind, types)}"}

@@ -9,7 +9,7 @@ import pulumi
 from pulumi.runtime.settings import get_root_resource
 
 from oxide_components.engine.component import child_options, with_run_error
-from oxide_components.engine.properties import later, typed
+from oxide_components.engine.properties import later, load
 from oxide_components.engine.resource import in_this_stack, with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
@@ -140,4 +140,4 @@ def _endpoints(join: JoinArgs) -> Sequence[Endpoint]:
     """The ways into the cluster, which another program gives as mappings."""
     given: Any = join["control_planes"]
     is_output = isinstance(given, pulumi.Output)
-    return given if is_output else [typed(Endpoint, one) for one in given]
+    return given if is_output else [load(Endpoint, one) for one in given]

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from oxide_components.engine.progress import FACTS
-from oxide_components.engine.properties import typed
+from oxide_components.engine.properties import load
 
 from .stack import PulumiCli, PulumiError
 
@@ -33,7 +33,7 @@ class Step:
 
     def both(self, kind: type[_P]) -> tuple[_P | None, _P | None]:
         """What is recorded and what is wanted, as the properties of a life cycle. What is wanted may not be `is_known` yet."""
-        old, new = (typed(kind, one) if one else None for one in (self.recorded, self.wanted))
+        old, new = (load(kind, one) if one else None for one in (self.recorded, self.wanted))
         return old, new
 
 

@@ -27,14 +27,14 @@ def child_options(
     return pulumi.ResourceOptions.merge(inherited, own)
 
 
-def computed(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | _R":
+def apply_or_call(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | _R":
     """`function` of some inputs: a plain value where all of them are plain, so that it can name resources."""
     if any(isinstance(one, pulumi.Output) for one in inputs):
-        return later_of(function, *inputs)
+        return apply_all(function, *inputs)
     return function(*inputs)
 
 
-def later_of(
+def apply_all(
     function: "Callable[..., pulumi.Output[_R] | _R]", *inputs: Any
 ) -> "pulumi.Output[_R]":
     """

@@ -49,7 +49,7 @@ class LifeCycle(Generic[P]):
             if get_origin(base) is LifeCycle:
                 (cls.kind,) = get_args(base)
 
-    def completed(self, _olds: P | None, news: P) -> P:
+    def filled(self, _olds: P | None, news: P) -> P:
         """The inputs with what they leave open; `_olds` is None for a new resource."""
         return news
 

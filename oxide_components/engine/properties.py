@@ -79,30 +79,30 @@ def flattened() -> Any:
     return field(default_factory=dict, metadata={_FLAT: True})
 
 
-def declared(properties: Properties) -> dict[str, Any]:
+def inputs_of(properties: Properties) -> dict[str, Any]:
     """Properties as a program declares them: those with secrets are secret from here on."""
-    values: dict[str, Any] = written(properties)
+    values: dict[str, Any] = dump(properties)
     for name in _secrets(cast(Any, type(properties))):
         values[name] = None if values[name] in (None, "") else pulumi.Output.secret(values[name])
     return values
 
 
-def written(value: object) -> Any:
+def dump(value: object) -> Any:
     """
     A value as it is recorded. Outputs, and what a preview does not know, stay what they are.
 
     Inside of a property, what has its default is left out.
     """
     if isinstance(value, Mapping):
-        return {key: written(entry) for key, entry in value.items()}
+        return {key: dump(entry) for key, entry in value.items()}
     if isinstance(value, list | tuple):
-        return [written(entry) for entry in value]
+        return [dump(entry) for entry in value]
     if not is_dataclass(value):
         return value
     return dict(_entries(value))
 
 
-def typed(kind: type[_T], recorded: Mapping[str, Any] | _T) -> _T:
+def load(kind: type[_T], recorded: Mapping[str, Any] | _T) -> _T:
     """What is recorded as a dataclass: numbers are whole again, and what is missing or None has its default."""
     if isinstance(recorded, kind):
         return recorded
@@ -111,18 +111,18 @@ def typed(kind: type[_T], recorded: Mapping[str, Any] | _T) -> _T:
         if is_flat:
             prefix, inner = f"{name}_", get_args(hint)[1]
             found[name] = {
-                key.removeprefix(prefix): _typed(inner, value)
+                key.removeprefix(prefix): _loaded(inner, value)
                 for key, value in given.items()
                 if key.startswith(prefix)
             }
         elif (value := given.get(name)) is not None:
-            found[name] = _typed(hint, value)
+            found[name] = _loaded(hint, value)
     return kind(**found)
 
 
 def _entries(value: Any) -> Iterator[tuple[str, Any]]:
     for one in fields(value):
-        inner = written(getattr(value, one.name))
+        inner = dump(getattr(value, one.name))
         if _FLAT in one.metadata:
             yield from ((f"{one.name}_{key}", entry) for key, entry in inner.items())
         elif one.name != "urn" and (
@@ -147,17 +147,17 @@ def _declarations(kind: Any) -> Sequence[tuple[str, Any, bool]]:
     return [(one.name, hints[one.name], _FLAT in one.metadata) for one in fields(kind)]
 
 
-def _typed(hint: Any, value: Any) -> Any:
+def _loaded(hint: Any, value: Any) -> Any:
     if isinstance(value, Unknown | pulumi.Output):
         return value
     origin, inner = get_origin(hint), get_args(hint)
     if origin in (Union, UnionType):
-        return _typed(inner[0], value)
+        return _loaded(inner[0], value)
     if is_dataclass(hint) and isinstance(value, Mapping):
-        return typed(cast(type, hint), value)
+        return load(cast(type, hint), value)
     if origin is not None and isinstance(value, Mapping):
-        return {key: _typed(inner[1], entry) for key, entry in value.items()}
+        return {key: _loaded(inner[1], entry) for key, entry in value.items()}
     if origin is not None and isinstance(value, list | tuple):
-        return tuple(_typed(inner[0], entry) for entry in value)
+        return tuple(_loaded(inner[0], entry) for entry in value)
     # The engine's numbers are all floats.
     return int(value) if hint is int else value

@@ -12,7 +12,7 @@ from pulumi.runtime import settings as runtime
 from .dependencies import fact
 from .life_cycle import LifeCycle, P
 from .own_plugin import warn_of_missing_plugin
-from .properties import declared
+from .properties import inputs_of
 
 PACKAGE = "oxide"
 """Name of the plugin."""
@@ -63,7 +63,7 @@ class Resource(pulumi.CustomResource, Generic[P]):
         opts = pulumi.ResourceOptions.merge(opts, hidden)
         values = {
             key: value if key.startswith(self._asked_by) else fact(value)
-            for key, value in declared(properties).items()
+            for key, value in inputs_of(properties).items()
         }
         super().__init__(self.type_token, name, values, opts)
 

@@ -9,7 +9,12 @@ from typing import Any
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import child_options, computed, later_of, with_run_error
+from oxide_components.engine.component import (
+    apply_all,
+    apply_or_call,
+    child_options,
+    with_run_error,
+)
 from oxide_components.engine.dependencies import fact
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -95,7 +100,9 @@ class ServerPool:
         public_net = hcloud.ServerPublicNetArgs(
             ipv4_enabled=self.public,
             ipv4=primary_ip.id.apply(int) if primary_ip else None,
-            ipv6_enabled=computed(lambda public, ipv6: public and ipv6, self.public, self.ipv6),
+            ipv6_enabled=apply_or_call(
+                lambda public, ipv6: public and ipv6, self.public, self.ipv6
+            ),
         )
         server = hcloud.Server(
             self.resource_name(node),
@@ -110,7 +117,7 @@ class ServerPool:
             placement_group_id=group_id,
             # A larger disk could never shrink again, and a node keeps nothing on it that needs the room.
             keep_disk=True,
-            labels=computed(with_stack, self._labels(node)),
+            labels=apply_or_call(with_stack, self._labels(node)),
             opts=child_options(
                 self.parent,
                 opts,
@@ -120,7 +127,7 @@ class ServerPool:
                 additional_secret_outputs=["userData"],
             ),
         )
-        later_of(_tell_group, server, node.name, server.id, server.placement_group_id, group_id)
+        apply_all(_tell_group, server, node.name, server.id, server.placement_group_id, group_id)
         return server
 
     def private_address(self, server: hcloud.Server) -> pulumi.Output[str]:
@@ -134,15 +141,17 @@ class ServerPool:
             shown = hcloud.get_server_output(id=int(id_), opts=opts).recover(lambda _error: None)
             return shown.apply(lambda one: _address_in(one.networks, subnet_id) if one else "")
 
-        return later_of(address, server.networks, self.subnet_id, server.id)
+        return apply_all(address, server.networks, self.subnet_id, server.id)
 
     def lacks(
         self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
     ) -> pulumi.Output[Lacking]:
         """What the state misses of a server with this private address: after a failed creation, or because it was taken away."""
-        labels = computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
+        labels = apply_or_call(with_uid, apply_or_call(with_stack, self._labels(node)), self.uid)
         wanted = (self.subnet_id, self._firewalls(), labels, node.name)
-        return later_of(_lacking, address, server.firewall_ids, server.labels, server.name, *wanted)
+        return apply_all(
+            _lacking, address, server.firewall_ids, server.labels, server.name, *wanted
+        )
 
     def reverse_dns(
         self,
@@ -156,7 +165,7 @@ class ServerPool:
             return []
         name, text = (
             f"{self.resource_name(node)}-rdns",
-            computed(self.rdns.replace, "{name}", node.name),
+            apply_or_call(self.rdns.replace, "{name}", node.name),
         )
 
         def entry(name: str, address: pulumi.Output[str], **owner: Any) -> hcloud.Rdns:
@@ -180,20 +189,22 @@ class ServerPool:
             labels = partial(naming.labels, role=node.role, pool=node.pool)
             self._groups[number] = hcloud.PlacementGroup(
                 f"{naming.generation_name(self.name, self.generation)}-group-{number}",
-                name=computed(name, self.cluster, node.pool, number),
+                name=apply_or_call(name, self.cluster, node.pool, number),
                 type="spread",
-                labels=computed(labels, self.cluster),
+                labels=apply_or_call(labels, self.cluster),
                 opts=child_options(self.parent, self.opts),
             )
         return self._groups[number]
 
     def _labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
         labels = partial(naming.labels, role=node.role, pool=node.pool, index=node.index)
-        return computed(partial(labels, generation=self.generation), self.cluster)
+        return apply_or_call(partial(labels, generation=self.generation), self.cluster)
 
     def _firewalls(self) -> pulumi.Input[Sequence[int]]:
         """Hetzner takes none for a server without public addresses."""
-        return computed(lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public)
+        return apply_or_call(
+            lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public
+        )
 
 
 def user_data(machine_configuration: str) -> str:

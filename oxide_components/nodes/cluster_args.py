@@ -6,8 +6,8 @@ from typing import Any, NotRequired
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import computed, later_of
-from oxide_components.engine.properties import typed, written
+from oxide_components.engine.component import apply_all, apply_or_call
+from oxide_components.engine.properties import dump, load
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.server import ServerPool
 from oxide_components.talos import provider_functions
@@ -50,22 +50,22 @@ def machine_configuration(
     documents = worker_documents if machine_type == "worker" else control_plane_documents
     # Neither secrets nor versions that the documents do not have: they would only be copied.
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
-    own = written(node)
+    own = dump(node)
 
     def all_patches(of_all: Sequence[str], of_pool: Sequence[str], *known: Any) -> list[str]:
         of_cluster: Any = dict(zip(facts, known, strict=False))
         of_node = dict(zip(own, known[len(facts) :], strict=True))
-        return [to_patch(documents(of_cluster, typed(NodeFacts, of_node))), *of_all, *of_pool]
+        return [to_patch(documents(of_cluster, load(NodeFacts, of_node))), *of_all, *of_pool]
 
     given = cluster.get("config_patches", []), list(patches)
     return provider_functions.machine_configuration(
         machine_type=machine_type,
         cluster_name=cluster["name"],
-        cluster_endpoint=computed(cluster_endpoint, cluster["name"]),
+        cluster_endpoint=apply_or_call(cluster_endpoint, cluster["name"]),
         machine_secrets=cluster["machine_secrets"],
         config_contract=cluster["config_contract"],
         kubernetes_version=cluster["kubernetes_version"],
-        patches=later_of(all_patches, *given, *facts.values(), *own.values()),
+        patches=apply_all(all_patches, *given, *facts.values(), *own.values()),
         parent=parent,
     )
 
@@ -86,7 +86,7 @@ def declare_node(
         private = pulumi.Output.from_input(node.private_address)
         public = primary_ip.ip_address if primary_ip else pulumi.Output.from_input("")
     else:
-        public = later_of(lambda ok, ipv4: ipv4 if ok else "", servers.public, server.ipv4_address)
+        public = apply_all(lambda ok, ipv4: ipv4 if ok else "", servers.public, server.ipv4_address)
     return NodeInfo(
         resource_name=servers.resource_name(node),
         name=node.name,
@@ -94,7 +94,7 @@ def declare_node(
         pool=node.pool,
         private_address=private,
         public_address=public,
-        address=later_of(lambda one, other: one or other, public, private),
+        address=apply_all(lambda one, other: one or other, public, private),
         server=server,
         names=servers.reverse_dns(node, server, primary_ip, opts),
         lacks=lacks,

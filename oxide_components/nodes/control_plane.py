@@ -8,9 +8,9 @@ import pulumi
 import pulumi_hcloud as hcloud
 import pulumiverse_talos as talos
 
-from oxide_components.engine.component import child_options, later_of, secret_after, with_run_error
+from oxide_components.engine.component import apply_all, child_options, secret_after, with_run_error
 from oxide_components.engine.dependencies import fact, waits_for
-from oxide_components.engine.properties import later, typed, written
+from oxide_components.engine.properties import dump, later, load
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.errors import Problem, refuse
 from oxide_components.facts import naming
@@ -171,8 +171,8 @@ class ControlPlane(pulumi.ComponentResource):
             nodes=addresses,
             parent=self,
         )
-        self.ways_in = written(self.endpoints)
-        everyone = [*planned, *(typed(PlannedNode, one) for one in args.get("workers", ()))]
+        self.ways_in = dump(self.endpoints)
+        everyone = [*planned, *(load(PlannedNode, one) for one in args.get("workers", ()))]
         balancer_name = naming.api_load_balancer_name(cluster["name"]) if balancer else ""
         self.roster = Roster(
             f"{name}-roster",
@@ -284,14 +284,14 @@ def _certificate_patches(balancer: LoadBalancerAccess | None) -> list[pulumi.Inp
     if balancer is None:
         return []
     private, public = balancer["private_address"], balancer["public_addresses"]
-    return [later_of(lambda found: api_certificate_patch([private, *found]), public)]
+    return [apply_all(lambda found: api_certificate_patch([private, *found]), public)]
 
 
 def _public_address(
     balancer: LoadBalancerAccess, otherwise: pulumi.Input[str]
 ) -> pulumi.Output[str]:
     found = balancer["public_addresses"]
-    return later_of(lambda public, other: public[0] if public else other, found, otherwise)
+    return apply_all(lambda public, other: public[0] if public else other, found, otherwise)
 
 
 def _kubeconfig(

@@ -9,7 +9,7 @@ import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.progress import log_warning
-from oxide_components.engine.properties import is_known, later, record, written
+from oxide_components.engine.properties import dump, is_known, later, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
@@ -152,7 +152,7 @@ class Node(Resource[NodeProps], life_cycle=NodeLifeCycle):
             server_type=later(node["server_type"]),
             made_as=later(node["server"].server_type),
             server_urn=later(node["server"].urn),
-            lacks=later(lacks.apply(written)),
+            lacks=later(lacks.apply(dump)),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
             is_chosen=system.talos_is_chosen,

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 import pulumi
 
-from oxide_components.engine.component import later_of
+from oxide_components.engine.component import apply_all
 from oxide_components.engine.properties import later
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.nodes import PlannedNode
@@ -77,7 +77,7 @@ def nodes_as_wanted(
     configs: dict[str, pulumi.Resource] = {}
     for node, before in turns:
         name = node["resource_name"]
-        address = later_of(
+        address = apply_all(
             lambda one, other: one or other, node["private_address"], nodes[name].private_address
         )
         reached = NodeInfo(**{**node, "private_address": address})

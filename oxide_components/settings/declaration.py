@@ -88,7 +88,7 @@ class Setting(NamedTuple):
     def entry(self) -> "Setting":
         """An entry of its list or its mapping, which has neither a name nor a default."""
         hint = get_args(self.type)[0 if self.kind == "array" else 1]
-        return Setting("", "", *plain(hint), MISSING)
+        return Setting("", "", *unwrapped(hint), MISSING)
 
     @property
     def members(self) -> tuple["Setting", ...]:
@@ -120,14 +120,14 @@ def settings_of(kind: type[Any]) -> tuple[Setting, ...]:
         Setting(
             one.name,
             key_of(one.name),
-            *plain(hints[one.name]),
+            *unwrapped(hints[one.name]),
             one.default if one.default_factory is MISSING else one.default_factory(),
         )
         for one in fields(kind)
     )
 
 
-def plain(hint: Any) -> tuple[Any, bool, tuple[Any, ...]]:
+def unwrapped(hint: Any) -> tuple[Any, bool, tuple[Any, ...]]:
     """An annotation without its notes and None, whether it had None, and the notes."""
     notes: tuple[Any, ...] = ()
     optional = False

@@ -9,7 +9,7 @@ import pytest
 from requests import ConnectTimeout
 
 from oxide_components.engine.life_cycle import UnfinishedError
-from oxide_components.engine.properties import Properties, written
+from oxide_components.engine.properties import Properties, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.nodes import foresight, reaching, removal, roster
@@ -89,7 +89,7 @@ def leaving_cluster(
     monkeypatch.setattr(hetzner_api, "_client", cluster.hetzner)
 
     def unfinished(reason: str, recorded: Properties) -> UnfinishedError:
-        cluster.recorded.append(written(recorded))
+        cluster.recorded.append(dump(recorded))
         return UnfinishedError(reason, recorded)
 
     monkeypatch.setattr(roster, "UnfinishedError", unfinished)

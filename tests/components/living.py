@@ -8,7 +8,7 @@ import yaml
 
 from oxide_components.engine import progress
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.properties import Properties, typed, written
+from oxide_components.engine.properties import Properties, dump, load
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.rollout import (
     changing_node,
@@ -67,13 +67,13 @@ class Living:
         (self.progress if ephemeral else self.said).append(text)
 
     def _unfinished(self, reason: str, recorded: Properties) -> UnfinishedError:
-        self.recorded.append((recorded.id, written(recorded), reason))
+        self.recorded.append((recorded.id, dump(recorded), reason))
         return UnfinishedError(reason, recorded)
 
     @property
     def endpoints(self) -> list[Endpoint]:
         """Its control planes."""
-        return [typed(Endpoint, one) for one in self.props("demo-cp-1")["control_planes"]]
+        return [load(Endpoint, one) for one in self.props("demo-cp-1")["control_planes"]]
 
     def props(self, name: str, **changes: Any) -> dict[str, Any]:
         """Inputs of the resources of one node."""

@@ -10,7 +10,7 @@ import pytest
 from requests import ConnectTimeout
 
 from oxide_components.engine.life_cycle import UnfinishedError
-from oxide_components.engine.properties import written
+from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import NODE_GROUP_LABEL, node_group
@@ -279,7 +279,7 @@ def test_a_pool_that_may_not_grow_lets_a_node_go_first_and_the_next_run_waits_fo
     with pytest.raises(UnfinishedError, match="no node runs default/web") as failed:
         life_cycle.update("demo", props, props)
     assert [server.name for server in pool.servers] == ["demo-worker-2", "demo-worker-3"]
-    left = written(failed.value.recorded)
+    left = dump(failed.value.recorded)
     # Hetzner has no old node any more.
     assert life_cycle.diff("demo", left, props).changes
     outs = life_cycle.update("demo", left, props).outs

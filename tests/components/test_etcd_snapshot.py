@@ -9,7 +9,7 @@ from typing import Any
 import pyrage
 import pytest
 
-from oxide_components.engine.properties import typed
+from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.rollout import etcd_snapshot
 from oxide_components.rollout.inputs import ChangeInputs
@@ -66,7 +66,7 @@ def _take_once(talosctl: FakeTalosctl, **props: Any) -> None:
     ]
     known: Any = talosctl
     given = {"cluster_name": "demo", "control_planes": control_planes, **props}
-    etcd_snapshot.take_once(known, typed(ChangeInputs, given))
+    etcd_snapshot.take_once(known, load(ChangeInputs, given))
 
 
 def _bucket(endpoint: str, **changes: str) -> dict[str, str]:

@@ -16,7 +16,7 @@ from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc, status_pb2
 from pulumi.runtime.rpc import UNKNOWN
 
 import oxide_components.exports
-from oxide_components.engine.properties import SECRET, typed
+from oxide_components.engine.properties import SECRET, load
 from oxide_components.engine.resource import Resource
 from oxide_components.plugin import LIFE_CYCLES, RESOURCES
 from tests.by_text import whole
@@ -291,6 +291,6 @@ def test_a_secret_that_only_the_life_cycle_knows_is_recorded_as_one(
     resource: type[Resource],
 ) -> None:
     kind = resource.life_cycle.kind
-    made = record(lambda: resource("x", typed(kind, whole(kind, {}))) and None).named("x")
+    made = record(lambda: resource("x", load(kind, whole(kind, {}))) and None).named("x")
 
     assert made.secret_outputs >= set(_secrets(resource))

@@ -11,7 +11,7 @@ from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.engine.properties import typed
+from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.hetzner import api, attachment, ownership
@@ -46,7 +46,7 @@ def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
     subnet = f"{network.id}-10.0.0.0/24"
     # As the engine hands numbers over.
     given = {"subnet_id": subnet, "labels": LABELS, "firewall_ids": [float(own.id)]}
-    lacks = typed(attachment.Lacking, given)
+    lacks = load(attachment.Lacking, given)
 
     address = attachment.restore_missing(str(server.id), lacks, "", said.append)
 

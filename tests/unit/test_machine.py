@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.engine.properties import typed
+from oxide_components.engine.properties import load
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import TalosError
@@ -42,7 +42,7 @@ class _Talosctl:
 
 def _machine(talosctl: _Talosctl) -> TalosNode:
     fake: Any = talosctl
-    return TalosNode(fake, "demo-cp-2", "10.0.0.12", [typed(Endpoint, way) for way in WAYS])
+    return TalosNode(fake, "demo-cp-2", "10.0.0.12", [load(Endpoint, way) for way in WAYS])
 
 
 def test_a_control_plane_is_reached_through_the_others_which_stay_while_it_restarts() -> None:
