@@ -40,6 +40,11 @@ def clear_faults(lab: Lab) -> None:
     call(lab, "DELETE", "/_lab/faults")
 
 
+def forget_requests(lab: Lab) -> None:
+    """Sets the counts of requests to zero, those of the rate limit too."""
+    call(lab, "DELETE", "/_lab/requests")
+
+
 def call(lab: Lab, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Sends one request and returns the answer's JSON.
 

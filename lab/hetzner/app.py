@@ -102,7 +102,7 @@ class Api:
         self._first, self._other = project.seen_by(""), project.seen_by("other")
         self.accounting = Accounting()
         settings = project.settings
-        self._buckets: defaultdict[str, Bucket] = defaultdict(
+        self.buckets: defaultdict[str, Bucket] = defaultdict(
             lambda: Bucket(settings.requests_per_hour, time.monotonic, time.time)
         )
 
@@ -187,7 +187,7 @@ class Api:
         return token
 
     def _limit(self, method: str, path: str, token: str, headers: dict[str, str]) -> None:
-        bucket = self._buckets[token]
+        bucket = self.buckets[token]
         taken = bucket.take()
         headers.update(bucket.headers())
         fault = self._project.faults.take("rate_limit", method, path)
@@ -245,5 +245,5 @@ def create_app(settings: Settings) -> Starlette:
     ]
     methods = ["GET", "POST", "PUT", "DELETE", "PATCH"]
     rest = HttpRoute("/{path:path}", api.endpoint(None), methods=methods)
-    lab = lab_routes.routes(project, api.accounting)
+    lab = lab_routes.routes(project, api.accounting, api.buckets)
     return Starlette(routes=[*served, *lab, rest], lifespan=lifespan)

@@ -15,11 +15,12 @@ from lab.hetzner.accounting import Accounting
 from lab.hetzner.actions import ActionFailed
 from lab.hetzner.faults import KINDS
 from lab.hetzner.project import Project
+from lab.hetzner.ratelimit import Bucket
 from lab.hetzner.server_view import status
 from lab.hetzner.store import Record
 
 
-def routes(project: Project, accounting: Accounting) -> list[Route]:
+def routes(project: Project, accounting: Accounting, buckets: dict[str, Bucket]) -> list[Route]:
     """The endpoints for tests and for people who run the lab."""
 
     async def health(_: Request) -> Response:
@@ -36,6 +37,7 @@ def routes(project: Project, accounting: Accounting) -> list[Route]:
     async def requests(request: Request) -> Response:
         if request.method == "DELETE":
             accounting.reset()
+            buckets.clear()
         return JSONResponse(accounting.summary())
 
     async def faults(request: Request) -> Response:

@@ -44,6 +44,8 @@ def new_stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Callable[..
 
     def make(name: str, **settings: object) -> Stack:
         _claim(name, tmp_path_factory)
+        # Twelve clusters in a row use up the requests that Hetzner allows in an hour.
+        api.forget_requests(lab)
         return make_stack(lab, tmp_path_factory.mktemp(f"project-{name}"), name, **settings)
 
     return make

@@ -94,6 +94,8 @@ def test_requests_are_counted_by_template_and_limited_by_token(root: str) -> Non
         assert [status for status, _, _ in seen] == [200, 200, 429]
         assert [headers["RateLimit-Remaining"] for _, _, headers in seen] == ["1", "0", "0"]
         assert ask("GET", f"{other}/v1/locations", token="b")[0] == 200
+        ask("DELETE", f"{other}/_lab/requests")
+        assert ask("GET", f"{other}/v1/locations", token="a")[0] == 200
 
 
 def test_errors_have_the_api_s_form(root: str) -> None:
