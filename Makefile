@@ -12,8 +12,8 @@ EMULATED := -m "not real_nodes"
 # What has more to show than `make test` asks for.
 SOAK_TESTS := tests/model tests/unit tests/lab/test_killed_engine.py tests/lab/soak_killed_engine.py tests/lab/test_killed_upgrade.py \
   tests/lab/test_load_balancer.py tests/lab/test_matrix.py tests/lab/soak_newer_kubernetes.py tests/lab/soak_acceptance.py \
-  tests/lab/soak_real_nodes.py tests/lab/soak_talos_contract.py tests/lab/test_talos_bootstrap.py tests/lab/test_talos_changes.py \
-  tests/lab/test_rehearsal.py
+  tests/lab/test_rehearsal.py tests/lab/test_talos_bootstrap.py tests/lab/test_talos_changes.py \
+  tests/lab/soak_real_nodes.py tests/lab/soak_talos_contract.py
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false" CGO_ENABLED=0 GOWORK=off go
 
@@ -62,8 +62,8 @@ test: install-all lint ## Everything, with whole clusters in the lab
 
 soak: install-all ## Many random lives, points to kill at and combinations of settings; two hours, before a release
 	@seed=$${OXIDE_SOAK:-$$(date +%s)} && echo "OXIDE_SOAK=$$seed make soak runs the same examples" && \
-	  export OXIDE_SOAK=$$seed && $(PYTEST) --hypothesis-seed=$$seed $(EMULATED) $(SOAK_TESTS) && \
-	  $(PYTEST) -n 0 -m real_nodes $(SOAK_TESTS)
+	  export OXIDE_SOAK=$$seed && $(PYTEST) -n 0 -m real_nodes $(SOAK_TESTS) && \
+	  $(PYTEST) --hypothesis-seed=$$seed $(EMULATED) $(SOAK_TESTS)
 
 test-lab: install-all ## Only the tests that run clusters in the lab
 	@$(PYTEST) -n 0 $(REAL_LIFE)
