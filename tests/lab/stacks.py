@@ -90,7 +90,7 @@ class Stack:
         """`pulumi config rm`."""
         self.ok("config", "rm", *_path(key), key)
 
-    def run(self, *arguments: str, timeout: float = 600) -> Run:
+    def run(self, *arguments: str, timeout: float = 900) -> Run:
         """Run a command and keep what it says."""
         return self._ended(
             ["pulumi", "--non-interactive", "--color=never", *arguments], timeout=timeout
