@@ -188,6 +188,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
     """A control plane whose disk holds an etcd member; only where there is none, every one has to tell."""
     holds: dict[str, bool] = {}
     looked_at: set[str] = set()
+    has_data = etcd.keeps_data if props.restore_from else etcd.holds_data
     begin = time.monotonic()
 
     def silent_reason() -> str | None:
@@ -195,7 +196,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
         for node in props.control_planes:
             try:
                 if node.name not in holds:
-                    holds[node.name] = etcd.holds_data(talosctl, node)
+                    holds[node.name] = has_data(talosctl, node)
                 if holds[node.name]:
                     return None
             except TalosError as error:
@@ -215,7 +216,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
         interval=1,
         hint=lambda: _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not holds else "",
     )
-    return next((name for name, has_data in holds.items() if has_data), None)
+    return next((name for name, is_holder in holds.items() if is_holder), None)
 
 
 def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:

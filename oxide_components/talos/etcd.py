@@ -59,6 +59,13 @@ def holds_data(talosctl: Talosctl, node: Endpoint) -> bool:
     return found is not None and "member" in found
 
 
+def keeps_data(talosctl: Talosctl, node: Endpoint) -> bool:
+    """The same where a reset may be under way, until whose end the disk shows the old data: TalosError then."""
+    if "stage: resetting" in ask(talosctl, node, "get", "machinestatus", "--output=yaml"):
+        raise TalosError("its reset has not ended")
+    return holds_data(talosctl, node)
+
+
 def may_hold_data(talosctl: Talosctl, control_planes: Iterable[Endpoint]) -> bool:
     """Whether etcd may have been founded on these control planes. One that cannot tell counts as a member."""
     with suppress(TalosError):

@@ -149,6 +149,7 @@ def _answers(holds_data: dict[int, bool | None], bootstrap_says: str = "done") -
         node = f"10.0.0.1{index}"
         answers |= {
             f"{node} list /var/lib/etcd": "NODE   NAME\n.\nmember" if data else "NODE   NAME\n.",
+            f"{node} get machinestatus": "spec:\n    stage: booting",
             f"{node} bootstrap": bootstrap_says,
             f"{node} etcd members": "member" if data else "error: no etcd",
             f"{node} etcd status": f"NODE        LEADER    LEARNER   ERRORS\n{node}   12ab      false     ",
@@ -454,6 +455,16 @@ def test_a_cluster_without_data_starts_from_the_snapshot(
     assert said == [
         "etcd was restored from ./etcd.db; backup.restoreFrom has served: `pulumi config rm --path backup.restoreFrom`"
     ]
+
+
+def test_a_restore_waits_for_a_control_plane_that_is_being_wiped(talos: FakeTalos) -> None:
+    wiped = {"10.0.0.12 get machinestatus": "spec:\n    stage: resetting"}
+    talos.answer(_answers({**EMPTY, 2: True}) | wiped)
+
+    with pytest.raises(OxideError, match="demo-cp-2: its reset has not ended"):
+        ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+    assert talos.calls("bootstrap") == []
 
 
 @pytest.mark.parametrize("member", [1, 2, 3])

@@ -78,8 +78,6 @@ func (b *Boot) Reset(actor string, options ResetOptions) {
 	}
 
 	wipe := func(context.Context) error {
-		// talosctl resets several nodes at a time and watches them through the first that it reaches. When that node goes,
-		// talosctl asks the others again a second later, and they must still be there to answer. Real disks take longer.
 		if !pause(b.ctx, wipePause) {
 			return nil
 		}
