@@ -6,7 +6,7 @@ from typing import Any, NotRequired, TypedDict
 import pulumi
 import pulumi_kubernetes as kubernetes
 
-from oxide_components.engine.component import apply_or_call, child_options
+from oxide_components.engine.component import child_options, computed
 from oxide_components.engine.properties import later
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
@@ -113,7 +113,7 @@ def declare_cilium(
     if config.cilium.gateway_api:
         manifest = config.cilium.gateway_api_manifest
         definitions = GatewayApiProps(
-            version=later(apply_or_call(gateway_api_of, version)),
+            version=later(computed(gateway_api_of, version)),
             manifest=manifest,
             digest=digest(manifest),
             kubeconfig=later(kubeconfig),
@@ -133,7 +133,7 @@ def declare_cilium(
             opts=in_cluster,
         )
         needs.append(secret)
-    values: Any = apply_or_call(
+    values: Any = computed(
         lambda chart: cilium_values(
             control_plane_count=config.control_planes,
             worker_count=config.untainted_workers,

@@ -27,7 +27,7 @@ def child_options(
     return pulumi.ResourceOptions.merge(inherited, own)
 
 
-def apply_or_call(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | _R":
+def computed(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | _R":
     """`function` of some inputs: a plain value where all of them are plain, so that it can name resources."""
     if any(isinstance(one, pulumi.Output) for one in inputs):
         return apply_all(function, *inputs)

@@ -6,7 +6,7 @@ from typing import Any
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import apply_or_call, with_explanation, with_run_error
+from oxide_components.engine.component import computed, with_explanation, with_run_error
 from oxide_components.errors import OxideError
 from oxide_components.facts.hetzner_limits import server_type_architecture
 
@@ -32,7 +32,7 @@ def given_images(image: str) -> pulumi.Input[Images]:
 
 def image_for(images: pulumi.Input[Images], server_type: pulumi.Input[str]) -> pulumi.Input[str]:
     """Id of the snapshot that a server of this type boots from."""
-    return apply_or_call(with_run_error(_chosen), images, server_type)
+    return computed(with_run_error(_chosen), images, server_type)
 
 
 def _chosen(images: Images, server_type: str) -> Any:

@@ -12,7 +12,7 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.engine.component import apply_or_call
+from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import fact
 from oxide_components.facts.naming import (
     LABEL_CLUSTER,
@@ -48,7 +48,7 @@ def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOpti
             # Only this one is unknown in a preview that does not know the uid.
             {**labels, LABEL_UID: own}
             if isinstance(labels, Mapping)
-            else apply_or_call(with_uid, labels, own)
+            else computed(with_uid, labels, own)
         )
         return pulumi.ResourceTransformationResult({**args.props, "labels": marked}, args.opts)
 

@@ -9,12 +9,7 @@ from typing import Any
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import (
-    apply_all,
-    apply_or_call,
-    child_options,
-    with_run_error,
-)
+from oxide_components.engine.component import apply_all, child_options, computed, with_run_error
 from oxide_components.engine.dependencies import fact
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -100,9 +95,7 @@ class ServerPool:
         public_net = hcloud.ServerPublicNetArgs(
             ipv4_enabled=self.public,
             ipv4=primary_ip.id.apply(int) if primary_ip else None,
-            ipv6_enabled=apply_or_call(
-                lambda public, ipv6: public and ipv6, self.public, self.ipv6
-            ),
+            ipv6_enabled=computed(lambda public, ipv6: public and ipv6, self.public, self.ipv6),
         )
         server = hcloud.Server(
             self.resource_name(node),
@@ -117,7 +110,7 @@ class ServerPool:
             placement_group_id=group_id,
             # A larger disk could never shrink again, and a node keeps nothing on it that needs the room.
             keep_disk=True,
-            labels=apply_or_call(with_stack, self._labels(node)),
+            labels=computed(with_stack, self._labels(node)),
             opts=child_options(
                 self.parent,
                 opts,
@@ -147,7 +140,7 @@ class ServerPool:
         self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
     ) -> pulumi.Output[Lacking]:
         """What the state misses of a server with this private address: after a failed creation, or because it was taken away."""
-        labels = apply_or_call(with_uid, apply_or_call(with_stack, self._labels(node)), self.uid)
+        labels = computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
         wanted = (self.subnet_id, self._firewalls(), labels, node.name)
         return apply_all(
             _lacking, address, server.firewall_ids, server.labels, server.name, *wanted
@@ -165,7 +158,7 @@ class ServerPool:
             return []
         name, text = (
             f"{self.resource_name(node)}-rdns",
-            apply_or_call(self.rdns.replace, "{name}", node.name),
+            computed(self.rdns.replace, "{name}", node.name),
         )
 
         def entry(name: str, address: pulumi.Output[str], **owner: Any) -> hcloud.Rdns:
@@ -189,22 +182,20 @@ class ServerPool:
             labels = partial(naming.labels, role=node.role, pool=node.pool)
             self._groups[number] = hcloud.PlacementGroup(
                 f"{naming.generation_name(self.name, self.generation)}-group-{number}",
-                name=apply_or_call(name, self.cluster, node.pool, number),
+                name=computed(name, self.cluster, node.pool, number),
                 type="spread",
-                labels=apply_or_call(labels, self.cluster),
+                labels=computed(labels, self.cluster),
                 opts=child_options(self.parent, self.opts),
             )
         return self._groups[number]
 
     def _labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
         labels = partial(naming.labels, role=node.role, pool=node.pool, index=node.index)
-        return apply_or_call(partial(labels, generation=self.generation), self.cluster)
+        return computed(partial(labels, generation=self.generation), self.cluster)
 
     def _firewalls(self) -> pulumi.Input[Sequence[int]]:
         """Hetzner takes none for a server without public addresses."""
-        return apply_or_call(
-            lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public
-        )
+        return computed(lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public)
 
 
 def user_data(machine_configuration: str) -> str:

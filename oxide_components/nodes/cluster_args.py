@@ -6,7 +6,7 @@ from typing import Any, NotRequired
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import apply_all, apply_or_call
+from oxide_components.engine.component import apply_all, computed
 from oxide_components.engine.properties import dump, load
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.server import ServerPool
@@ -61,7 +61,7 @@ def machine_configuration(
     return provider_functions.machine_configuration(
         machine_type=machine_type,
         cluster_name=cluster["name"],
-        cluster_endpoint=apply_or_call(cluster_endpoint, cluster["name"]),
+        cluster_endpoint=computed(cluster_endpoint, cluster["name"]),
         machine_secrets=cluster["machine_secrets"],
         config_contract=cluster["config_contract"],
         kubernetes_version=cluster["kubernetes_version"],

@@ -6,7 +6,7 @@ from typing import NotRequired, TypedDict
 
 import pulumi
 
-from oxide_components.engine.component import apply_or_call
+from oxide_components.engine.component import computed
 from oxide_components.engine.properties import later
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
@@ -95,7 +95,7 @@ class PlannedPool:
         return [
             PlannedNode(
                 name=later(
-                    apply_or_call(naming.server_name, cluster, pool.name, index, pool.generation)
+                    computed(naming.server_name, cluster, pool.name, index, pool.generation)
                 ),
                 role=naming.ROLE_WORKER,
                 pool=pool.name,

@@ -11,7 +11,7 @@ from typing import Any
 import pulumi
 from pulumiverse_talos import client, machine
 
-from oxide_components.engine.component import apply_or_call, with_explanation
+from oxide_components.engine.component import computed, with_explanation
 
 MachineSecrets = Mapping[str, Any]
 """Machine secrets as TalosSecrets returns them."""
@@ -36,7 +36,7 @@ def machine_configuration(
         cluster_name=cluster_name,
         cluster_endpoint=cluster_endpoint,
         machine_type=machine_type,
-        machine_secrets=apply_or_call(_with_provider_names, machine_secrets),
+        machine_secrets=computed(_with_provider_names, machine_secrets),
         talos_version=config_contract,
         kubernetes_version=kubernetes_version,
         config_patches=patches,
@@ -64,7 +64,7 @@ def talosconfig(
     """Configuration of talosctl (secret): public addresses as endpoints, private ones as nodes."""
     result = client.get_configuration_output(
         cluster_name=cluster_name,
-        client_configuration=apply_or_call(_with_provider_names, client_configuration),
+        client_configuration=computed(_with_provider_names, client_configuration),
         endpoints=list(endpoints),
         nodes=list(nodes),
         opts=pulumi.InvokeOutputOptions(parent=parent),
