@@ -70,8 +70,16 @@ class Engine:
         """The world in place of everything that providers and commands talk to."""
         return in_place(self.world)
 
-    def refresh(self) -> None:
+    def refresh(self) -> Run:
         """`pulumi refresh --clear-pending-creates`."""
+        run = self.last = Run()
+        try:
+            self._read_all()
+        except KilledError:
+            run.killed = True
+        return run
+
+    def _read_all(self) -> None:
         self.state.pending = []
         for resource in list(self.state.resources.values()):
             if resource.type in LIFE_CYCLES:

@@ -111,8 +111,7 @@ class Cli:
         """Refresh or up; an exit code."""
         if args[0] == "refresh":
             assert "--clear-pending-creates" in args
-            self._engine.refresh()
-            return 0
+            return 0 if self._engine.refresh().ok else 255
         assert args[0] == "up", args
         return 0 if self._engine.up(self._goals).ok else 255
 

@@ -97,3 +97,14 @@ def test_a_state_with_an_unfinished_change_is_recovered() -> None:
 
     life.recover()
     life.settle()
+
+
+def test_a_recovery_that_is_killed_in_its_refresh_is_finished_by_the_next() -> None:
+    life = Life(1)
+    Step(what="control_planes", value=1).on(life)
+    Step(what="sysctl", value=1, trouble=Trouble(kill_at=5)).on(life)
+
+    for call in range(5):
+        assert life.killed
+        assert not life.recover(kill_at=call)
+    life.settle()
