@@ -9,8 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-import requests
-
+from lab import api
 from lab.instance import Lab
 from tests.lab import node_events
 from tests.lab.released_state import use_release
@@ -110,12 +109,11 @@ def require_same(one: Life, other: Life) -> None:
 
 def _cost(stack: Stack, *command: str) -> Cost:
     """Run a command of Pulumi that must succeed."""
-    url = f"{stack.lab.endpoint.removesuffix('/v1')}/_lab/requests"
-    requests.delete(url, timeout=30)
+    api.forget_requests(stack.lab)
     begin, cpu = time.monotonic(), _children()
     stack.ok(*command)
     wall, cpu = time.monotonic() - begin, _children() - cpu
-    summary = requests.get(url, timeout=30).json()
+    summary = api.call(stack.lab, "GET", "/_lab/requests")
     if "429" in summary["statuses"]:
         raise RuntimeError(f"beyond Hetzner's rate limit: {summary['statuses']}")
     return Cost(wall, cpu, Counter(summary["requests"]))
