@@ -67,6 +67,10 @@ def hetzner_client(
     ask, common_end = base.request, time.monotonic() + patience
 
     def request(method: str, url: str, **options: Any) -> Any:
+        if not (token.isascii() and token.isprintable()):
+            # The error of `requests` would show the token.
+            reason = "the token has a line break, or another character that no token has"
+            raise APIException("unauthorized", reason, None)
         end, pause = (common_end if in_all else time.monotonic() + patience), _FIRST_PAUSE
         while True:
             left = max(end - time.monotonic(), 0.1)

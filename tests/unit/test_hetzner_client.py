@@ -15,6 +15,8 @@ from requests import RequestException
 from oxide_components.settings import hetzner_client as module
 from oxide_components.settings.hetzner_client import hetzner_client
 
+TOKEN = "planted"
+
 
 class Hetzner:
     """Answers each request with the next of its answers, and the last one for ever."""
@@ -32,7 +34,7 @@ class Hetzner:
 
 
 @contextmanager
-def asked(hetzner: Hetzner, **options: Any) -> Iterator[Client]:
+def asked(hetzner: Hetzner, token: str = TOKEN, **options: Any) -> Iterator[Client]:
     """A client of a server on loopback that answers so."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -53,7 +55,7 @@ def asked(hetzner: Hetzner, **options: Any) -> Iterator[Client]:
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         Thread(target=server.serve_forever, daemon=True).start()
         try:
-            yield hetzner_client("planted", f"http://127.0.0.1:{server.server_port}", **options)
+            yield hetzner_client(token, f"http://127.0.0.1:{server.server_port}", **options)
         finally:
             server.shutdown()
 
@@ -134,3 +136,15 @@ def test_nobody_waits_after_an_interruption() -> None:
     with asked(hetzner, patience=60, given_up=lambda: True) as client, pytest.raises(APIException):
         client.locations.get_all()
     assert hetzner.requests == 1
+
+
+@pytest.mark.parametrize("token", ["planted\r", "planted\n", "planted\u200b", "\u201cplanted\u201d"])
+def test_a_token_that_was_copied_badly_is_refused_and_not_shown(token: str) -> None:
+    hetzner = Hetzner((200, LOCATIONS))
+    with asked(hetzner, token, patience=0.1) as client, pytest.raises(module.ERRORS) as raised:
+        client.locations.get_all()
+
+    assert "planted" not in str(raised.value)
+    assert "line break" in str(raised.value)
+    assert module.is_refusal(raised.value)
+    assert hetzner.requests == 0
