@@ -5,7 +5,7 @@ import sys
 from collections.abc import Sequence
 
 from oxide_components.errors import OxideError
-from oxide_components.settings.hetzner_client import ERRORS
+from oxide_components.settings.hetzner_client import ERRORS, way_out
 
 from .access import NO_ACCESS, access, secrets
 from .diagnose import diagnose
@@ -23,7 +23,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # Of argparse: the help, or what is wrong with the arguments.
         code = int(end.code or 0)
     except ERRORS as error:
-        print(f"oxide: Hetzner: {error}; check hcloud:token and the connection", file=sys.stderr)
+        print(f"oxide: Hetzner: {error}; {way_out(error)}", file=sys.stderr)
     except (OxideError, OSError) as error:
         print(f"oxide: {error}", file=sys.stderr)
     except KeyboardInterrupt:

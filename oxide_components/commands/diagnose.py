@@ -22,7 +22,7 @@ from oxide_components.hetzner.api import SERVER, explained
 from oxide_components.hetzner.lost_objects import View
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import not_ready_reason
-from oxide_components.settings.hetzner_client import ERRORS, by_id
+from oxide_components.settings.hetzner_client import ERRORS, by_id, way_out
 
 from .findings import (
     Finding,
@@ -47,8 +47,7 @@ def findings(pulumi: PulumiCli) -> list[Finding]:
     try:
         found = list(_at_hetzner(hetzner, view_of(pulumi, hetzner), nodes, outputs.get("join")))
     except ERRORS as error:
-        step = "check hcloud:token, then try again"
-        found = [Finding("Hetzner", f"does not answer: {error}", step)]
+        found = [Finding("Hetzner", f"does not answer: {error}", way_out(error))]
     talosconfig, control_planes = outputs["talosconfig"], control_planes_of(nodes)
     kubelets = partial(kubelet_findings, talosconfig, control_planes)
     api = KubernetesApi(outputs["kubeconfig"], timeout=_API_TIMEOUT)

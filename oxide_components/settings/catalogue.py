@@ -1,8 +1,7 @@
-"""What Hetzner offers right now, as a preview needs to know it: one look, time-boxed, and no failure of its own."""
+"""What Hetzner offers right now, as a preview needs to know it: one look, time-boxed."""
 
 from collections.abc import Mapping, Set
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from ipaddress import IPv4Address, IPv4Network
@@ -14,7 +13,7 @@ from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.facts.naming import LABEL_CLUSTER, node_name
 
 from .groups import server_names
-from .hetzner_client import ERRORS, by_id, hetzner_client
+from .hetzner_client import by_id, hetzner_client
 from .schema import Settings
 from .unread import known
 
@@ -79,12 +78,10 @@ class Hetzner:
     token: str = field(repr=False)
     endpoint: str | None = None
 
-    def look(self, settings: Settings) -> Catalogue | None:
-        """What concerns a stack, or None where Hetzner does not answer."""
+    def look(self, settings: Settings) -> Catalogue:
+        """What concerns a stack. Raises the errors of the client."""
         client = hetzner_client(self.token, self.endpoint, patience=TIMEOUT, in_all=True)
-        with suppress(*ERRORS):
-            return _look(client, settings)
-        return None
+        return _look(client, settings)
 
 
 def _look(client: Client, settings: Settings) -> Catalogue:

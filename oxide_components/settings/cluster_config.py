@@ -14,6 +14,7 @@ from oxide_components.facts.hetzner_limits import ZONES
 from .catalogue import Hetzner
 from .catalogue_checks import cost
 from .declaration import SECRET, from_program
+from .hetzner_client import ERRORS, way_out
 from .reader import Reader
 from .rules import problems, with_defaults
 from .schema import SETTINGS_BY_KEY, Settings
@@ -113,14 +114,14 @@ class ClusterConfig(Settings):
         """
         reader = Reader(secret_keys, from_stack=told is None)
         settings = with_defaults(reader.settings(values, texts, stack))
-        catalogue = hetzner.look(settings) if hetzner else None
+        try:
+            catalogue = hetzner.look(settings) if hetzner else None
+        except ERRORS as error:
+            catalogue, location = None, str(settings.given("location"))
+            reason = f"could not be checked, nor any server type: Hetzner: {error}"
+            reader.add(Problem("location", location, reason, way_out(error), level=WARNING))
         is_secret = "backup" in reader.secret_keys or not reader.from_stack
         reader.add_all(problems(settings, catalogue, is_secret=is_secret))
-        if hetzner is not None and catalogue is None:
-            reason = "could not be checked, nor any server type: Hetzner does not answer"
-            fix = "check hcloud:token and the connection"
-            location = str(settings.given("location"))
-            reader.add(Problem("location", location, reason, fix, level=WARNING))
         is_named = settings.given("cluster_name") is not UNREAD
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
         refused, warnings = (

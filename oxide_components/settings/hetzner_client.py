@@ -38,6 +38,13 @@ def is_refusal(error: Exception) -> bool:
     return code in _REFUSALS.split()
 
 
+def way_out(error: Exception) -> str:
+    """What the user can do about a request that failed."""
+    if getattr(error, "code", None) == "rate_limit_exceeded":
+        return "wait ten minutes, then try again"
+    return "check hcloud:token and the connection"
+
+
 def by_id(part: Any, id_: int | str | None) -> Any:
     """The object with this id, from a part of the client; None without an id, or if Hetzner says that there is none."""
     try:

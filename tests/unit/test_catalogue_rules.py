@@ -54,14 +54,16 @@ IN_NETWORK = {
 @dataclass(frozen=True, kw_only=True)
 class _Offering(Hetzner):
     token: str = "planted"
-    catalogue: Catalogue | None = OFFERS
+    catalogue: Catalogue | Exception = OFFERS
 
-    def look(self, settings: Settings) -> Catalogue | None:
+    def look(self, settings: Settings) -> Catalogue:
         assert settings.cluster_name == "oxide"
+        if isinstance(self.catalogue, Exception):
+            raise self.catalogue
         return self.catalogue
 
 
-def _config(values: Mapping[str, Any], catalogue: Catalogue | None = OFFERS) -> ClusterConfig:
+def _config(values: Mapping[str, Any], catalogue: Catalogue | Exception = OFFERS) -> ClusterConfig:
     return ClusterConfig.parse(raw(dict(values)), hetzner=_Offering(catalogue=catalogue))
 
 
@@ -271,9 +273,15 @@ def test_the_end_of_a_type_is_announced() -> None:
     assert f"can be ordered in nbg1 until {FUTURE:%Y-%m-%d} only" in warning
 
 
-def test_a_catalogue_that_cannot_be_read_is_a_warning() -> None:
-    (warning,) = _config({}, None).warnings
+@pytest.mark.parametrize(
+    ("code", "way_out"),
+    [("unauthorized", "check hcloud:token"), ("rate_limit_exceeded", "wait ten minutes")],
+)
+def test_a_catalogue_that_cannot_be_read_is_a_warning(code: str, way_out: str) -> None:
+    (warning,) = _config({}, APIException(code, "planted", None)).warnings
+
     assert "could not be checked" in warning
+    assert f"Hetzner: planted ({code}); {way_out}" in warning
 
 
 @pytest.mark.parametrize(
@@ -597,5 +605,5 @@ def test_an_existing_cluster_is_warned_about_settings_that_new_ones_are_refused(
     exists = replace(OFFERS, servers=frozenset({"oxide-cp-1"}))
 
     (refused,) = _problems(values)
-    for found in (exists, None):
+    for found in (exists, APIException(503, "planted", None)):
         assert refused in _config(values, found).warnings
