@@ -15,7 +15,7 @@ SOAK_TESTS := tests/model tests/unit tests/lab/test_killed_engine.py tests/lab/s
   tests/lab/test_rehearsal.py tests/lab/test_talos_bootstrap.py tests/lab/test_talos_changes.py \
   tests/lab/soak_real_nodes.py tests/lab/soak_talos_contract.py
 # The flags of the installation, so that checks find its compiled packages.
-GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false" CGO_ENABLED=0 GOWORK=off go
+GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
 
 # Each run of Pulumi starts four Python processes: without compiled modules they take five times as long.
 unexport PYTHONDONTWRITEBYTECODE

@@ -23,7 +23,7 @@ PREFIX = "build-"
 """Starts the names of the directories in `.lab` in which unfinished work lies."""
 
 GO_ENVIRONMENT = {
-    "GOFLAGS": "-mod=readonly -trimpath -buildvcs=false",
+    "GOFLAGS": "-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false",
     "CGO_ENABLED": "0",
     "GOWORK": "off",
 }
