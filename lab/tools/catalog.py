@@ -167,8 +167,8 @@ def makers_tools() -> list[Tool]:
             on_demand=True,
         ),
         _kubernetes("kubernetes", _OLDER, _CONTROL_PLANE),
-        # Only real nodes need it.
-        _kubernetes("kubelet", _OLDER, ("kubelet",)),
+        # Only real nodes need it, and of the tests only those of `make soak`.
+        _kubernetes("kubelet", _OLDER, ("kubelet",), rare=True),
         # One minor beyond what Oxide is tested with, for `make soak`.
         _kubernetes("kubernetes", _NEWER, _CONTROL_PLANE, rare=True),
     ]

@@ -11,7 +11,7 @@ from .stacks import TRACEBACK, Stack
 def test_a_newer_kubernetes_is_refused_until_it_is_allowed_and_then_works(
     new_stack: Callable[..., Stack],
 ) -> None:
-    (tool,) = (tool.name for tool in makers_tools() if tool.rare)
+    (tool,) = (tool.name for tool in makers_tools() if tool.module.name == "newer-kubernetes")
     install({tool})
     version = tool.removeprefix("kubernetes-v")
     stack = new_stack("newer", controlPlanes="1", workers="1")

@@ -3,6 +3,7 @@
 import pytest
 
 from lab.instance import Lab
+from lab.tools.install import install
 
 from .documented_restore import perform, restoring, take_snapshot
 from .killed_engines import Point, grow_and_shrink
@@ -20,6 +21,7 @@ ALL = ["real-cp-1", "real-cp-2", "real-cp-3", "real-worker-1"]
 @pytest.fixture(scope="module")
 def real(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker with an older Kubernetes and an application."""
+    install({f"kubelet-v{OLDER_KUBERNETES_VERSION}"})
     project = tmp_path_factory.mktemp("project-real")
     stack = make_real_stack(real_lab, project, kubernetesVersion=OLDER_KUBERNETES_VERSION)
     stack.apply(*APPLICATION)
