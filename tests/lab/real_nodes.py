@@ -96,7 +96,8 @@ def serves(stack: Stack) -> bool:
     """Whether the client reaches the service by its name, at last."""
     # On a node that has started, Cilium first compiles its programs: for a minute, and for several on a busy machine.
     stack.kubectl("rollout", "status", "deploy/client", "--timeout=9m")
-    return eventually("an answer", lambda: get(stack, "http://hello/")) == "here"
+    # After a restore, the status is that of the snapshot: it says nothing about the pods.
+    return eventually("an answer", lambda: get(stack, "http://hello/"), 9 * 60) == "here"
 
 
 def get(stack: Stack, url: str) -> str:

@@ -90,13 +90,11 @@ class Stack:
         """`pulumi config rm`."""
         self.ok("config", "rm", *_path(key), key)
 
-    def run(self, *arguments: str, timeout: float = 900) -> Run:
+    def run(self, *arguments: str, timeout: float | None = None) -> Run:
         """Run a command and keep what it says."""
-        return self._ended(
-            ["pulumi", "--non-interactive", "--color=never", *arguments], timeout=timeout
-        )
+        return self._ended(["pulumi", "--non-interactive", "--color=never", *arguments], timeout)
 
-    def _ended(self, command: Sequence[str], *, timeout: float) -> Run:
+    def _ended(self, command: Sequence[str], timeout: float | None = None) -> Run:
         done = subprocess.run(
             command,
             cwd=self.project,
@@ -105,7 +103,8 @@ class Stack:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=timeout,
+            # A run that restarts three real control planes may take a quarter of an hour.
+            timeout=timeout or (1800 if self.lab.has_real_nodes else 900),
             check=False,
         )
         self.log += done.stdout
@@ -249,7 +248,7 @@ class Stack:
     def recover(self) -> Run:
         """The recovery command, as after a killed engine."""
         command = [sys.executable, "-m", "oxide_components.commands", "recover", "--yes"]
-        return self._ended(command, timeout=900)
+        return self._ended(command)
 
     def diagnose(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """`oxide diagnose`, whose answer is not kept in the log."""

@@ -31,12 +31,12 @@ T = TypeVar("T")
 
 
 PATIENCE = 180.0
-"""Seconds that any step may take. A busy machine needs far longer than an idle one, so no step has a limit of its own."""
+"""Seconds that any step may take. A busy machine needs far longer than an idle one, so only Cilium's start on real nodes has a limit of its own."""
 
 
-def eventually(what: str, probe: Callable[[], T | None]) -> T:
+def eventually(what: str, probe: Callable[[], T | None], seconds: float = PATIENCE) -> T:
     """Wait until probe returns something true; a probe that raises is asked again."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + seconds
     last: object = None
     while time.monotonic() < deadline:
         try:
@@ -46,7 +46,7 @@ def eventually(what: str, probe: Callable[[], T | None]) -> T:
         except (AssertionError, CommandFailed, OSError, LookupError, ValueError) as error:
             last = error
         time.sleep(0.5)
-    raise AssertionError(f"not within {PATIENCE:.0f} s: {what}; last: {last}")
+    raise AssertionError(f"not within {seconds:.0f} s: {what}; last: {last}")
 
 
 class CommandFailed(Exception):
