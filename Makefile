@@ -10,10 +10,8 @@ PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --dist loadfile --no-loadscope-r
 REAL_LIFE := tests/lab/test_real_nodes.py
 EMULATED := -m "not real_nodes"
 # What has more to show than `make test` asks for.
-SOAK_TESTS := tests/model tests/unit tests/lab/test_killed_engine.py tests/lab/soak_killed_engine.py tests/lab/test_killed_upgrade.py \
-  tests/lab/test_load_balancer.py tests/lab/test_matrix.py tests/lab/soak_newer_kubernetes.py tests/lab/soak_acceptance.py \
-  tests/lab/test_rehearsal.py tests/lab/test_talos_bootstrap.py tests/lab/test_talos_changes.py \
-  tests/lab/soak_real_nodes.py tests/lab/soak_talos_contract.py
+SOAK_TESTS := tests/model tests/unit $(sort $(wildcard tests/lab/soak_*.py)) \
+  $(patsubst %,tests/lab/test_%.py,killed_engine killed_upgrade load_balancer matrix rehearsal)
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
 
