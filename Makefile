@@ -54,16 +54,16 @@ check: venv lint ## Format, lint, types and all tests that need no lab
 smoke: install lint ## The checks and the life of one cluster in the lab; minutes
 	@$(PYTEST) $(MAIN_JOB) $(QUICK_TESTS)
 
-test: install-all lint ## Everything, with whole clusters in the lab
+test: install-all lint ## The checks and all features, with whole clusters in the lab
 	@$(PYTEST) -n 2 $(REAL_LIFE) $(QUICK_TESTS)
 	@$(PYTEST) $(EMULATED) tests/lab
 
-soak: install-all ## Many random lives, points to kill at and combinations of settings; two hours, before a release
+soak: install-all ## More lives, points to kill at, settings and real nodes, and the emulation; two hours, before a release
 	@seed=$${OXIDE_SOAK:-$$(date +%s)} && echo "OXIDE_SOAK=$$seed make soak runs the same examples" && \
 	  export OXIDE_SOAK=$$seed && $(PYTEST) -n 0 -m real_nodes $(SOAK_TESTS) && \
 	  $(PYTEST) --hypothesis-seed=$$seed $(EMULATED) $(SOAK_TESTS)
 
-test-lab: install-all ## Only the tests that run clusters in the lab
+test-lab: install-all ## Only those tests of make test that run clusters in the lab
 	@$(PYTEST) -n 0 $(REAL_LIFE)
 	@$(PYTEST) $(EMULATED) tests/lab
 

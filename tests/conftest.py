@@ -42,8 +42,12 @@ def _no_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 ROOT = Path(__file__).parent
 
-LONGEST = ("test_upgrades", "test_restore", "test_nodes_that_go", "test_living_nodes")
-"""Files in the order of their time, as `make test` tells it."""
+LONGEST = """
+    test_upgrades test_restore test_nodes_that_go test_living_nodes soak_killed_engine test_killed_upgrade test_joining
+    test_killed_engine test_given_up test_other_hands test_load_balancer test_released_clusters test_matrix test_move_in
+    test_new_project test_renamed test_rehearsal
+"""
+"""Files that take minutes, the longest first."""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -52,6 +56,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _rank(file: Path) -> tuple[int, int]:
-    place = LONGEST.index(file.stem) if file.stem in LONGEST else len(LONGEST)
+    names = LONGEST.split()
+    place = names.index(file.stem) if file.stem in names else len(names)
     # Then the rest of the lab; all others take seconds.
     return place, ROOT / "lab" not in file.parents

@@ -1,7 +1,4 @@
-"""The birth of a cluster, seen with the real talosctl and kubectl. The tests build on each other.
-
-`make soak` asks real nodes the same, where the machine can run them.
-"""
+"""The birth of a cluster of emulated nodes and of real ones, seen with talosctl and kubectl. The tests build on each other."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""
-Machine configs on live nodes against the real talosctl and kubectl: what they change, and what refuses them.
-
-`make soak` asks real nodes the same, where the machine can run them.
-"""
+"""Machine configs on emulated nodes and on real ones, seen with talosctl and kubectl: what they change, and what refuses them."""
 
 from __future__ import annotations
 

@@ -138,7 +138,9 @@ def test_nobody_waits_after_an_interruption() -> None:
     assert hetzner.requests == 1
 
 
-@pytest.mark.parametrize("token", ["planted\r", "planted\n", "planted\u200b", "\u201cplanted\u201d"])
+@pytest.mark.parametrize(
+    "token", ["planted\r", "planted\n", "planted\u200b", "\u201cplanted\u201d"]
+)
 def test_a_token_that_was_copied_badly_is_refused_and_not_shown(token: str) -> None:
     hetzner = Hetzner((200, LOCATIONS))
     with asked(hetzner, token, patience=0.1) as client, pytest.raises(module.ERRORS) as raised:
