@@ -25,6 +25,9 @@ func kubelet(args []string) error {
 		return err
 	}
 
+	// The node's disk is this computer's, which may well be 85 % full: no pod and no image has to go for that.
+	args = append(args, "--eviction-hard=memory.available<100Mi", "--image-gc-high-threshold=100")
+
 	child := exec.Command("/usr/local/bin/kubelet.real", args...)
 	child.Stdout, child.Stderr = os.Stdout, os.Stderr
 	child.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
