@@ -19,10 +19,12 @@ Version = tuple[int, int, int]
 _LAB = paths.ROOT / "lab"
 _REPLACED = _LAB / "replaced"
 _ETCD = _LAB / "tools" / "etcd"
-_OLDER = _LAB / "tools" / "older-kubernetes"
 _NEWER = _LAB / "tools" / "newer-kubernetes"
 
 _CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+
+_OLDER_KUBERNETES = "v1.35.4"
+"""Built from the default's source, if it cannot be downloaded: the control plane takes its APIs and feature gates from its number."""
 
 _TALOS_BACKUP = "v0.1.0"
 """The version that Oxide's clusters run."""
@@ -109,6 +111,7 @@ def catalog() -> list[Tool]:
 def makers_tools() -> list[Tool]:
     """Returns what others make."""
     kubernetes = pinned("k8s.io/kubernetes")
+    newer = pinned("k8s.io/kubernetes", _NEWER)
     pulumi = pinned("github.com/pulumi/pulumi/pkg/v3")
     return [
         Tool(
@@ -166,17 +169,18 @@ def makers_tools() -> list[Tool]:
             sources=(_LAB / "talos-backup",),
             on_demand=True,
         ),
-        _kubernetes("kubernetes", _OLDER, _CONTROL_PLANE),
+        _kubernetes("kubernetes", _OLDER_KUBERNETES, _LAB, _CONTROL_PLANE),
         # Only real nodes need it, and of the tests only those of `make soak`.
-        _kubernetes("kubelet", _OLDER, ("kubelet",), rare=True),
+        _kubernetes("kubelet", _OLDER_KUBERNETES, _LAB / "real", ("kubelet",), rare=True),
         # One minor beyond what Oxide is tested with, for `make soak`.
-        _kubernetes("kubernetes", _NEWER, _CONTROL_PLANE, rare=True),
+        _kubernetes("kubernetes", newer, _NEWER, _CONTROL_PLANE, rare=True),
     ]
 
 
-def _kubernetes(name: str, module: Path, programs: tuple[str, ...], *, rare: bool = False) -> Tool:
+def _kubernetes(
+    name: str, version: str, module: Path, programs: tuple[str, ...], *, rare: bool = False
+) -> Tool:
     """Programs of another minor."""
-    version = pinned("k8s.io/kubernetes", module)
     return Tool(
         name=f"{name}-{version}",
         module=module,
