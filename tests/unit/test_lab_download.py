@@ -39,9 +39,8 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ReleaseS
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever is kept waiting gives up soon."""
-    monkeypatch.setattr(fetch, "STALL", 0.5)
-    monkeypatch.setattr(download, "ANSWER", 0.5)
+    """A download that is kept waiting ends soon, but not by the pauses of a busy machine."""
+    monkeypatch.setattr(fetch, "STALL", 2)
 
 
 def take(name: str, release: Release, *beside: str) -> bool:
@@ -129,7 +128,7 @@ def test_a_wrong_checksum_keeps_the_old_program(
 
 @pytest.mark.parametrize(
     ("fault", "problem"),
-    [("cut", "cut off after 500 of 1000 bytes"), ("stalls", "silent for 0.5 s")],
+    [("cut", "cut off after 500 of 1000 bytes"), ("stalls", "silent for 2 s")],
 )
 def test_a_download_that_breaks_off_is_told_with_its_address(
     server: ReleaseServer,
@@ -158,15 +157,13 @@ def test_an_answer_that_never_comes_is_given_up(
 
     assert not take("helm", helm)
 
-    assert f"{helm.checksum}: silent for 0.5 s" in capsys.readouterr().err
+    assert f"{helm.checksum}: silent for 2 s" in capsys.readouterr().err
 
 
 def test_an_unreachable_server_costs_one_question_and_one_line(
-    server: ReleaseServer,
-    impatient: None,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
+    server: ReleaseServer, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    monkeypatch.setattr(download, "ANSWER", 0.5)
     tools = [
         Executable(package="", file=paths.BIN / "helm", release=releases.helm("v3.19.5")),
         Executable(package="", file=paths.BIN / "etcd", release=releases.etcd("v3.6.9")),
