@@ -58,7 +58,7 @@ test: install-all lint ## The checks and all features, with whole clusters in th
 	@$(PYTEST) -n 2 $(REAL_LIFE) $(QUICK_TESTS)
 	@$(PYTEST) $(EMULATED) tests/lab
 
-soak: install-all ## More lives, points to kill at, settings and real nodes, and the emulation; two hours, before a release
+soak: install-all ## More lives, points to kill at, settings and real nodes, and the emulation; long, before a release
 	@seed=$${OXIDE_SOAK:-$$(date +%s)} && echo "OXIDE_SOAK=$$seed make soak runs the same examples" && \
 	  export OXIDE_SOAK=$$seed && $(PYTEST) -n 0 -m real_nodes $(SOAK_TESTS) && \
 	  $(PYTEST) --hypothesis-seed=$$seed $(EMULATED) $(SOAK_TESTS)
