@@ -24,7 +24,7 @@ _NEWER = _LAB / "tools" / "newer-kubernetes"
 _CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
 _OLDER_KUBERNETES = "v1.35.4"
-"""Built from the default's source, if it cannot be downloaded: the control plane takes its APIs and feature gates from its number."""
+"""If the download fails, the default's source is built with this number, which selects the control plane's APIs and feature gates."""
 
 _TALOS_BACKUP = "v0.1.0"
 """The version that Oxide's clusters run."""
