@@ -7,7 +7,7 @@ from statistics import median
 
 from lab.instance import Lab
 from tests.lab import node_events
-from tests.lab.released_state import RELEASED_TALOS, use_release
+from tests.lab.released_state import use_release
 from tests.lab.stacks import Stack, make_stack
 from tests.released import LAST
 
@@ -15,7 +15,9 @@ from .slow_lab import slow_lab, times
 
 _CONTROL_PLANES, _WORKERS = 3, 2
 
-_STEPS = ("v1.13.12", RELEASED_TALOS, "v1.13.12")
+_FIRST = "v1.13.13"
+
+_STEPS = ("v1.13.12", _FIRST, "v1.13.12")
 
 
 def measure(directory: Path) -> str:
@@ -37,8 +39,8 @@ def measure(directory: Path) -> str:
 def _stack(lab: Lab, directory: Path, name: str) -> Stack:
     (directory / name).mkdir()
     numbers = {"controlPlanes": _CONTROL_PLANES, "workers": _WORKERS}
-    stack = make_stack(lab, directory / name, name, talosVersion=RELEASED_TALOS, **numbers)
-    # The lab has no snapshot of a Talos that releases can run.
+    stack = make_stack(lab, directory / name, name, talosVersion=_FIRST, **numbers)
+    # The lab has no snapshot of this Talos version.
     stack.unset("talos.image")
     return stack
 

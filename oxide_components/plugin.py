@@ -52,7 +52,7 @@ LIFE_CYCLES: Final[Mapping[str, LifeCycle[Any]]] = {
 }
 """Life cycles by the type of their resources."""
 
-VERSION: Final = "0.3.0"
+VERSION: Final = "0.4.0"
 
 
 class Components(Provider):

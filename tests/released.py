@@ -4,7 +4,7 @@ The releases whose programs and stacks go on working.
 `tests/releases` has the wheel of each, and `tests/golden` three files for each: what it offers, how it understands settings, what it
 records. They are made from the wheel alone; the last one in a lab:
 
-    .venv/bin/python -m tests.released 0.2.0
+    .venv/bin/python -m tests.released <version>
 """
 
 import os

@@ -28,8 +28,11 @@ from .stacks import Stack
 
 _ROOT = Path(__file__).parents[2]
 
-RELEASED_TALOS = "v1.13.13"
-"""For clusters of these releases: with their default, 1.14, no node comes up."""
+WITH_OLD_FLAG = ("0.1.0", "0.2.0")
+"""Releases that set a flag that the controller manager rejects on Talos 1.14, their default."""
+
+_OLDER_TALOS = "v1.13.13"
+"""The Talos version for clusters of these releases."""
 
 _RENAMED = " and ".join(
     f"cluster.controllerManager.extraArgs.{flag}"
@@ -64,11 +67,9 @@ def released_stack(lab: Lab, project: Path, version: str, name: str) -> Stack:
     copy_program(project)
     use_release(project, version)
     (project / "__main__.py").write_text(_PROGRAM)
-    arguments = {
-        **cluster(gateway_manifest(project)),
-        "cluster_name": name,
-        "talos_version": RELEASED_TALOS,
-    }
+    arguments = {**cluster(gateway_manifest(project)), "cluster_name": name}
+    if version in WITH_OLD_FLAG:
+        arguments["talos_version"] = _OLDER_TALOS
     (project / "cluster.json").write_text(json.dumps(arguments))
     stack = Stack(lab, project, name)
     stack.create({})
@@ -83,23 +84,23 @@ def use_checkout(project: Path) -> None:
 
 
 @contextmanager
-def untouched_nodes(stack: Stack) -> Iterator[None]:
+def untouched_nodes(stack: Stack, version: str = LAST) -> Iterator[None]:
     """
-    Fails if a server is replaced in this block, if a node gets a reboot or a config with more than `_RENAMED`, or if the state loses what
-    it had.
+    Fail if this block replaces a server, reboots a node, or removes a property from the state.
+
+    The only config change that is allowed is `_RENAMED`, for the releases that need it.
     """
     before = last_order(stack.lab)
     recorded = of_state(stack.state(plain=True))
     servers = {server.id for server in stack.cloud.servers.get_all()}
     yield
     assert {server.id for server in stack.cloud.servers.get_all()} == servers
-    assert set(re.findall(r"((?:cluster|machine)\..*) \(changed in service\)", stack.log)) == {
-        _RENAMED
-    }
+    has_old_flag = version in WITH_OLD_FLAG
+    changes = set(re.findall(r"((?:cluster|machine)\..*) \(changed in service\)", stack.log))
+    assert changes == ({_RENAMED} if has_old_flag else set())
     # On a busy machine, an API server misses a probe now and then. The autoscaler starts anew where it is told more.
-    harmless = re.compile(
-        f"ready$|/{CLUSTER_AUTOSCALER}-|^kube-controller-manager |^no-reboot: Applied"
-    )
+    new_flag = "|^kube-controller-manager |^no-reboot: Applied" if has_old_flag else ""
+    harmless = re.compile(f"ready$|/{CLUSTER_AUTOSCALER}-{new_flag}")
     events = [one for one in of_stack(stack, after=before) if not harmless.search(one.detail)]
     assert events == []
     assert missing(recorded, of_state(stack.state(plain=True))) == []

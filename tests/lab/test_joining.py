@@ -15,7 +15,7 @@ from tests.components.recording import record
 from tests.released import LAST, WHEELS
 
 from .availability import run_application
-from .released_state import RELEASED_TALOS, untouched_nodes
+from .released_state import untouched_nodes
 from .stacks import SERVER, TRACEBACK, Stack, ready_rows, typed
 
 ROOT = Path(__file__).parents[2]
@@ -28,7 +28,7 @@ def cluster(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     folder = tmp_path_factory.mktemp("installed")
     template = shutil.copytree(ROOT / "template", folder / "template")
     requirements = template / "requirements.txt"
-    text, replaced = re.subn(r"git\+https://\S+", WHEELS[LAST].as_uri(), requirements.read_text())
+    text, replaced = re.subn(r"file://\S+", WHEELS[LAST].as_uri(), requirements.read_text())
     assert replaced == 1
     requirements.write_text(text)
 
@@ -49,7 +49,6 @@ def cluster(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
         {
             "adminCidrs[0]": "127.0.0.0/8",
             "deletionProtection": False,
-            "talosVersion": RELEASED_TALOS,
             "rollout.drainTimeout": 20,
             "cilium.chart": str(charts / "cilium"),
             "addons.cloudController.chart": str(charts / "hcloud-cloud-controller-manager"),

@@ -10,10 +10,10 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
-from tests.released import LAST, VERSIONS
+from tests.released import VERSIONS
 
 from .node_events import last_order, of_stack
-from .released_state import released_stack, untouched_nodes, use_checkout
+from .released_state import WITH_OLD_FLAG, released_stack, untouched_nodes, use_checkout
 from .talos_support import eventually
 from .versions_seen import running
 
@@ -24,7 +24,7 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
 ) -> None:
     stack = released_stack(lab, tmp_path, version, f"of-{version.replace('.', '-')}")
     use_checkout(stack.project)
-    with untouched_nodes(stack):
+    with untouched_nodes(stack, version):
         planned = stack.planned()
         stack.up()
 
@@ -40,7 +40,7 @@ def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
     lab: Lab, tmp_path: Path
 ) -> None:
     """On Talos 1.14, it refuses the flag that these releases set. Without it, drained pods do not come back."""
-    stack = released_stack(lab, tmp_path, LAST, "half-way")
+    stack = released_stack(lab, tmp_path, WITH_OLD_FLAG[-1], "half-way")
     file = stack.project / "cluster.json"
     newer = {"talos_version": DEFAULT_TALOS_VERSION}
     arguments = {**json.loads(file.read_text()), **newer}

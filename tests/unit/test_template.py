@@ -19,11 +19,11 @@ ROOT = Path(__file__).parents[2]
 TEMPLATE = ROOT / "template"
 
 
-def test_the_template_and_the_documents_install_the_last_release() -> None:
-    """The tag of the next one is not there yet."""
+def test_the_template_and_the_documents_install_the_clone() -> None:
+    """The repository has no tags, and a clone can be newer than the last release."""
     for file in (TEMPLATE / "requirements.txt", ROOT / "docs" / "project.md"):
-        (version,) = re.findall(r"^oxide-components @ .*@v(.*)$", file.read_text(), re.MULTILINE)
-        assert version == LAST, file.name
+        sources = re.findall(r"^oxide-components @ (.*)$", file.read_text(), re.MULTILINE)
+        assert sources == ["file:///path/to/your/clone"], file.name
 
 
 def test_the_checkout_is_no_older_than_the_last_release_and_has_one_version() -> None:
