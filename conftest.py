@@ -1,0 +1,65 @@
+"""Common setup of tests/ and lab/tests: isolation from the network, and the order of the files."""
+
+import os
+import signal
+import socket
+from pathlib import Path
+from typing import Any
+
+import pytest
+from hypothesis import HealthCheck, settings
+
+from tests.soak import SOAK
+
+# A run in the background ignores Ctrl-C, and so would all that the tests start and interrupt.
+signal.signal(signal.SIGINT, signal.default_int_handler)
+
+# In a shell that `make env` has set up, whatever reads settings would ask that lab, and wait for it where it has ended.
+for _name in ("HCLOUD_TOKEN", "HCLOUD_ENDPOINT"):
+    os.environ.pop(_name, None)
+
+# Assertions in what the lab's tests share tell their values, as those of the tests do.
+pytest.register_assert_rewrite("tests.lab")
+
+# Property tests use fixed examples, except in a soak. They have no deadline: machines can be busy.
+settings.register_profile(
+    "oxide",
+    max_examples=3000 if SOAK else 100,
+    deadline=None,
+    derandomize=not SOAK,
+    suppress_health_check=[HealthCheck.too_slow],
+)
+settings.load_profile("oxide")
+
+_look_up = socket.getaddrinfo
+
+
+def _on_this_machine(host: Any, *args: Any, **options: Any) -> Any:
+    """What a test has planted, a token above all, would else be tried at the real Hetzner."""
+    if host not in (None, "", "localhost", "::1") and not str(host).startswith("127."):
+        raise socket.gaierror(socket.EAI_NONAME, f"tests ask this machine alone, and not {host}")
+    return _look_up(host, *args, **options)
+
+
+socket.getaddrinfo = _on_this_machine
+
+ROOT = Path(__file__).parent
+
+LONGEST = """
+    test_upgrades test_restore test_nodes_that_go test_living_nodes soak_killed_engine test_killed_upgrade test_joining
+    test_killed_engine test_given_up test_other_hands test_load_balancer test_released_clusters test_matrix test_move_in
+    test_new_project test_renamed test_rehearsal
+"""
+"""Files that take minutes, the longest first."""
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Sort the files and leave the tests of each in their order: they may build on each other."""
+    items.sort(key=lambda item: _rank(item.path))
+
+
+def _rank(file: Path) -> tuple[int, int]:
+    names = LONGEST.split()
+    place = names.index(file.stem) if file.stem in names else len(names)
+    # Then the rest of the lab; all others take seconds.
+    return place, ROOT / "tests" / "lab" not in file.parents
