@@ -1,6 +1,6 @@
 PYTHON3 ?= python3
 PYTHON := .venv/bin/python
-QUICK_TESTS := tests/unit tests/components tests/program tests/model
+QUICK_TESTS := tests/unit tests/components tests/program tests/model lab/tests
 # The main job from the first `up` to the last `destroy`, and what goes wrong on the way.
 MAIN_JOB := tests/lab/test_life.py tests/lab/test_errors.py
 # Several files at a time, each by itself in order: tests of one life build on each other. They wait more than they compute.
@@ -10,7 +10,7 @@ PYTEST := GOMAXPROCS=1 $(PYTHON) -m pytest -n 4 --dist loadfile --no-loadscope-r
 REAL_LIFE := tests/lab/test_real_nodes.py
 EMULATED := -m "not real_nodes"
 # What has more to show than `make test` asks for.
-SOAK_TESTS := tests/model tests/unit $(sort $(wildcard tests/lab/soak_*.py)) \
+SOAK_TESTS := tests/model tests/unit $(sort $(wildcard tests/lab/soak_*.py lab/tests/soak_*.py)) \
   $(patsubst %,tests/lab/test_%.py,killed_engine killed_upgrade load_balancer matrix rehearsal)
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
@@ -83,7 +83,7 @@ lint: venv
 	@$(PYTHON) -m ruff check .
 	@$(PYTHON) -m ruff format --check --quiet .
 	@$(PYTHON) -m mypy --strict oxide_components __main__.py
-	@$(PYTHON) -m mypy lab bench
+	@$(PYTHON) -m mypy --exclude lab/tests lab bench
 	@.venv/bin/lint-imports --no-logo --no-cache
 	@if command -v gofmt >/dev/null; then \
 	  unformatted=$$(gofmt -l lab); \

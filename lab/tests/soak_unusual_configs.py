@@ -14,8 +14,11 @@ from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 
 from lab.instance import Lab
+from tests.lab.conftest import lab, shared_lab
 from tests.lab.hetzner_support import finish, new_network, talos
 from tests.lab.talos_support import Cluster, eventually
+
+__all__ = ["lab", "shared_lab"]
 
 VIRTUAL = "10.0.0.5"
 

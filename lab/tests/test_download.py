@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 
 from lab import paths
+from lab.tests import release_server
+from lab.tests.release_server import PROGRAM, ReleaseServer
 from lab.tools import download, fetch, install, releases
 from lab.tools.catalog import Executable, catalog, own_programs
 from lab.tools.download import Downloads
@@ -21,8 +23,6 @@ from lab.tools.errors import InstallError
 from lab.tools.progress import Progress
 from lab.tools.publish import publish
 from lab.tools.releases import Release
-from tests.unit import release_server
-from tests.unit.release_server import PROGRAM, ReleaseServer
 
 
 @pytest.fixture

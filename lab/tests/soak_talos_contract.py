@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from .real_nodes import cgroups, needs_real_nodes
-from .small_cluster import CP, IDS, NAMES, WORKER, bootstrap, put, running
-from .talos_support import Cluster, NodeLab, eventually
+from tests.lab.real_nodes import cgroups, needs_real_nodes
+from tests.lab.small_cluster import CP, IDS, NAMES, WORKER, bootstrap, put, running
+from tests.lab.talos_support import Cluster, NodeLab, eventually
 
 pytestmark = needs_real_nodes
 
