@@ -1,4 +1,4 @@
-"""Common setup of tests/ and lab/tests: isolation from the network, and the order of the files."""
+"""Common setup of tests/ and lab/tests: network isolation, file order and the summary."""
 
 import os
 import signal
@@ -10,6 +10,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.soak import SOAK
+from tests.summary import Summary
 
 # A run in the background ignores Ctrl-C, and so would all that the tests start and interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -48,9 +49,21 @@ ROOT = Path(__file__).parent
 LONGEST = """
     test_upgrades test_restore test_nodes_that_go test_living_nodes soak_killed_engine test_killed_upgrade test_joining
     test_killed_engine test_given_up test_other_hands test_load_balancer test_released_clusters test_matrix test_move_in
-    test_new_project test_renamed test_rehearsal
+    test_day_two test_new_project test_renamed test_rehearsal test_go
 """
 """Files that take minutes, the longest first."""
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--summary", action="store_true", help="end with what was real, and with one count"
+    )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    # Workers of pytest-xdist report to the main process.
+    if config.getoption("summary") and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(Summary())
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -20,7 +20,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if args.command == "install":
             from lab.tools.install import install
 
-            install(set(args.only) or None, everything=args.all)
+            install(set(args.only) or None, everything=args.all, real=not args.no_real_nodes)
             return 0
         if args.command == "release":
             from lab.tools.publish import publish
@@ -57,6 +57,7 @@ def _parser() -> argparse.ArgumentParser:
     one.add_argument(
         "--all", action="store_true", help="also what is else installed when it is first used"
     )
+    one.add_argument("--no-real-nodes", action="store_true", help="with --all: except real nodes")
     one = commands.add_parser("release", help="lab-node in archives, for a release or a mirror")
     one.add_argument("directory", type=Path, metavar="DIR")
     commands.add_parser("up", help="start the lab and bring the stack `lab` up")

@@ -1,7 +1,7 @@
 """
-What `make soak` does more of than `make test`: random lives, points to kill at, combinations of settings.
+What `make soak` does more of than `make test-all`: random lives, points to kill at, combinations of settings.
 
-`make test` proves each behaviour once, with the same examples every time. OXIDE_SOAK is the seed of a soak: with that of a
+`make test-all` proves each behaviour once, with the same examples every time. OXIDE_SOAK is the seed of a soak: with that of a
 failed one, the failure comes back.
 """
 

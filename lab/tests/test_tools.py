@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import paths
+from lab import cli, paths
 from lab.tools import install, launchers, on_path, stamps
 from lab.tools.catalog import Executable, Tool, catalog, parse_version
 from lab.tools.errors import InstallError
@@ -158,6 +158,28 @@ def test_a_tool_for_later_is_built_when_it_is_first_used(
         )
         assert said.stdout == "thing a b\n"
     assert (lab_dir / "asked").read_text() == "-m lab install thing\n"
+
+
+def test_the_quick_tier_installs_nothing_on_first_use(
+    tool: Tool, builds: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("LAB_INSTALL", "never")
+
+    with pytest.raises(InstallError, match=r"thing is not installed.*make test-all"):
+        install.install({"thing"})
+    assert builds.read_text() == ""
+
+
+def test_real_nodes_are_rejected_in_one_sentence_without_root(
+    lab_dir: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    before = sorted(lab_dir.rglob("*"))
+
+    assert cli.main(["install", "real-nodes"]) == 1
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("lab: real nodes need root")
+    assert sorted(lab_dir.rglob("*")) == before
 
 
 def test_a_changed_pin_builds_again(tool: Tool, builds: Path) -> None:

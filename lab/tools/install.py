@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import os
 import platform
 import threading
 from collections.abc import Iterator
@@ -21,12 +22,13 @@ _COMPILER = threading.Lock()
 """Held by the only build: two at a time would compile the same packages twice."""
 
 
-def install(only: set[str] | None = None, *, everything: bool = False) -> None:
+def install(only: set[str] | None = None, *, everything: bool = False, real: bool = True) -> None:
     """Installs what is missing or made from older sources, with lines about each step.
 
     Args:
         only: names of the steps to look at: `virtualenv` and the tools'; None for all.
         everything: also what is otherwise installed when it is first used.
+        real: whether `everything` includes real nodes, where this machine can run them.
 
     Raises:
         InstallError: names what could not be installed, why, and the way out.
@@ -36,6 +38,13 @@ def install(only: set[str] | None = None, *, everything: bool = False) -> None:
             f"the lab needs Linux, where every address of 127.0.0.0/8 is local; this is "
             f"{platform.system()}. In a Linux virtual machine or container it works"
         )
+    if os.environ.get("LAB_INSTALL") == "never":
+        raise InstallError(
+            f"{', '.join(sorted(only or ['the lab']))} is not installed, and LAB_INSTALL=never "
+            "forbids installing it: a test that needs it belongs to `make test-all`"
+        )
+    if real_nodes.NAME in (only or ()):
+        real_nodes.check_machine()
     if only == {"virtualenv"} and virtualenv.is_current():
         # Every command of the Makefile asks for it, also while another installation takes minutes.
         return
@@ -61,7 +70,9 @@ def install(only: set[str] | None = None, *, everything: bool = False) -> None:
         try:
             take(makers_tools())
             own.result()
-            if real_nodes.NAME in (only or ()) or (everything and not real_nodes.missing()):
+            if real_nodes.NAME in (only or ()) or (
+                everything and real and not real_nodes.missing()
+            ):
                 real_nodes.install(progress)
         except BaseException:
             progress.stop()

@@ -83,12 +83,8 @@ def install(progress: Progress) -> None:
     Builds and lays out everything, unless it is there.
 
     Raises:
-        InstallError: this machine cannot run or build it; says why.
+        InstallError: a build failed; says why.
     """
-    if lacks := missing():
-        raise InstallError(
-            f"real nodes need {' and '.join(lacks)}; without LAB_NODES=real, the lab emulates them"
-        )
     # It changes with the lab's own sources, and takes a moment.
     box = Tool(
         name="lab-box", executables=[Executable(package="./node/box", file=_REAL / "lab-box")]
@@ -120,6 +116,15 @@ def install(progress: Progress) -> None:
         _lay_out_root()
         _lay_out_cilium()
     stamps.record(NAME, made_from)
+
+
+def check_machine() -> None:
+    """Raises InstallError if this machine cannot run real nodes."""
+    if lacks := missing():
+        raise InstallError(
+            f"real nodes need {' and '.join(lacks)}; on this machine, use emulated nodes "
+            "(`make test-all`, or `make up` without LAB_NODES)"
+        )
 
 
 def missing() -> list[str]:

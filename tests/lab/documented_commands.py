@@ -13,7 +13,6 @@ RUN = re.compile(
     r"|talosctl (-n \S+ )?(containers|dmesg|get|list|logs|read|reboot|service|version)\b"
     r"|talosctl (-n \S+ )?etcd (defrag|members|snapshot|status)\b"
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
-    r"|helm (-n \S+ )?history\b"
     r"|pulumi (config|preview|stack)\b"
 )
 """What a living cluster bears."""
@@ -56,6 +55,7 @@ NOT_RUN = {
     r"pulumi refresh( --preview-only)?$": "test_life.py::test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing",
     r"pulumi refresh --target": "test_restore.py::test_control_planes_that_are_gone_come_back_with_the_objects_of_the_snapshot",
     r"talosctl .* reset ": "test_restore.py::test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers",
+    r"helm .* history ": "test_interruptions.py::test_helm_shows_the_history_as_documented",
     r"helm .* rollback ": "test_interruptions.py::test_the_revision_before_can_be_taken_back_with_helm",
     r"bin/oxide secrets|age |pulumi config set .*secretsFile": "test_restore.py::test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost",
     r"bin/oxide move-in": "test_move_in.py::test_a_cluster_moves_in_with_all_its_objects",

@@ -1,7 +1,7 @@
 """
 An engine killed anywhere in a cluster's life: `recover` finishes what was begun, makes nothing twice and loses nothing.
 
-`make test` has some chosen moments, in test_killed_engine.py.
+`make test-all` has some chosen moments, in test_killed_engine.py.
 """
 
 import random

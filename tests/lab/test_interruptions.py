@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -12,6 +13,7 @@ from typing import Any
 import pytest
 
 from .cilium_agents import agent_config
+from .documented_commands import documented
 from .ended_runs import UP, killed
 from .stacks import TRACEBACK, Stack
 
@@ -62,6 +64,12 @@ def test_a_release_that_a_killed_run_left_pending_is_repaired_by_the_next_up(hal
     assert int(release["revision"]) == 3
     assert agent_config(halt)["debug"] == "true"
     assert halt.up().changes == {}
+
+
+def test_helm_shows_the_history_as_documented(halt: Stack) -> None:
+    (command,) = (one for one in documented() if re.match(r"helm .* history ", one))
+
+    assert "deployed" in halt.helm(*command.split()[1:])
 
 
 def test_the_revision_before_can_be_taken_back_with_helm(halt: Stack) -> None:

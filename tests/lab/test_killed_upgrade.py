@@ -3,7 +3,7 @@ An engine killed in the middle of a node's upgrade: `recover` finishes it, and n
 
 Each upgrade leads over a minor of etcd, back or forward.
 
-`make soak` kills it at every point of every node, `make test` at one of a control plane.
+`make soak` kills it at every point of every node, `make test-all` at one of a control plane.
 """
 
 import signal

@@ -1,6 +1,7 @@
 """A cluster's life with the real engine: created in a checkout, left alone, looked at, grown, destroyed. The tests build on each other."""
 
 import base64
+import gzip
 import json
 import re
 from pathlib import Path
@@ -75,10 +76,15 @@ def test_nodes_use_private_addresses_among_themselves(life: Stack) -> None:
 
 
 def test_cilium_is_a_deployed_release_that_goes_through_kubeprism(life: Stack) -> None:
-    (release,) = json.loads(life.helm("list", "-A", "-o", "json"))
-    values = json.loads(life.helm("get", "values", "-n", "kube-system", "cilium", "-o", "json"))
+    # Helm's own record, read without helm, which `make up` does not install.
+    stored = life.kubectl("get", "secrets", "-A", "-l", "owner=helm", "-o", "json")
+    (secret,) = json.loads(stored)["items"]
+    encoded = base64.b64decode(secret["data"]["release"])
+    release = json.loads(gzip.decompress(base64.b64decode(encoded)))
+    values = release["config"]
 
-    assert (release["name"], release["status"]) == ("cilium", "deployed")
+    assert (release["name"], release["info"]["status"]) == ("cilium", "deployed")
+    assert release["namespace"] == "kube-system"
     assert values["k8sServiceHost"] == "localhost"
     assert values["k8sServicePort"] == 7445
     assert values["kubeProxyReplacement"] is True

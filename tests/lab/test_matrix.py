@@ -1,7 +1,7 @@
 """
 Stacks that combine what a cluster can be: each comes up as promised, a second `up` is empty, a destroy leaves nothing.
 
-`make soak` takes every row of the matrix, `make test` two.
+`make soak` takes every row of the matrix, `make test-all` two.
 """
 
 import time

@@ -1,0 +1,66 @@
+"""The lab's Go tests, each as one pytest test, so that a run has one count."""
+
+import json
+import os
+import re
+import subprocess
+from typing import Any
+
+import pytest
+
+from lab import paths
+from lab.tools.build import GO_ENVIRONMENT
+
+MODULE = paths.ROOT / "lab"
+
+TESTS = [
+    (str(file.parent.relative_to(MODULE)), name)
+    for file in sorted(MODULE.rglob("*_test.go"))
+    for name in re.findall(r"^func (Test\w*)\(\w+ \*testing\.T\)", file.read_text(), re.MULTILINE)
+]
+"""Package directory and name of every test."""
+
+
+@pytest.fixture(scope="module")
+def go_test() -> subprocess.CompletedProcess[str]:
+    """One run of all packages. With the installation's flags, it reuses the compiled packages."""
+    packages = sorted({f"./{package}" for package, _ in TESTS})
+    return subprocess.run(
+        # Vet would analyze every dependency, which takes minutes. `make test-go` runs it.
+        ["go", "test", "-json", "-vet=off", *packages],
+        cwd=MODULE,
+        env={**os.environ, **GO_ENVIRONMENT},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+def _events(run: subprocess.CompletedProcess[str]) -> list[dict[str, Any]]:
+    return [json.loads(line) for line in run.stdout.splitlines()]
+
+
+def _output(events: list[dict[str, Any]]) -> str:
+    return "".join(event.get("Output", "") for event in events)
+
+
+def test_go_test_succeeds(go_test: subprocess.CompletedProcess[str]) -> None:
+    """Reports what belongs to no single test, such as a compile error."""
+    outside_tests = [event for event in _events(go_test) if "Test" not in event]
+
+    assert go_test.returncode == 0, _output(outside_tests) + go_test.stderr
+
+
+@pytest.mark.parametrize(("package", "name"), TESTS)
+def test_go(go_test: subprocess.CompletedProcess[str], package: str, name: str) -> None:
+    events = [
+        event
+        for event in _events(go_test)
+        if event.get("Package", "").endswith(f"/{package}")
+        and event.get("Test", "").partition("/")[0] == name
+    ]
+    actions = [event["Action"] for event in events if event["Test"] == name]
+    if "skip" in actions:
+        pytest.skip(f"{name} skipped itself")
+
+    assert "pass" in actions, _output(events) or "it did not run"
