@@ -2,6 +2,13 @@
 
 import sys
 
+# Before any import that needs a newer Python: the python3 of macOS is 3.9.
+if sys.hexversion < 0x030B0000:
+    found = sys.version.split()[0]
+    sys.exit(
+        f"lab: Python 3.11 or newer is needed, this is {found}: run make PYTHON3=<a newer one>"
+    )
+
 from lab.cli import main
 
 sys.exit(main())

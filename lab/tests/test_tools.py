@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -129,13 +130,49 @@ def test_a_tool_is_built_once(tool: Tool, builds: Path) -> None:
     assert (paths.BIN / "thing").read_text() == "product\n"
 
 
-def test_a_virtualenv_that_is_there_waits_for_no_other_installation(
+@pytest.mark.parametrize("only", [None, {"virtualenv"}], ids=["make up", "make env"])
+def test_nothing_waits_for_the_build_of_a_tool_that_it_does_not_need(
+    tool: Tool, builds: Path, lab_dir: Path, monkeypatch: pytest.MonkeyPatch, only: set[str] | None
+) -> None:
+    extra = replace(tool.executables[0], file=paths.BIN / "extra")
+    later = replace(tool, name="extra", executables=[extra], on_demand=True)
+    monkeypatch.setattr(install, "makers_tools", lambda: [later])
+    monkeypatch.setattr(install, "own_programs", lambda: replace(tool, executables=[]))
+    monkeypatch.setattr(install.virtualenv, "install", lambda _: None)
+    (paths.BIN / "pulumi").symlink_to("/usr/bin/true")
+    # This compiler runs until the test closes the pipe.
+    go, pipe = lab_dir / "go-bin" / "go", lab_dir / "pipe"
+    os.mkfifo(pipe)
+    go.write_text(go.read_text().replace("echo built", f"cat '{pipe}'; echo built"))
+
+    with ThreadPoolExecutor(2) as threads:
+        slow = threads.submit(install.install, {"extra"})
+        with pipe.open("w"):
+            threads.submit(install.install, only).result(timeout=20)
+        slow.result()
+
+    assert extra.file.read_text() == "product\n"
+
+
+def test_two_installations_of_one_tool_build_it_once(tool: Tool, builds: Path) -> None:
+    with ThreadPoolExecutor(2) as threads:
+        list(threads.map(install.install, [{"thing"}] * 2))
+
+    assert builds.read_text() == "built\n"
+
+
+def test_only_the_virtualenv_is_installed_without_linux(
     lab_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(install.virtualenv, "is_current", lambda: True)
-    monkeypatch.setattr(install, "_alone", lambda _: pytest.fail("it waits"))
+    installed: list[object] = []
+    monkeypatch.setattr("platform.system", lambda: "Darwin")
+    monkeypatch.setattr(install.virtualenv, "install", installed.append)
 
     install.install({"virtualenv"})
+
+    assert len(installed) == 1
+    with pytest.raises(InstallError, match=r"needs Linux.*dev container"):
+        install.install()
 
 
 def test_a_tool_for_later_is_built_when_it_is_first_used(

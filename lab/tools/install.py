@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import platform
 import threading
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 
 from lab import paths
-from lab.tools import launchers, on_path, real_nodes, stamps, virtualenv
-from lab.tools.build import build, recipe, remove_leftovers
+from lab.tools import launchers, locks, on_path, real_nodes, stamps, virtualenv
+from lab.tools.build import build, recipe
 from lab.tools.catalog import Executable, Tool, language_host, makers_tools, own_programs
 from lab.tools.download import Downloads
 from lab.tools.errors import InstallError
@@ -33,10 +30,15 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
     Raises:
         InstallError: names what could not be installed, why, and the way out.
     """
+    progress = Progress()
+    if only == {"virtualenv"}:
+        # All that `make check` needs, on any system.
+        _install_virtualenv(progress)
+        return
     if platform.system() != "Linux":
         raise InstallError(
             f"the lab needs Linux, where every address of 127.0.0.0/8 is local; this is "
-            f"{platform.system()}. In a Linux virtual machine or container it works"
+            f"{platform.system()}. Use the dev container (docs/lab.md); `make check` works here"
         )
     if os.environ.get("LAB_INSTALL") == "never":
         raise InstallError(
@@ -45,27 +47,26 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
         )
     if real_nodes.NAME in (only or ()):
         real_nodes.check_machine()
-    if only == {"virtualenv"} and virtualenv.is_current():
-        # Every command of the Makefile asks for it, also while another installation takes minutes.
-        return
-    progress = Progress()
     downloads = Downloads(progress)
     paths.BIN.mkdir(parents=True, exist_ok=True)
 
     def take(tools: list[Tool]) -> None:
         for tool in tools:
-            if only is None or tool.name in only:
-                now = (everything and not tool.rare) or bool(only) or not tool.on_demand
-                _install(tool, progress, downloads, now=now)
+            if only is not None and tool.name not in only:
+                continue
+            if only or not tool.on_demand or (everything and not tool.rare):
+                _install(tool, progress, downloads)
+            else:
+                _install_on_first_use(tool, progress)
 
     def take_own() -> None:
         if only is None or "virtualenv" in only:
-            virtualenv.install(progress)
+            _install_virtualenv(progress)
         # The SDKs in it say which plugins they want.
         take([own_programs()])
 
     # Some of it waits for the network, some for processors.
-    with _alone(progress), ThreadPoolExecutor(1) as beside:
+    with locks.installation(), ThreadPoolExecutor(1) as beside:
         own = beside.submit(take_own)
         try:
             take(makers_tools())
@@ -73,7 +74,8 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
             if real_nodes.NAME in (only or ()) or (
                 everything and real and not real_nodes.missing()
             ):
-                real_nodes.install(progress)
+                with locks.step(real_nodes.NAME, progress):
+                    real_nodes.install(progress)
         except BaseException:
             progress.stop()
             raise
@@ -83,32 +85,36 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
     progress.total()
 
 
-@contextmanager
-def _alone(progress: Progress) -> Iterator[None]:
-    """Keeps a second installation into the same checkout waiting."""
-    with (paths.LAB / "install.lock").open("w") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            progress.note("another installation is at work here; waiting for it")
-            fcntl.flock(lock, fcntl.LOCK_EX)
-        remove_leftovers()
-        yield
+def _install_virtualenv(progress: Progress) -> None:
+    with locks.step("virtualenv", progress):
+        virtualenv.install(progress)
 
 
-def _install(tool: Tool, progress: Progress, downloads: Downloads, *, now: bool) -> None:
-    made_from = _made_from(tool)
-    if stamps.is_current(tool.name, made_from, [one.file for one in tool.executables]):
-        return
-    missing = [one for one in tool.executables if not _linked(one, progress)]
-    if not now:
-        for one in missing:
-            launchers.place_installer(one.file, tool.name)
-        return
-    if missing := downloads.install(missing):
-        with _COMPILER, progress.step(f"building {', '.join(one.file.name for one in missing)}"):
-            build(tool, missing, paths.LOG / f"{tool.name}.log", progress)
-    stamps.record(tool.name, made_from)
+def _install(tool: Tool, progress: Progress, downloads: Downloads) -> None:
+    with locks.step(tool.name, progress):
+        made_from = _made_from(tool)
+        if _is_current(tool, made_from):
+            return
+        if missing := downloads.install(_not_on_path(tool, progress)):
+            names = ", ".join(one.file.name for one in missing)
+            with _COMPILER, progress.step(f"building {names}"):
+                build(tool, missing, paths.LOG / f"{tool.name}.log", progress)
+        stamps.record(tool.name, made_from)
+
+
+def _install_on_first_use(tool: Tool, progress: Progress) -> None:
+    with locks.step_if_free(tool.name) as is_free:
+        if is_free and not _is_current(tool, _made_from(tool)):
+            for one in _not_on_path(tool, progress):
+                launchers.place_installer(one.file, tool.name)
+
+
+def _is_current(tool: Tool, made_from: str) -> bool:
+    return stamps.is_current(tool.name, made_from, [one.file for one in tool.executables])
+
+
+def _not_on_path(tool: Tool, progress: Progress) -> list[Executable]:
+    return [one for one in tool.executables if not _linked(one, progress)]
 
 
 def _linked(one: Executable, progress: Progress) -> bool:

@@ -12,9 +12,6 @@ from lab.tools import stamps
 from lab.tools.errors import InstallError
 from lab.tools.progress import Progress
 
-NEEDED_PYTHON = (3, 11)
-"""Oldest Python release that serves."""
-
 _STAMP = "virtualenv"
 
 _UV = "uv>=0.9,<1"
@@ -30,15 +27,10 @@ def install(progress: Progress) -> None:
     """Makes `.venv` with the project and everything that its lab and tests need.
 
     Raises:
-        InstallError: Python is too old, or pip failed.
+        InstallError: pip failed.
     """
     if is_current():
         return
-    if sys.version_info[:2] < NEEDED_PYTHON:
-        raise InstallError(
-            f"Python {'.'.join(map(str, NEEDED_PYTHON))} or newer is needed, this is "
-            f"{sys.version_info[0]}.{sys.version_info[1]}: run make with PYTHON3=<a newer python3>"
-        )
     with progress.step("Python packages into .venv"):
         if not paths.PYTHON.exists():
             _run([sys.executable, "-m", "venv", str(paths.VENV)], "making .venv")
