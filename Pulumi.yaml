@@ -12,7 +12,7 @@ plugins:
     - name: oxide
       path: bin
 
-# Every setting of a stack, written by `python -m tests.settings_reference`; docs/configuration.md explains them. An empty text
+# Every setting of a stack, written by `python -m scripts.settings_reference`; docs/configuration.md explains them. An empty text
 # means "not set" where it is the default below, and is refused for the others. The program checks all values itself.
 config:
   clusterName:

@@ -1,4 +1,4 @@
-"""Types of the arguments of `Cluster`, which reads more forms than these. Written by `python -m tests.settings_reference`."""
+"""Types of the arguments of `Cluster`, which reads more forms than these. Written by `python -m scripts.settings_reference`."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, Required, TypedDict

@@ -1,6 +1,6 @@
 """Every setting of a stack, declared once: its name, type, bounds, default and meaning.
 
-The reader follows the annotations. `python -m tests.settings_reference` writes the settings of Pulumi.yaml and the tables of
+The reader follows the annotations. `python -m scripts.settings_reference` writes the settings of Pulumi.yaml and the tables of
 docs/configuration.md from them, and a test tells when that is due. In a stack a name is written in camelCase.
 """
 

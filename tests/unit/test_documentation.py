@@ -23,7 +23,7 @@ from oxide_components.settings.charts import Chart
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.declaration import SECRET, settings_of
 from oxide_components.settings.schema import SETTINGS_BY_KEY, Addons, Settings
-from tests import settings_reference
+from scripts import settings_reference
 
 from .stack_values import raw
 
@@ -55,14 +55,14 @@ def test_settings_are_described_as_they_are_declared(
     file: Path, renewed: Callable[[str], str]
 ) -> None:
     text = file.read_text()
-    assert renewed(text) == text, "run `.venv/bin/python -m tests.settings_reference`"
+    assert renewed(text) == text, "run `.venv/bin/python -m scripts.settings_reference`"
 
 
 def test_every_setting_is_documented_once_and_nothing_else() -> None:
     declared = [path for path, *_ in settings_reference.declared_settings(Settings)]
     wanted = [path for path in declared if not path.startswith(SAID_ELSEWHERE)]
     assert sorted(ROWS) == sorted(wanted), (
-        "a new setting needs a row: see tests/settings_reference.py"
+        "a new setting needs a row: see scripts/settings_reference.py"
     )
 
 

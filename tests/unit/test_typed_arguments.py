@@ -5,7 +5,7 @@ from pathlib import Path
 from mypy import api
 
 from oxide_components import ClusterDict, WorkerPoolDict
-from tests import typed_arguments
+from scripts import typed_arguments
 
 PROGRAM = """
 from oxide_components import ClusterDict, WorkerPoolDict
@@ -22,7 +22,7 @@ choice: ClusterDict = {"cilium": {"hubble": "all"}}
 def test_the_types_are_those_of_the_declared_settings() -> None:
     written = typed_arguments.MODULE.read_text()
     assert typed_arguments.typed_arguments() == written, (
-        "run `.venv/bin/python -m tests.settings_reference`"
+        "run `.venv/bin/python -m scripts.settings_reference`"
     )
 
 

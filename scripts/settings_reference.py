@@ -2,7 +2,7 @@
 Writes what follows from the declared settings: `config:` of Pulumi.yaml, the rows of docs/configuration.md's tables, and the types of
 the arguments of `Cluster`.
 
-    .venv/bin/python -m tests.settings_reference
+    .venv/bin/python -m scripts.settings_reference
 
 A new setting first gets a row in its table of docs/configuration.md, with nothing but its name: | `network.ipv6` | |
 """
@@ -16,7 +16,7 @@ import yaml
 
 from oxide_components.settings.declaration import Setting, meanings, settings_of
 from oxide_components.settings.schema import Settings
-from tests import typed_arguments
+from scripts import typed_arguments
 
 ROOT = Path(__file__).parents[1]
 PROJECT = ROOT / "Pulumi.yaml"

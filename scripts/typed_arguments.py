@@ -1,4 +1,4 @@
-"""Writes the types of the arguments of `Cluster`, which follow from the declared settings; `tests.settings_reference` calls it."""
+"""Writes the types of the arguments of `Cluster`, which follow from the declared settings; `scripts.settings_reference` calls it."""
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -21,7 +21,7 @@ from oxide_components.settings.schema import Settings
 
 MODULE = Path(__file__).parents[1] / "oxide_components" / "cluster" / "typed_arguments.py"
 
-_HEAD = '''"""Types of the arguments of `Cluster`, which reads more forms than these. Written by `python -m tests.settings_reference`."""
+_HEAD = '''"""Types of the arguments of `Cluster`, which reads more forms than these. Written by `python -m scripts.settings_reference`."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, Required, TypedDict
