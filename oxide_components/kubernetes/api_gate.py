@@ -9,6 +9,7 @@ from oxide_components.engine.resource import Resource
 
 from .addon_guard import CLOUD_CONTROLLER, switch_off_refusals
 from .api import ATTACHMENTS, KubernetesApi
+from .talos_manifests import INVENTORY
 
 API_TIMEOUT = 900.0
 """Seconds that the Kubernetes API may take to serve after the bootstrap: control planes pull its images first."""
@@ -68,6 +69,9 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
                 # Kubernetes waits for minutes before it takes a volume from a silent node.
                 if one["spec"]["nodeName"] not in props.nodes:
                     api.call("DELETE", f"{ATTACHMENTS}/{one['metadata']['name']}")
+            # The old cluster's manifests are not in the new machine configs. If its inventory
+            # stayed, a manual `talosctl upgrade-k8s` would delete their objects, such as Cilium.
+            api.call("DELETE", INVENTORY)
             for name in _CILIUM_REPLACES:
                 api.call("DELETE", f"{_DAEMON_SETS}/{name}")
             if CLOUD_CONTROLLER in props.addons:

@@ -1,6 +1,6 @@
 """The Kubernetes version of a cluster: moved by talosctl, component by component, once all nodes are there."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import quote
@@ -140,17 +140,32 @@ def _upgrade(props: KubernetesVersionProps) -> list[str]:
         talosctl.run(
             "upgrade-k8s",
             f"--to={version}",
+            # By default, talosctl deletes the objects of removed manifests, namespaces included.
+            "--manifests-no-prune",
             # Talos' own kubeconfig names an endpoint that only nodes reach.
             f"--endpoint={server_url(first.public_address)}",
             node=first.private_address,
             endpoint=first.public_address,
             timeout=float(UPGRADE_TIMEOUT_PER_NODE * len(nodes)),
-            progress=lambda line: log_progress(props.urn, line),
+            progress=_progress_without_manifests(props.urn),
         )
     behind = _others(api, props, api.list_nodes())
     if missed := [name for name in behind if name not in skipped]:
         raise OxideError(f"not at Kubernetes {version} after the upgrade: {', '.join(missed)}")
     return behind
+
+
+def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
+    """Show talosctl's output up to its last step, which prints manifests with their secrets."""
+    is_hidden = False
+
+    def show(line: str) -> None:
+        nonlocal is_hidden
+        if not is_hidden:
+            log_progress(urn, line)
+        is_hidden = is_hidden or line.startswith("updating manifests")
+
+    return show
 
 
 def _others(

@@ -9,6 +9,8 @@ from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.api_gate import ApiGateLifeCycle
 from tests.by_text import ByText
 
+INVENTORY = "talos-bootstrap-manifests-inventory"
+
 
 class _Api(KubernetesApi):
     asked: list[str]
@@ -82,7 +84,7 @@ def test_a_snapshots_nodes_go_unless_the_new_cluster_has_nodes_of_that_name(
     )
 
     assert _Api.nodes == meant
-    assert _Api.deleted == ["csi-2", "kube-proxy", "kube-flannel"]
+    assert _Api.deleted == ["csi-2", INVENTORY, "kube-proxy", "kube-flannel"]
 
 
 def test_a_cloud_controller_of_another_tool_goes_where_oxide_brings_its_own(

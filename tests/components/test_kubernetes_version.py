@@ -128,6 +128,27 @@ def test_a_control_plane_that_is_left_out_still_has_to_be_healthy(
     assert cluster.done == []
 
 
+def test_an_upgrade_neither_prunes_nor_prints_manifests(
+    living: Living, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    cluster = unlike(living)
+    shown = ['updating "kube-apiserver" to version "1.36.0"', "updating manifests"]
+    cluster.upgrade_output = [*shown, "< created Secret/shop/orders", "+  key: planted-value"]
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda _kubeconfig: cluster)
+    props = living.props(
+        "demo-cp-1",
+        version="1.36.0",
+        cilium_version="1.19.6",
+        etcd_snapshot_directory=str(tmp_path / "kept"),
+    )
+
+    ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
+
+    assert "upgrade Kubernetes to 1.36.0" in cluster.done
+    assert not cluster.has_pruned
+    assert living.progress[-2:] == shown
+
+
 def test_an_older_talosctl_is_named_before_anything_is_done(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -30,6 +30,10 @@ class UnlikeNodes(FakeCluster):
         """Version of each node's kubelet, and of a control plane's pods."""
         self.stuck: set[str] = set()
         """Nodes at which an upgrade of Kubernetes fails."""
+        self.upgrade_output: list[str] = []
+        """Lines that `talosctl upgrade-k8s` prints."""
+        self.has_pruned = False
+        """Whether `talosctl upgrade-k8s` has deleted the objects of removed manifests."""
         self._images: dict[str, str] = {}
 
     def run(
@@ -64,6 +68,9 @@ class UnlikeNodes(FakeCluster):
                     if one in self.stuck:
                         raise TalosError(f"talosctl upgrade-k8s on {node}: {one} is stuck")
                     self.kubernetes[one] = f"v{version}"
+                for line in self.upgrade_output if progress else ():
+                    progress(line)
+                self.has_pruned = "--manifests-no-prune" not in args
                 self.done.append(f"upgrade Kubernetes to {version}")
                 return ""
         return super().run(*args, node=node, endpoint=endpoint, timeout=timeout)
