@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from .api import KubernetesApi
+
 INVENTORY: Final = "/api/v1/namespaces/kube-system/configmaps/talos-bootstrap-manifests-inventory"
 """
 ConfigMap in which Talos 1.13 and later list these objects.
@@ -9,3 +11,34 @@ ConfigMap in which Talos 1.13 and later list these objects.
 Talos only adds to the list. By default, `talosctl upgrade-k8s` deletes every listed object that is
 no longer in a manifest. If the ConfigMap is missing, both rebuild it from the current manifests.
 """
+
+
+_COREDNS_FIELDS: Final = (
+    ("/api/v1/namespaces/kube-system/configmaps", "f:data", "Corefile"),
+    ("/apis/apps/v1/namespaces/kube-system/deployments", "f:spec", "replicas"),
+)
+"""Fields of CoreDNS that users commonly edit: the list path, the parent field and the field."""
+
+
+def coredns_reset_warning(api: KubernetesApi) -> str | None:
+    """
+    Warn of manual changes to CoreDNS, which `talosctl upgrade-k8s` reverts; no flag prevents that.
+
+    A field counts as changed if Talos manages the object but no longer owns the field.
+    """
+    changed = []
+    for path, parent, field in _COREDNS_FIELDS:
+        for found in api.items(f"{path}?fieldSelector=metadata.name%3Dcoredns"):
+            managers = found["metadata"].get("managedFields") or ()
+            owned = [
+                one["fieldsV1"].get(parent, {}) for one in managers if one["manager"] == "talos"
+            ]
+            if owned and not any(f"f:{field}" in fields for fields in owned):
+                changed.append(field)
+    if not changed:
+        return None
+    return (
+        f"the upgrade resets your changes to CoreDNS ({' and '.join(changed)}) to the defaults of "
+        "Talos, unless a patch has set cluster.coreDNS.disabled. Save them first: "
+        "`kubectl -n kube-system get configmap,deployment coredns -o yaml`"
+    )

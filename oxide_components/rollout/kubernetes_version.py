@@ -6,15 +6,16 @@ from dataclasses import replace
 from urllib.parse import quote
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import log_progress
+from oxide_components.engine.progress import log_progress, log_warning
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import NODE_GROUP_LABEL
 from oxide_components.facts.versions import parse
-from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.kubernetes.talos_manifests import coredns_reset_warning
 from oxide_components.settings.upgrade_steps import (
     kubernetes_step_problem,
     order_problem,
@@ -76,6 +77,11 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             announce(news.urn, f"waits ({news.held}): {what}", Effect.WAITING)
         else:
             announce(news.urn, what, Effect.SERVING)
+            # A preview also has to work while the API is unreachable.
+            with suppress(OxideError):
+                api = KubernetesApi(olds.kubeconfig, timeout=LOOK_UP_TIMEOUT)
+                if warning := coredns_reset_warning(api):
+                    log_warning(news.urn, warning)
         return not news.held
 
     def create(self, props: KubernetesVersionProps) -> KubernetesVersionProps:

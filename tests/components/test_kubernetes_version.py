@@ -51,7 +51,7 @@ def test_an_unfinished_upgrade_is_taken_back_until_the_last_component_has_moved(
         for name, tag in (("kube-apiserver", "v1.36.0"), ("kube-scheduler", scheduler))
     ]
     monkeypatch.setattr(fakes, "items", lambda path: pods if "/pods" in path else nodes)
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda _kubeconfig: fakes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
     monkeypatch.setattr(cluster_access, "Talosctl", talosctl)
     props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
 
@@ -91,7 +91,7 @@ def test_a_dead_node_that_is_left_out_is_named_before_talosctl_stumbles_over_it(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fakes: Any = living.cluster
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda _kubeconfig: fakes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
     living.cluster.kill("demo-worker-2")
     props = living.props(
         "demo-cp-1",
@@ -114,7 +114,7 @@ def test_a_control_plane_that_is_left_out_still_has_to_be_healthy(
     """talosctl upgrades all of them, and there is no way back."""
     cluster = unlike(living)
     cluster.sick = {"demo-cp-3"}
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda _kubeconfig: cluster)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
     props = living.props(
         "demo-cp-1",
         version="1.36.0",
@@ -134,7 +134,7 @@ def test_an_upgrade_neither_prunes_nor_prints_manifests(
     cluster = unlike(living)
     shown = ['updating "kube-apiserver" to version "1.36.0"', "updating manifests"]
     cluster.upgrade_output = [*shown, "< created Secret/shop/orders", "+  key: planted-value"]
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda _kubeconfig: cluster)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
     props = living.props(
         "demo-cp-1",
         version="1.36.0",
@@ -154,7 +154,7 @@ def test_an_older_talosctl_is_named_before_anything_is_done(
 ) -> None:
     cluster = unlike(living)
     cluster.client = "v1.13.13"
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda _kubeconfig: cluster)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)
     props = living.props(
         "demo-cp-1", version="1.36.0", cilium_version="1.19.6", talos_version="v1.14.8"
     )
@@ -190,7 +190,7 @@ def test_without_a_snapshot_of_etcd_nothing_is_upgraded(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fakes: Any = living.cluster
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda _kubeconfig: fakes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
     monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: fakes)
     props = living.props(
         "demo-cp-1",
@@ -223,7 +223,7 @@ def test_a_node_that_was_left_out_is_upgraded_once_it_is_back(
 ) -> None:
     name = "demo-worker-2"
     fakes: Any = living.cluster
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda _kubeconfig: fakes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
     monkeypatch.setattr(kubernetes_version, "_others", lambda *_: [name])
     skipping = living.props(
         "demo-cp-1", version="1.35.4", cilium_version="1.19.6", skip_nodes=[name]

@@ -74,7 +74,7 @@ class FakeKubernetesApi(KubernetesApi):
                 return 200, {"items": []}
             case "GET", ["api", "v1", "persistentvolumes"]:
                 return 200, {"items": []}
-            case "GET", ["api", "v1", "namespaces", _, "secrets"]:
+            case "GET", ["api", "v1", "namespaces", _, "secrets" | "configmaps"]:
                 return 200, {"items": []}
             case "GET", ["api", "v1", "persistentvolumes"]:
                 return 200, {"items": []}

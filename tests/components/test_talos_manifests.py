@@ -1,0 +1,36 @@
+"""Which changes to CoreDNS a Kubernetes upgrade warns of."""
+
+from typing import Any
+
+import pytest
+
+from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.talos_manifests import coredns_reset_warning
+
+COREFILE: dict[str, Any] = {"f:data": {"f:Corefile": {}}}
+
+
+class _Api(KubernetesApi):
+    """A cluster whose ConfigMap `coredns` has these field managers, and that has no Deployment."""
+
+    def __init__(self, managers: dict[str, Any]) -> None:
+        self._fields = [{"manager": name, "fieldsV1": own} for name, own in managers.items()]
+
+    def items(self, path: str) -> list[dict[str, Any]]:
+        return [{"metadata": {"managedFields": self._fields}}] if "/configmaps" in path else []
+
+
+@pytest.mark.parametrize(
+    ("managers", "warns"),
+    [
+        ({"talos": COREFILE}, False),
+        ({"talos": COREFILE, "kubectl-label": {"f:metadata": {}}}, False),
+        ({"helm": COREFILE}, False),
+        ({}, False),
+        ({"talos": {"f:metadata": {}}, "kubectl-edit": COREFILE}, True),
+    ],
+)
+def test_only_a_field_that_talos_has_lost_is_reported(
+    managers: dict[str, Any], warns: bool
+) -> None:
+    assert ("CoreDNS (Corefile)" in (coredns_reset_warning(_Api(managers)) or "")) is warns
