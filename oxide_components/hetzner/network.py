@@ -58,9 +58,12 @@ class Network(pulumi.ComponentResource):
                 name=args["cluster_name"],
                 ip_range=args["cidr"],
                 labels=naming.labels(args["cluster_name"]),
-                # Whoever has protected it at Hetzner keeps that.
+                # After a refresh, the provider would disable what a user has enabled at Hetzner.
                 opts=child_options(
-                    self, opts, protect=protect, ignore_changes=["delete_protection"]
+                    self,
+                    opts,
+                    protect=protect,
+                    ignore_changes=["delete_protection", "expose_routes_to_vswitch"],
                 ),
             )
             self.network_id = network.id.apply(int)

@@ -217,10 +217,13 @@ def test_what_people_set_at_hetzner_survives_a_refresh(hands: Stack) -> None:
         *firewall.apply_to_resources([FirewallResource("server", server)]),
     ):
         action.wait_until_finished()
+    (own,) = cloud.networks.get_all(label_selector="cluster=hands")
+    own.update(expose_routes_to_vswitch=True)
     before = _shown(hands)
 
     assert _after_a_refresh(hands).changes == {}
 
+    assert cloud.networks.get_by_id(own.id).expose_routes_to_vswitch
     assert _shown(hands) == before
     assert before["backups"]
     assert before["protection"] == {"delete": True, "rebuild": True}
