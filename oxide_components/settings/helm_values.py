@@ -3,17 +3,19 @@
 Clusters that exist may have the latter. There they are no more than a warning, and what is new of them the release itself refuses.
 """
 
-import re
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from oxide_components.errors import Problem, show
+from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
 from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.facts.naming import LABEL_CLUSTER
 
 from .charts import CiliumModes
-from .cilium_values import cilium_values
+from .cilium_conflicts import agent_options, doubtful_values, startup_conflicts
+from .cilium_values import cilium_values, merge
 from .paths import as_text, find, value_at
+from .schema import Settings
 
 
 class _Harm(NamedTuple):
@@ -138,8 +140,6 @@ _OWNED: Final = {
 }
 """By the name of a release: a path that is Oxide's alone, and why."""
 
-_ARGUMENT: Final = re.compile(r"--([\w-]+)(?:=(.*))?")
-
 
 def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Problem]:
     """What in the user's values for Cilium would break what Oxide wires together, or contradicts the settings that decide it."""
@@ -167,6 +167,31 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
         yield Problem(at, show(value), reason, harm.fix)
 
 
+def own_cilium_values(settings: Settings) -> dict[str, Any]:
+    """Oxide's values for Cilium, except those that depend on the cluster's size and version."""
+    return cilium_values(
+        control_plane_count=1,
+        worker_count=0,
+        network_cidr=str(settings.network.cidr),
+        pod_cidr=str(settings.pod_cidr),
+        modes=settings.cilium,
+    )
+
+
+def cilium_agent_problems(settings: Settings) -> Iterator[Problem]:
+    """Values that stop Cilium's agents, or that do not fit the nodes' network."""
+    cilium = settings.cilium
+    if any(contradictions(cilium.values, cilium)):
+        # These are reported already, and would cause follow-up errors here.
+        return
+    own = own_cilium_values(settings)
+    values = merge(own, cilium.values)
+    for problem in startup_conflicts(values):
+        yield replace(problem, setting=f"cilium.values.{problem.setting}", level=ONLY_NEW)
+    for problem in doubtful_values(values, own):
+        yield replace(problem, setting=f"cilium.values.{problem.setting}", level=WARNING)
+
+
 def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
     """Paths that have to keep Oxide's own value. The size and the ranges of a cluster decide none of them."""
     own = cilium_values(
@@ -188,29 +213,21 @@ def user_weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem
     path, reason = _OWNED.get(release, ("", ""))
     if path and (found := find(values, path)) and found[0] == path:
         yield Problem(path, show(found[1]), reason)
-    yield from weaknesses(release, values)
+    yield from _undone_protections(release, values)
 
 
 def weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
-    """What all values of a release undo, Oxide's and the user's."""
+    """What all values of a release undo or break, Oxide's and the user's."""
+    yield from _undone_protections(release, values)
+    if release == "cilium":
+        yield from startup_conflicts(values)
+
+
+def _undone_protections(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
     for path, harm in _PROTECTIONS.get(release, {}).items():
         found = find(values, path)
         if found and found[0] == path and harm.is_done_by(found[1]):
             yield Problem(path, show(found[1]), harm.reason)
-    for path, option, value in _agent_options(values) if release == "cilium" else ():
+    for path, option, value in agent_options(values) if release == "cilium" else ():
         if option in _AGENT_OPTIONS and _AGENT_OPTIONS[option].is_done_by(value):
             yield Problem(path, f"{option} {show(value)}", _AGENT_OPTIONS[option].reason)
-
-
-def _agent_options(values: Mapping[str, Any]) -> Iterator[tuple[str, str, object]]:
-    """Path, option and value of everything that is handed to Cilium's agent as it is."""
-    config, arguments, variables = map(values.get, ("extraConfig", "extraArgs", "extraEnv"))
-    for option, value in config.items() if isinstance(config, Mapping) else ():
-        yield f"extraConfig.{option}", str(option), value
-    for argument in arguments if isinstance(arguments, list) else ():
-        if found := _ARGUMENT.fullmatch(str(argument)):
-            yield "extraArgs", found[1], found[2] or ""
-    for variable in variables if isinstance(variables, list) else ():
-        if isinstance(variable, Mapping):
-            name = str(variable.get("name")).removeprefix("CILIUM_").lower().replace("_", "-")
-            yield "extraEnv", name, variable.get("value")

@@ -6,7 +6,18 @@ from functools import partial
 from oxide_components.errors import Problem
 from oxide_components.facts.image_factory import schematic_id, schematic_of
 
-from . import addons, backup, exposure, firewall, groups, ranges, talos, version_skew, worker_pools
+from . import (
+    addons,
+    backup,
+    exposure,
+    firewall,
+    groups,
+    helm_values,
+    ranges,
+    talos,
+    version_skew,
+    worker_pools,
+)
 from .catalogue import Catalogue
 from .catalogue_checks import catalogue_problems
 from .etcd_snapshots import snapshot_source
@@ -41,6 +52,7 @@ def problems(
         exposure.needless_setting_problems,
         exposure.metadata_problems,
         addons.addon_problems,
+        helm_values.cilium_agent_problems,
         addons.storage_class_problems,
         addons.node_address_problems,
         addons.cloud_controller_problems,
