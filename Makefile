@@ -17,6 +17,10 @@ SOAK_TESTS := tests/model tests/unit $(sort $(wildcard tests/lab/soak_*.py lab/t
   $(patsubst %,tests/lab/test_%.py,killed_engine killed_upgrade load_balancer matrix rehearsal)
 # The flags of the installation, so that checks find its compiled packages.
 GO := GOFLAGS="-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false" CGO_ENABLED=0 GOWORK=off go
+UPGRADE ?= --upgrade
+# For every system and every supported Python, and without the address of the package index.
+LOCK := $(PYTHON) -m uv pip compile pyproject.toml --quiet --universal --python-version 3.11 \
+  --no-annotate --custom-compile-command "make lock" $(UPGRADE)
 
 # Each run of Pulumi starts four Python processes: without compiled modules they take five times as long.
 unexport PYTHONDONTWRITEBYTECODE
@@ -25,7 +29,7 @@ export GOGC ?= 400
 export GOMEMLIMIT ?= 1GiB
 
 .DEFAULT_GOAL := help
-.PHONY: help install install-all install-emulated venv up down env recover status check smoke soak lint test test-all test-rest test-real test-lab test-go bench acceptance
+.PHONY: help install install-all install-emulated venv lock up down env recover status check smoke soak lint test test-all test-rest test-real test-lab test-go bench acceptance
 
 help: ## This list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -88,6 +92,10 @@ acceptance: venv ## The life of a small cluster at the real Hetzner, for cents; 
 
 bench: install ## Ratios of whole runs; slow, and for a quiet machine
 	@$(PYTHON) -m bench
+
+lock: venv ## Update the lock files to the newest versions; with UPGRADE=, change only what must
+	@$(LOCK) --output-file requirements.txt
+	@$(LOCK) --output-file requirements-dev.txt --extra dev --constraints requirements.txt
 
 install-emulated:
 	@$(PYTHON3) -m lab install --all --no-real-nodes

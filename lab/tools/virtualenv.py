@@ -14,8 +14,7 @@ from lab.tools.progress import Progress
 
 _STAMP = "virtualenv"
 
-_UV = "uv>=0.9,<1"
-"""Does in seconds what takes pip a minute."""
+_LOCK = "requirements-dev.txt"
 
 
 def is_current() -> bool:
@@ -39,16 +38,18 @@ def install(progress: Progress) -> None:
 
 
 def _made_from() -> str:
-    files = (paths.ROOT / name for name in ("pyproject.toml", "requirements.txt"))
+    files = (paths.ROOT / name for name in ("pyproject.toml", _LOCK))
     return stamps.digest([str(paths.VENV), *(file.read_bytes() for file in files)])
 
 
 def _install_packages() -> None:
     python = str(paths.PYTHON)
     pip = [python, "-m", "pip", "install", "--disable-pip-version-check", "--quiet"]
-    packages = ["-r", "requirements.txt", "-e", ".[dev]"]
+    # The lock is complete. Without a resolver, `make lock` also starts after a range has changed.
+    packages = ["--no-deps", "-r", _LOCK, "-e", "."]
     try:
-        _run([*pip, _UV], "installing uv")
+        # uv does in seconds what takes pip a minute.
+        _run([*pip, "-c", _LOCK, "uv"], "installing uv")
         uv = [python, "-m", "uv", "pip", "install", "--python", python, "--no-cache"]
         _run([*uv, *packages], "installing Python packages with uv")
     except InstallError:
