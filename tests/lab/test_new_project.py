@@ -1,6 +1,8 @@
 """A project of somebody's own, as README makes it. The tests build on each other."""
 
 import re
+import shlex
+import sys
 from pathlib import Path
 
 import pytest
@@ -13,6 +15,19 @@ from .stacks import Stack, ready_rows, typed
 ROOT = Path(__file__).parents[2]
 
 
+def _without_gnu_tools(folder: Path) -> str:
+    """A shell line after which the tools fail that behave differently on macOS."""
+    stubs = folder.parent / "stubs"
+    stubs.mkdir(exist_ok=True)
+    for name in ("sed", "realpath"):
+        (stubs / name).write_text(f"#!/bin/sh\necho {name} is not portable >&2\nexit 1\n")
+        (stubs / name).chmod(0o755)
+    # Bypass the shim of a version manager, which can call those tools itself.
+    (stubs / "python3").unlink(missing_ok=True)
+    (stubs / "python3").symlink_to(Path(sys.executable).resolve())
+    return f"export PATH={shlex.quote(str(stubs))}:$PATH"
+
+
 @pytest.fixture(scope="module")
 def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """The cluster that README's commands make, typed as they stand there, but smaller."""
@@ -20,7 +35,7 @@ def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     clone, new, *others = re.findall(r"^    (\S.*)$", section.partition("\n## ")[0], re.MULTILINE)
     assert clone.startswith("git clone ")
     assert new.startswith("oxide/bin/new prod && ")
-    folder = tmp_path_factory.mktemp("own") / "work"
+    folder = tmp_path_factory.mktemp("own") / "my clusters"
     folder.mkdir()
     (folder / "oxide").symlink_to(ROOT)
     new = new.replace("new prod", "new prod --yes --config=controlPlanes=1 --config=workers=1")
@@ -36,6 +51,7 @@ def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     }
     for_the_lab = " ".join(f"'--plaintext={key}={value}'" for key, value in settings.items())
     script = [
+        _without_gnu_tools(folder),
         # What Oxide depends on comes from the virtualenv of these tests.
         "export PIP_NO_DEPS=1",
         new,
@@ -62,13 +78,15 @@ def test_a_second_call_replaces_oxide_alone(project: Stack) -> None:
 
     before = files()
     script = "oxide/bin/new prod && cd prod && .venv/bin/pip install --quiet --no-deps -r requirements.txt"
-    done = typed(project.lab, project.project.parent, script)
+    folder = project.project.parent
+    done = typed(project.lab, folder, f"{_without_gnu_tools(folder)}\n{script}")
     after = files()
 
     assert done.returncode == 0, done.stdout
     (old,) = before.keys() - after.keys()
     (new,) = after.keys() - before.keys()
-    assert after["requirements.txt"].decode() == f"./{new}\n" != f"./{old}\n"
+    assert new != old
+    assert after["requirements.txt"].decode() == f"-c oxide-constraints.txt\n./{new}\n"
     (installed,) = project.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
     assert new.startswith(installed.name.removesuffix(".dist-info") + "-")
     assert project.up().changes == {}
