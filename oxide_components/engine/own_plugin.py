@@ -22,6 +22,7 @@ def warn_of_missing_plugin() -> None:
     if "oxide" in named or shutil.which(_PLUGIN) or any(home.glob("plugins/resource-oxide-*")):
         return
     pulumi.log.warn(
-        f"Pulumi.yaml does not name Oxide's plugin ({_PLUGIN}), which is installed with the package. Add:\n"
-        "plugins:\n  providers:\n    - name: oxide\n      path: .venv/bin"
+        f"Pulumi.yaml does not name Oxide's plugin ({_PLUGIN}), which is installed with the package. "
+        f"Create the script bin/{_PLUGIN} (docs/project.md, 'The files'), and add:\n"
+        "plugins:\n  providers:\n    - name: oxide\n      path: bin"
     )

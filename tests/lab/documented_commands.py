@@ -26,10 +26,10 @@ NOT_RUN = {
     r"oxide/bin/new |cd prod ": "test_new_project.py::test_a_second_call_replaces_oxide_alone",
     r"git rm": "it is for checkouts by Git for Windows",
     r"pulumi cancel": "it would end the run of a test",
-    r'python3 -m venv|eval "\$\(\.venv/bin/oxide ': "test_joining.py::test_a_project_lives_and_ends_as_it_is_printed",
+    r'pulumi install|chmod |eval "\$\(\.venv/bin/oxide ': "test_own_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
     r'(LAB_NODES=real )?make |eval "\$\(make ': "it makes and ends the lab that tests run in",
     r"\.venv/bin/python -m lab rehearse": "test_rehearsal.py::test_the_rehearsal_names_the_pod_at_which_the_upgrade_ends",
-    r"pulumi (login|install)": "the lab has its own login and virtualenv",
+    r"pulumi login": "the lab has its own login",
     r"pulumi package add": "test_languages.py::test_the_program_in_typescript_compiles, with the SDK that it makes",
     r"(age-keygen|aws|hcloud) ": "the lab lacks these tools",
     r"pulumi config set --path backup\.(ageKeyFile|restoreFrom s3:)": "test_restore.py::test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost",
@@ -82,6 +82,8 @@ def _commands(text: str) -> Iterator[tuple[int, str]]:
     for number, line in enumerate(text.splitlines(), 1):
         if line.startswith("```"):
             fence = line[3:] if fence is None else None
+        elif fence and line.startswith("#!"):
+            fence = "the text of a script, which nobody types"
         elif fence in ("bash", "sh", "shell") or (fence is None and line.startswith("    ")):
             yield number, re.sub(r"\s+# .*", "", line).strip()
         elif fence is None:

@@ -2,8 +2,6 @@
 
 import re
 import shutil
-import subprocess
-import sys
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -15,8 +13,9 @@ from tests.components.recording import record
 from tests.released import LAST, WHEELS
 
 from .availability import run_application
+from .packages import copied_package, git_repository, uv
 from .released_state import untouched_nodes
-from .stacks import SERVER, TRACEBACK, Stack, ready_rows, typed
+from .stacks import SERVER, TRACEBACK, Stack, typed
 
 ROOT = Path(__file__).parents[2]
 PROJECTS = Path(__file__).parent / "joining"
@@ -72,19 +71,6 @@ def pool(cluster: Stack, virtualenv: Path) -> Stack:
     return pool
 
 
-def _copied_package(folder: Path) -> Path:
-    """What Oxide is built from."""
-    shutil.copytree(ROOT / "oxide_components", folder / "oxide_components")
-    for name in ("pyproject.toml", "requirements.txt", "README.md", "LICENSE"):
-        shutil.copy(ROOT / name, folder / name)
-    return folder
-
-
-def _uv(*arguments: object) -> None:
-    command = [sys.executable, "-m", "uv", *map(str, arguments), "--quiet"]
-    subprocess.run(command, check=True)
-
-
 def _project(source: str, stack: str, lab: Lab, virtualenv: Path) -> Stack:
     folder = virtualenv.parents[1] / source
     shutil.copytree(PROJECTS / source, folder)
@@ -105,12 +91,9 @@ def test_the_template_makes_a_cluster_with_the_installed_package_alone(cluster: 
 def test_a_newer_oxide_touches_no_node_of_a_running_cluster(
     cluster: Stack, virtualenv: Path, tmp_path: Path, pool: Stack
 ) -> None:
-    git = ["git", "-C", _copied_package(tmp_path), "-c", "user.name=x", "-c", "user.email=x@x"]
-    for command in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "-m", "Release"]):
-        subprocess.run([*git, *command], check=True)
-    package = f"oxide-components @ git+{tmp_path.as_uri()}"
+    package = f"oxide-components @ git+{git_repository(copied_package(tmp_path)).as_uri()}"
     new = ("--no-deps", "--reinstall-package=oxide-components")
-    _uv("pip", "install", *new, "--python", virtualenv / "bin" / "python", package)
+    uv("pip", "install", *new, "--python", virtualenv / "bin" / "python", package)
     # The cluster's stack still exports what the release has given.
     assert pool.planned()["create", SERVER] == 2
     with untouched_nodes(cluster):
@@ -213,46 +196,3 @@ def _names(urns: Iterable[str]) -> set[str]:
     """Types and names of Oxide's resources and those under them."""
     found = {urn.split("::", 2)[2].rpartition("$")[2] for urn in urns}
     return {one for one in found if "pulumi:" not in one}
-
-
-def test_a_project_lives_and_ends_as_it_is_printed(
-    lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Files and commands of docs/project.md in an empty folder, with the package as a wheel."""
-    text = (ROOT / "docs" / "project.md").read_text()
-    files = text.partition("\n## The files\n")[2].partition("\n## ")[0]
-    life = text.partition("\n## The life of the cluster\n")[2].partition("\n## ")[0]
-    source, project = tmp_path / "source", tmp_path / "prod"
-    source.mkdir()
-    project.mkdir()
-    _uv("build", "--wheel", "--out-dir", tmp_path, _copied_package(source))
-    (wheel,) = tmp_path.glob("*.whl")
-    names = {"text": "requirements.txt", "yaml": "Pulumi.yaml", "python": "__main__.py"}
-    for kind, content in re.findall(r"```(\w+)\n(.*?)```", files, re.DOTALL):
-        content = re.sub(r"git\+<this repository>@v\S+", wheel.as_uri(), content)
-        # Another test's project is named prod, and may be on the same lab.
-        (project / names.pop(kind)).write_text(content.replace("name: prod", "name: printed"))
-    assert not names
-
-    install, init, *others = re.findall(r"^    (\S.*)$", life, re.MULTILINE)
-    # What Oxide depends on comes from the virtualenv of these tests.
-    monkeypatch.setenv("PIP_NO_DEPS", "1")
-    done = typed(lab, project, install)
-    assert done.returncode == 0, done.stdout
-    (site,) = project.glob(".venv/lib/python*/site-packages")
-    (installed,) = (ROOT / ".venv").glob("lib/python*/site-packages")
-    (site / "dependencies.pth").write_text(str(installed))
-    settings = {
-        **{"hcloud:endpoint": lab.endpoint, "clusterName": "printed", "controlPlanes": "1"},
-        **{"workers": "1", "talos.image": "os=talos", "adminCidrs[0]": "127.0.0.0/8"},
-        "cilium.chart": str(ROOT / "lab" / "charts" / "cilium"),
-    }
-    for_the_lab = " ".join(f"'--plaintext={key}={value}'" for key, value in settings.items())
-    script = [init, f"pulumi config set-all --path {for_the_lab}", *others]
-    done = typed(lab, project, "\n".join(script), lab.token)
-
-    assert done.returncode == 0, done.stdout
-    assert ready_rows(done.stdout) == 2
-    assert TRACEBACK not in done.stdout
-    assert re.search(r'whatNext +: "\.venv/bin/oxide access"', done.stdout)
-    assert Stack(lab, project, "prod").cloud.servers.get_all(label_selector="cluster=printed") == []

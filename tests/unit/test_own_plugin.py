@@ -30,4 +30,4 @@ def test_a_project_without_the_plugin_is_told_what_to_add(
     (tmp_path / "Pulumi.yaml").write_text(project)
     warn_of_missing_plugin()
 
-    assert ["path: .venv/bin" in text for text in said] == ([True] if warned else [])
+    assert ["path: bin" in text for text in said] == ([True] if warned else [])

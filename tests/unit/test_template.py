@@ -1,5 +1,6 @@
 """What `pulumi new` copies fits the release that it installs."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -37,6 +38,39 @@ def test_the_documents_show_its_program() -> None:
     _, _, program = (TEMPLATE / "__main__.py").read_text().partition("\n\n")
 
     assert f"```python\n{program}```" in (ROOT / "docs" / "project.md").read_text()
+
+
+def test_the_documents_show_its_plugin_script() -> None:
+    script = (TEMPLATE / "bin" / "pulumi-resource-oxide").read_text()
+
+    assert f"```sh\n{script}```" in (ROOT / "docs" / "project.md").read_text()
+
+
+@pytest.mark.parametrize(
+    ("options", "virtualenv"),
+    [
+        ({"TOOLCHAIN": "uv"}, "my project/.venv"),
+        ({"TOOLCHAIN": "pip", "VIRTUALENV": "env"}, "my project/env"),
+        ({"TOOLCHAIN": "poetry"}, "poetry cache"),
+    ],
+)
+def test_the_plugin_script_finds_the_virtualenv_of_each_toolchain(
+    tmp_path: Path, options: dict[str, str], virtualenv: str
+) -> None:
+    scripts = shutil.copytree(TEMPLATE / "bin", tmp_path / "my project" / "bin")
+    for file, body in {
+        tmp_path / virtualenv / "bin" / "pulumi-resource-oxide": 'echo "started $1"',
+        tmp_path / "poetry": f"echo '{tmp_path}/poetry cache'",
+    }.items():
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"#!/bin/sh\n{body}\n")
+        file.chmod(0o755)
+    env = {f"PULUMI_RUNTIME_{name}": value for name, value in options.items()}
+    env["PATH"] = f"{tmp_path}:{os.defpath}"
+
+    said = subprocess.check_output([scripts / "pulumi-resource-oxide", "engine"], env=env)
+
+    assert said == b"started engine\n"
 
 
 def test_its_answers_make_a_highly_available_cluster_with_load_balancers_and_volumes() -> None:

@@ -1,0 +1,37 @@
+"""The checkout's package in the forms in which users install it."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+
+
+def copied_package(folder: Path) -> Path:
+    """Copy what the package is built from."""
+    ignore = shutil.ignore_patterns("__pycache__")
+    shutil.copytree(ROOT / "oxide_components", folder / "oxide_components", ignore=ignore)
+    for name in ("pyproject.toml", "README.md", "LICENSE"):
+        shutil.copy(ROOT / name, folder / name)
+    return folder
+
+
+def wheel_of_checkout(folder: Path) -> Path:
+    """Build the wheel in an empty folder."""
+    uv("build", "--wheel", "--out-dir", folder, copied_package(folder / "source"))
+    (wheel,) = folder.glob("*.whl")
+    return wheel
+
+
+def git_repository(folder: Path) -> Path:
+    """Turn a folder into a repository with one commit."""
+    git = ["git", "-C", folder, "-c", "user.name=x", "-c", "user.email=x@x"]
+    for command in (["init", "--quiet"], ["add", "."], ["commit", "--quiet", "-m", "First"]):
+        subprocess.run([*git, *command], check=True)
+    return folder
+
+
+def uv(*arguments: object) -> None:
+    """Run the uv of the tests' virtualenv."""
+    subprocess.run([sys.executable, "-m", "uv", *map(str, arguments), "--quiet"], check=True)
