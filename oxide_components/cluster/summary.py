@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pulumi
-from pulumi.runtime.settings import get_root_resource
+from pulumi.runtime import get_root_resource
 
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.settings.cluster_config import ClusterConfig

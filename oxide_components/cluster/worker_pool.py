@@ -6,7 +6,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 import pulumi
-from pulumi.runtime.settings import get_root_resource
+from pulumi.runtime import get_root_resource
 
 from oxide_components.engine.component import child_options, with_run_error
 from oxide_components.engine.properties import later, load

@@ -12,6 +12,8 @@ from typing import Any, TypeVar
 
 import pulumi
 
+from oxide_components.private_names import UnsupportedVersionError
+
 _T = TypeVar("_T")
 
 
@@ -33,12 +35,16 @@ def fact(value: _T) -> _T:
             is_missing = not pulumi.runtime.is_dry_run() and not await value.is_known()
             return await value.resources() if is_missing else set()
 
-        found = pulumi.Output(
-            _Awaited(failed),
-            _Awaited(partial(value.future, with_unknowns=True)),
-            _Awaited(value.is_known),
-            _Awaited(value.is_secret),
-        )
+        try:
+            # No public function creates an output with fewer dependencies than its source.
+            found = pulumi.Output(
+                _Awaited(failed),
+                _Awaited(partial(value.future, with_unknowns=True)),
+                _Awaited(value.is_known),
+                _Awaited(value.is_secret),
+            )
+        except TypeError as error:
+            raise UnsupportedVersionError("pulumi", "the constructor of Output") from error
     return found  # type: ignore[no-any-return]
 
 

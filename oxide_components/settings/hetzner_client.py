@@ -8,6 +8,8 @@ from hcloud import APIException, Client
 from hcloud.actions import ActionException, ActionFailedException
 from requests import RequestException
 
+from oxide_components.private_names import require
+
 ERRORS: Final = (APIException, ActionException, RequestException)
 """All that a request to Hetzner, or the action that it starts, may raise."""
 
@@ -68,7 +70,10 @@ def hetzner_client(
     `patience` is the seconds for one request with its repetitions, or with `in_all` for all requests together. `given_up` tells that nobody waits any more.
     """
     client = Client(token=token, **({"api_endpoint": endpoint} if endpoint else {}))
+    # hcloud has no public way to set the retry policy or to wrap the requests of all its clients.
+    require("hcloud", client, "_client")
     base = client._client
+    require("hcloud", base, "_retry_max_retries", "request")
     # Its own repetitions would know nothing of the deadline.
     base._retry_max_retries = 0
     ask, common_end = base.request, time.monotonic() + patience

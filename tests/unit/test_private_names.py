@@ -1,0 +1,34 @@
+"""A package version without an internal that Oxide uses is reported in one sentence."""
+
+from typing import Any
+
+import hcloud
+import pulumi
+import pytest
+
+from oxide_components.engine.dependencies import fact
+from oxide_components.errors import OxideError
+from oxide_components.settings.hetzner_client import hetzner_client
+
+
+@pytest.mark.parametrize("name", ["_client", "_retry_max_retries"])
+def test_an_hcloud_without_its_internals_is_named(
+    monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    original = hcloud.Client.__init__
+
+    def changed(self: Any, *arguments: Any, **options: Any) -> None:
+        original(self, *arguments, **options)
+        delattr(self if name == "_client" else self._client, name)
+
+    monkeypatch.setattr(hcloud.Client, "__init__", changed)
+
+    with pytest.raises(OxideError, match=rf"^hcloud 2\S+ has .* {name}, .*requirements\.txt"):
+        hetzner_client("token", "http://127.0.0.1:1/v1", patience=1)
+
+
+def test_a_changed_constructor_of_output_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pulumi.Output, "__init__", lambda _self, _data: None)
+
+    with pytest.raises(pulumi.RunError, match=r"^pulumi 3\S+ has .* constructor of Output"):
+        fact(pulumi.Output(None))
