@@ -24,6 +24,7 @@ NOT_RUN = {
     r"pulumi (stack init|up$|config set --secret hcloud:token)": "the fixture `life` types it",
     r"git (clone|pull|-C oxide pull)": "the repository's address is not in it",
     r"oxide/bin/new |cd prod ": "test_new_project.py::test_a_second_call_replaces_oxide_alone",
+    r"devcontainer ": "it needs Docker",
     r"git rm": "it is for checkouts by Git for Windows",
     r"pulumi cancel": "it would end the run of a test",
     r'pulumi install|chmod |eval "\$\(\.venv/bin/oxide ': "test_own_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
