@@ -21,6 +21,13 @@ def blocks(language: str) -> list[Any]:
     ]
 
 
+def commands(recipe: str) -> str:
+    """The indented command lines of one recipe, as a shell script."""
+    text = _TEXT.partition(f"## {recipe}\n")[2].partition("\n## ")[0]
+    prose = re.sub(r"```.*?```", "", text, flags=re.DOTALL)
+    return "\n".join(re.findall(r"^    (.*)", prose, re.MULTILINE))
+
+
 def settings_of(block: str) -> dict[str, str]:
     """Settings of a stack as Pulumi hands them over; none if the YAML is something else."""
     stack = next(yaml.safe_load_all(block)).get("config", {})

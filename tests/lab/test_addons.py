@@ -9,12 +9,14 @@ import re
 from collections.abc import Callable
 
 import pytest
+import yaml
 from hcloud.load_balancer_types import LoadBalancerType
 from hcloud.load_balancers import BoundLoadBalancer
 from hcloud.locations import Location
 
 from lab import api
 from oxide_components.kubernetes.api import KubernetesApi
+from tests import recipes
 
 from .addons import (
     ALL,
@@ -148,6 +150,39 @@ def test_the_first_app_is_made_as_printed(addons: Stack) -> None:
     (addons.project / "claim.yaml").write_text(_printed(page, "yaml")[1])
     addons.kubectl("apply", "--dry-run=server", "-f", str(addons.project / "claim.yaml"))
     assert addons.ok("preview").changes == {}
+
+
+@pytest.mark.parametrize(
+    ("recipe", "kubectl"),
+    [
+        ("Login with OIDC", "kubectl --as oidc:dev@example.com --as-group oidc:developers -n apps"),
+        ("Deploying apps from CI", "kubectl --kubeconfig ci.yaml"),
+    ],
+    ids=["oidc", "ci"],
+)
+def test_a_recipe_grants_access_to_one_namespace_only(
+    addons: Stack, recipe: str, kubectl: str
+) -> None:
+    def said(command: str) -> str:
+        return typed(addons.lab, addons.project, f"{kubectl} {command}").stdout
+
+    for block in recipes.blocks("yaml"):
+        if block.id == recipe and not recipes.settings_of(block.values[0]):
+            addons.apply(*yaml.safe_load_all(block.values[0]))
+    script = f'eval "$(bin/oxide access)"\n{recipes.commands(recipe)}'
+    done = typed(addons.lab, addons.project, script)
+    assert done.returncode == 0, done.stdout
+    namespace = "apps" if "OIDC" in recipe else "shop"
+    pod = "run probe --image=nginx --dry-run=server"
+    privileged = "pod-security.kubernetes.io/enforce=privileged"
+
+    assert "cannot get resource" in said("-n kube-system get secret hcloud")
+    assert "cannot list resource" in said("-n default get secrets")
+    assert "cannot create resource" in said(f"-n kube-system {pod}")
+    assert "cannot patch resource" in said(f"label namespace {namespace} {privileged} --overwrite")
+    eventually("the namespace accepts a pod", lambda: "pod/probe created" in said(pod))
+    on_host = """--overrides='{"spec": {"hostNetwork": true}}'"""
+    assert "violates PodSecurity" in said(f"{pod} {on_host}")
 
 
 def _printed(page: str, language: str) -> list[str]:
