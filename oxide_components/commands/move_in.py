@@ -78,8 +78,10 @@ def move_in(file: str, node: str | None) -> str:
         *(f"# Solve this first: {problem}" for problem in problems(settings)),
         "# Run these commands in the project of the new stack. Then switch all old servers off and run `pulumi up`.",
     ]
+    # A line break in a name from the old cluster would end its comment.
+    lines = [" ".join(line.splitlines()) for line in lines]
     for key, value in {**settings, **backup}.items():
-        lines.append(f"pulumi config set --path --plaintext {key} {shlex.quote(value)}")
+        lines.append(f"pulumi config set --path --plaintext {shlex.join([key, value])}")
     return "\n".join(lines)
 
 

@@ -21,6 +21,7 @@ from oxide_components.kubernetes.places import left_behind
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.node import Node, NodeProps
 
+from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
 from .preview import Preview, next_run
 from .stack import PulumiCli, PulumiError, apis_of, exported, for_stack
@@ -118,25 +119,27 @@ def _versions(preview: Preview) -> Iterator[str]:
 
 def as_text(plan: Plan, *, markdown: bool, width: int = _WIDTH) -> str:
     """The plan for people. Markdown has lines of any length."""
-    bold, fence = ("**", ["````"]) if markdown else ("", [])
+    bold = "**" if markdown else ""
     if plan.refused:
         title = f"{bold}`pulumi up` is refused and changes nothing{bold}"
-        return "\n".join([title, "", *fence, *plan.refused, *fence])
+        return "\n".join([title, "", *(code_block(plan.refused) if markdown else plan.refused)])
     fates = {effect: {one.node for one in plan.nodes if one.effect == effect} for effect in Effect}
     counts = [f"{len(nodes)} {effect}" for effect, nodes in fates.items() if nodes]
     lines = [f"{bold}Nodes: {', '.join(counts) or 'no changes'}{bold}", ""]
+    items = []
     if plan.nodes:
         rows = list(_rows(plan.nodes))
-        lines += [*(_markdown(rows) if markdown else _columns(rows, width)), ""]
-        lines.append(f"- Takes about {max(plan.minutes, 1)} min, more if pods are slow to end")
-    lines += [f"- {one}" for one in plan.obstacles]
+        lines += [*(table(rows) if markdown else _columns(rows, width)), ""]
+        items.append(f"Takes about {max(plan.minutes, 1)} min, more if pods are slow to end")
+    items += plan.obstacles
     if plan.others:
-        lines.append(f"- Beside the nodes: {listed(plan.others, 8)}")
+        items.append(f"Beside the nodes: {listed(plan.others, 8)}")
     if plan.monthly_price:
         prices = ("unknown" if one is None else f"{one:.2f}" for one in plan.monthly_price)
         price = " -> ".join(dict.fromkeys(prices))
-        lines += [f"- Servers a month: {price} (Hetzner's list price, without VAT and addresses)"]
-    return "\n".join([*lines, *(f"- {one}" for one in (*plan.versions, *plan.notes))])
+        items.append(f"Servers a month: {price} (Hetzner's list price, without VAT and addresses)")
+    items += [*plan.versions, *plan.notes]
+    return "\n".join([*lines, *(f"- {inline(one) if markdown else one}" for one in items)])
 
 
 def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
@@ -146,12 +149,6 @@ def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
         group = list(found)
         one, names = group[0], listed(_spans(each.node for each in group), 8)
         yield names, one.change, one.effect, listed(_spans(one.after), 8), one.etcd
-
-
-def _markdown(rows: Sequence[Sequence[str]]) -> Iterator[str]:
-    head, *others = [[cell.replace("|", "\\|") for cell in row] for row in rows]
-    for row in (head, ["---"] * len(head), *others):
-        yield f"| {' | '.join(row)} |"
 
 
 def _columns(rows: Sequence[Sequence[str]], width: int) -> Iterator[str]:

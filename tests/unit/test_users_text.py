@@ -1,0 +1,70 @@
+"""Text that users have typed stays text in suggested commands and in Markdown."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from markdown_it import MarkdownIt
+
+from oxide_components.commands.plan import Plan, as_text
+from oxide_components.errors import Problem, inside, remove_command, set_command
+
+KEYS = ["it's", "a'$(touch ran)'b", "$(touch ran)", "a;touch ran", "a b", "*", "-x", "a\\b"]
+
+
+@pytest.mark.parametrize("key", KEYS)
+def test_a_shell_passes_the_key_of_a_command_unchanged(key: str, tmp_path: Path) -> None:
+    nested = inside("cilium.values", key)
+    for command, arguments in (
+        (set_command(nested, "v"), ["set", "--path", nested, "v"]),
+        (set_command(key, "v"), ["set", key, "v"]),
+        (remove_command(nested), ["rm", "--path", nested]),
+        (remove_command(key, whole=True), ["rm", key]),
+    ):
+        script = f"pulumi() {{ printf '%s\\n' \"$@\"; }}; {command.strip('`')}"
+        done = subprocess.run(
+            ["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True
+        )
+
+        assert [one for one in done.stdout.splitlines() if one != "--"] == ["config", *arguments]
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_no_command_is_suggested_that_cannot_be_printed_as_it_is() -> None:
+    problem = Problem("a", "b", "is wrong", "correct it", correction=("a", "two\nlines"))
+
+    assert problem.text() == "oxide:a: b is wrong; correct it"
+
+
+PIECES = [
+    *("<img src=x>", "<!--", "[a](b)", "![a](b)", "[a]: b", "**", "_", "~~", "`", "````", "\\"),
+    *("&amp;", "#", "#1", "@a", "- ", "1. ", "> ", "|", "\n", " ", "a", "https://a.b/", "---"),
+]
+texts = st.lists(st.sampled_from(PIECES), min_size=1, max_size=8).map("".join).filter(str.strip)
+PARSER = MarkdownIt("commonmark").enable(["table", "strikethrough"])
+
+
+@given(texts)
+def test_a_note_is_rendered_as_its_text(text: str) -> None:
+    plan = Plan(refused=(), obstacles=[text], notes=[text])
+
+    tokens = PARSER.parse(as_text(plan, markdown=True))
+
+    _, *items = (token.children or [] for token in tokens if token.type == "inline")
+    assert len(items) == 2
+    assert not [token for token in tokens if re.match("html|heading|block|fence|hr", token.type)]
+    for item in items:
+        assert {one.type for one in item} <= {"text", "code_inline"}
+        shown = "".join(one.content for one in item)
+        assert re.sub(r"[\s`\u200b]", "", shown) == re.sub(r"[\s`]", "", text)
+        assert not [one for one in item if one.type == "text" and re.match("@a", one.content)]
+
+
+@given(texts)
+def test_a_refusal_stays_inside_its_code_block(text: str) -> None:
+    *_, block = PARSER.parse(as_text(Plan(refused=[text, "end"]), markdown=True))
+
+    assert (block.type, block.content) == ("fence", f"{text}\nend\n")
