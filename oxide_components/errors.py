@@ -3,7 +3,7 @@
 import json
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal, Self
@@ -22,7 +22,12 @@ _OWN_NAMES = re.compile(r"^.*?(?= |\.(?:labels|annotations|values)\b|$)")
 """What of a path Oxide has named. The rest are names of the user's, of Talos or of a chart."""
 
 _UNKNOWN_KEYS = re.compile(r"(?<=unknown keys found) during decoding:")
-_QUOTED_VALUE = re.compile(r"(!!\w+) `[^`]*`")
+_QUOTED_VALUE = re.compile(r"(!!\w+) `.*?`(?= into | as a |$)", re.DOTALL)
+_QUOTED = re.compile(r""""(?:[^"\\]|\\.)*"|(?<!\w)'[^']*'|`[^`]*`""")
+_WORD = re.compile(r"""[^\s"'`()\[\],;:]{4,}""")
+_UNPARSED_URL = re.compile(r'''(?<=parse )"((?:[^"\\]|\\.)*)"''')
+_URL_CREDENTIALS = re.compile(r"(?<=://)\S+(?=@(?!sha256:))")
+_URL_QUERY = re.compile(r"""(://[^\s?]{1,2000}\?)[^\s"#]+""")
 
 SECRET_TEXT = "[secret]"
 """What a message shows in place of a value that is stored encrypted."""
@@ -98,33 +103,47 @@ class Problem:
         """The line that is shown, under the project's configuration namespace."""
         first = f"{remove_command(self.remove)}, then " if self.remove else ""
         command = f": {first}{set_command(*self.correction)}" if self.correction else ""
-        line = f"{namespace}:{self.setting}: {self.value} {self.reason}; {self.fix}{command}"
+        # With escapes or placeholders in it, the command would set something else.
+        if not command.isprintable() or without_credentials(command) != command:
+            command = ""
+        setting = without_credentials(self.setting)
+        line = f"{namespace}:{setting}: {self.value} {self.reason}; {self.fix}{command}"
         return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line)
 
 
 def inside(path: str, key: str) -> str:
     """The path of an entry, as `pulumi config --path` takes it."""
     if not _KEY.fullmatch(key):
-        return f"{path}[{json.dumps(key, ensure_ascii=False)}]"
+        # Pulumi's paths have no other escape.
+        escaped = key.replace('"', r"\"")
+        return f'{path}["{escaped}"]'
     return f"{path}.{key}" if path else key
 
 
-def set_command(path: str, value: str | None = None, *, secret: bool = False) -> str:
-    """The whole command that gives a setting a value. Without one, Pulumi asks for it."""
+def set_command(
+    path: str, value: str | None = None, *, secret: bool = False, file: str | None = None
+) -> str:
+    """The whole command that sets a value. Without one, Pulumi reads it from `file`, or asks."""
     words = ["--secret"] * secret + _as_words(path)
     if value is not None:
-        words += ["--"] * value.startswith("-") + [shlex.quote(value)]
+        words += ["--"] * (value.startswith("-") and "--" not in words) + [shlex.quote(value)]
+    if file is not None:
+        words += ["<", shlex.quote(file)]
     return f"`pulumi config set {' '.join(words)}`"
 
 
 def remove_command(path: str, *, whole: bool = False) -> str:
     """The whole command that removes a setting; `whole` is for a key that has dots in its name."""
-    return f"`pulumi config rm {shlex.quote(path) if whole else ' '.join(_as_words(path))}`"
+    return f"`pulumi config rm {' '.join(_as_words(path, whole=whole))}`"
 
 
-def _as_words(path: str) -> list[str]:
+def _as_words(path: str, *, whole: bool = False) -> list[str]:
+    """A setting as arguments of a shell command. It may contain any key that a user has typed."""
+    word, end_of_options = shlex.quote(path), ["--"] * path.startswith("-")
     # Without --path Pulumi takes dots and brackets for a part of the name.
-    return ["--path", f"'{path}'"] if re.search(r"[.\[]", path) else [path]
+    if whole or not re.search(r"[.\[]", path):
+        return [*end_of_options, word]
+    return ["--path", *end_of_options, f"'{word}'" if word == path else word]
 
 
 def show(value: object) -> str:
@@ -137,30 +156,80 @@ def show(value: object) -> str:
         except (TypeError, ValueError, RecursionError):
             # YAML can build what JSON cannot: mappings with dates as keys, lists that contain themselves.
             text = repr(value)
-    text = _CREDENTIAL.sub(SECRET_TEXT, text)
+    text = without_credentials(text)
     return text if len(text) <= _SHOWN_LENGTH else text[: _SHOWN_LENGTH - 3] + "..."
 
 
-def without_values(text: str) -> str:
-    """What Talos says of a machine config, in one line: the keys that it names, and no value, which may be a secret."""
-    said, *quoted = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)
-    line = _QUOTED_VALUE.sub(rf"\1 {SECRET_TEXT}", " ".join(said.split()))
+def without_credentials(text: str) -> str:
+    """The text without Hetzner tokens, age keys, and the user, password and query of URLs."""
+    text = _URL_CREDENTIALS.sub(SECRET_TEXT, _CREDENTIAL.sub(SECRET_TEXT, text))
+    return _URL_QUERY.sub(rf"\1{SECRET_TEXT}", text)
+
+
+def redacted(text: str, values: Collection[str]) -> str:
+    """
+    The text with `[secret]` in place of these values and of their parts.
+
+    Go programs print a value whole, or a part of it, often in quotes. Outside of quotes, a part
+    that consists of letters alone is left: it cannot be told from a word of the message.
+    """
+
+    def is_part(part: str) -> bool:
+        return bool(part) and any(part in value for value in values)
+
+    def quoted(match: re.Match[str]) -> str:
+        parts = re.split(r"\\.", match[0][1:-1].removesuffix("..."))
+        return SECRET_TEXT if is_part(max(parts, key=len)) else match[0]
+
+    def word(match: re.Match[str]) -> str:
+        return SECRET_TEXT if not match[0].isalpha() and is_part(match[0]) else match[0]
+
+    text = _QUOTED.sub(quoted, text)
+    lines = {line.strip() for value in values for line in value.splitlines()}
+    for line in sorted((one for one in lines if len(one) > 3), key=len, reverse=True):
+        if line in text:
+            text = re.sub(rf"(?<!\w){re.escape(line)}(?!\w)", SECRET_TEXT, text)
+    return _WORD.sub(word, text)
+
+
+def without_values(text: str, values: Collection[str] = ()) -> str:
+    """
+    Talos' message about a machine config as one line, with keys but without values.
+
+    Pass the `values` of the config (`go_yaml.values`) where they are known. Without them, only the
+    forms in which Talos' decoder quotes a value are recognized.
+    """
+    said = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)[0]
+    said = _QUOTED_VALUE.sub(rf"\1 {SECRET_TEXT}", said)
+    said = without_credentials(redacted(said, [*values, *_UNPARSED_URL.findall(said)]))
+    line = " ".join(said.split())
+    # A key without a value may be the rest of a value, after a comma without quotes.
+    keys = {
+        ".".join(path if value is not None else (*path[:-1], SECRET_TEXT))
+        for path, value in unknown_keys(text)
+    }
+    return f"{line}: {', '.join(sorted(keys))}" if keys else line
+
+
+def unknown_keys(text: str) -> list[tuple[tuple[str, ...], Any]]:
+    """Path and value of each key that Talos' message lists as unknown."""
+    _, *quoted = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)
     # Where other text follows the config, its beginning cannot be found.
-    with suppress(yaml.YAMLError):
+    with suppress(yaml.YAMLError, ValueError):
         if quoted and isinstance(config := yaml.safe_load(quoted[0]), dict) and config:
-            return f"{line}: {', '.join(sorted(set(_paths(config, ()))))}"
-    return line
+            return list(_leaves(config, ()))
+    return []
 
 
-def _paths(value: Any, above: tuple[str, ...]) -> Iterator[str]:
+def _leaves(value: Any, above: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], Any]]:
     if isinstance(value, dict) and value:
         for key, entry in value.items():
-            yield from _paths(entry, (*above, str(key)))
+            yield from _leaves(entry, (*above, str(key)))
     elif isinstance(value, list) and any(isinstance(entry, dict) for entry in value):
         for entry in value:
-            yield from _paths(entry, above)
+            yield from _leaves(entry, above)
     else:
-        yield ".".join(above)
+        yield above, value
 
 
 def refuse(title: str, problems: Iterable[Problem]) -> None:

@@ -7,6 +7,7 @@ numbers, for example, and 1:30 for a text.
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from math import isinf
 from typing import Any, Final
 
@@ -26,6 +27,8 @@ YAMLError = yaml.YAMLError
 _TAG: Final = "tag:yaml.org,2002:"
 TIMESTAMP: Final = f"{_TAG}timestamp"
 """Tag of a plain date, which Talos takes where any value may stand, and refuses where a text has to."""
+
+_IDENTIFYING: Final = (("apiVersion",), ("kind",), ("name",), ("version",), ("machine", "type"))
 
 _DIGITS: Final = "0123456789"
 _DATE: Final = r"[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}(?:[Tt ][0-9:.]+(?:Z|[-+][0-9:]+)?)?"
@@ -129,15 +132,50 @@ def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
             found += node.value
 
 
+def scalars(text: str) -> Iterator[tuple[tuple[str, ...], yaml.ScalarNode, bool]]:
+    """Each scalar of a text, with its path of keys and whether it is a key. Empty if invalid."""
+
+    def walk(node: yaml.Node, path: tuple[str, ...]) -> Iterator[Any]:
+        if isinstance(node, yaml.MappingNode):
+            for key, value in node.value:
+                if isinstance(key, yaml.ScalarNode):
+                    yield (*path, key.value), key, True
+                    yield from walk(value, (*path, key.value))
+        elif isinstance(node, yaml.SequenceNode):
+            for entry in node.value:
+                yield from walk(entry, path)
+        else:
+            yield path, node, False
+
+    with suppress(YAMLError):
+        for document in compose_all(text):
+            yield from walk(document, ())
+
+
+def values(*texts: str) -> list[str]:
+    """The values in some configs or patches, except for those that identify a document."""
+    return [
+        node.value
+        for text in texts
+        for path, node, is_key in scalars(text)
+        if not is_key and path not in _IDENTIFYING and node.tag != f"{_TAG}bool"
+    ]
+
+
+def _checked(text: str | bytes) -> str | bytes:
+    # libyaml accepts no subclass of str.
+    return str(text) if isinstance(text, str) else text
+
+
 def compose_all(text: str | bytes) -> list[yaml.Node]:
     """All documents of a text as nodes, which know their positions and whether a text is plain. Raises YAMLError."""
-    return list(yaml.compose_all(text, _Loader))
+    return list(yaml.compose_all(_checked(text), _Loader))
 
 
 def load_all(text: str | bytes) -> list[Any]:
     """All documents of a text. Raises YAMLError."""
     try:
-        return list(yaml.load_all(text, _Loader))
+        return list(yaml.load_all(_checked(text), _Loader))
     except (ValueError, RecursionError) as error:
         raise YAMLError(str(error)) from None
 

@@ -5,7 +5,8 @@ from typing import Any, ParamSpec, TypeVar
 
 import pulumi
 
-from oxide_components.errors import OxideError, without_values
+from oxide_components.errors import OxideError
+from oxide_components.settings.secret_patches import talos_reason
 
 _LONGEST = 400
 
@@ -83,12 +84,17 @@ def with_run_error(function: Callable[_P, _R]) -> Callable[_P, _R]:
     return wrapper
 
 
-def with_explanation(output: "pulumi.Output[_R]", what: str, fix: str) -> "pulumi.Output[_R]":
-    """The same output of a provider's function; its failure reaches the user as one message: `what: reason; fix`."""
+def with_explanation(
+    output: "pulumi.Output[_R]", what: str, fix: str, patches: Sequence[str] = ()
+) -> "pulumi.Output[_R]":
+    """
+    The same output of a provider's function, whose failure is one message: `what: reason; fix`.
+
+    The reason shows no value of `patches`, which are read only when the function has failed.
+    """
 
     def fail(error: Exception) -> _R:
-        # A config that Talos refuses may hold secrets of the user's.
-        reason = without_values(str(error))
+        reason = talos_reason(str(error), patches)
         if len(reason) > _LONGEST:
             reason = f"{reason[:_LONGEST]}..."
         raise pulumi.RunError(f"{what}: {reason}; {fix}") from None

@@ -6,19 +6,19 @@ warning; what is new of it, the node's own resource refuses.
 
 import difflib
 import re
-import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
 from oxide_components import go_yaml
-from oxide_components.errors import ONLY_NEW, SECRET_TEXT, Problem, show
+from oxide_components.errors import ONLY_NEW, SECRET_TEXT, Problem, set_command, show
 from oxide_components.facts import kubernetes_labels as syntax
 from oxide_components.facts.naming import POOL_NODE_LABEL, api_hostname
 
 from .patch_text import doubts, flaw
 from .paths import as_text
+from .secret_patches import SecretPatch
 from .split_keys import split_keys
 
 _DELETE: Final = {"$patch": "delete"}
@@ -151,7 +151,8 @@ def user_patch_problems(
     for index, patch in enumerate(patches):
         entry = f"{path}[{index}]"
         if patch.startswith("@"):
-            command = f"`pulumi config set --path '{entry}' < {shlex.quote(patch[1:])}`"
+            is_secret = isinstance(patch, SecretPatch)
+            command = set_command(entry, secret=is_secret, file="FILE" if is_secret else patch[1:])
             fix = f"put the patch itself there: {command}"
             yield Problem(entry, show(patch), "names a file, and files are not read", fix)
         elif refused := patch_problems(patch, cluster_name):

@@ -30,6 +30,14 @@ _PART: Final = re.compile(rf"(?:-|[\w./-]+:)[{_BLANKS}]")
 
 _SLASH: Final = re.compile(r"(?<!\\)(?:\\\\)*\\/")
 
+_FIXED_PROBLEM: Final = re.compile(
+    r"(?:(?:did|could) not find )?expected (?:',' or '[]}]'|'[-:]'|<[a-z ]+>|key|node content)"
+    r"|(?:mapping (?:keys|values)|block sequence entries) are not allowed"
+    r"|found (?:unknown escape character|unexpected end of stream)"
+    r"|found character that cannot start any token"
+)
+"""Messages of the parser that contain nothing of the text."""
+
 _CAUSES: Final = (
     ("[\0\ufffd]", "was saved in another encoding", "save it as UTF-8"),
     (rf"^[ {_BLANKS}]*\t", "begins with a tab", "indent with spaces"),
@@ -60,10 +68,21 @@ def flaw(text: str) -> tuple[str, str, str] | None:
         if mark is None:
             return _cause(text, 0, last) or ("the text", "is not YAML", "correct it")
         line = min(mark.line + 1, last)
-        reason = f"is not YAML: {getattr(error, 'problem', None) or 'cannot be read'}"
         # What stands at the end of a line often shows in the next one.
-        return _cause(text, line - 2, line) or (f"line {line}", reason, "correct it")
+        return _cause(text, line - 2, line) or (f"line {line}", *_parser_reason(error))
     return next((one for node in go_yaml.nodes(documents) for one in _flaws(text, node)), None)
+
+
+def _parser_reason(error: Exception) -> tuple[str, str]:
+    """Reason and fix of a parser's error. They never quote the text, which may be a secret."""
+    problem = f"{getattr(error, 'context', None) or ''} {getattr(error, 'problem', None) or ''}"
+    if twice := re.search("the key (.*) is there twice", problem, re.DOTALL):
+        key = f"the key {twice[1]}" if twice[1] in ("machine", "cluster") else "this line's key"
+        return f"is not YAML: {key} is there twice", "merge the two entries"
+    if re.search(r"\b(tag|alias|anchor)\b", problem):
+        return "is not YAML: a value begins with !, * or &", "put the value in quotes"
+    known = _FIXED_PROBLEM.search(problem)
+    return f"is not YAML: {known[0] if known else 'cannot be read'}", "correct it"
 
 
 def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
@@ -87,6 +106,8 @@ def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
 def doubts(text: str) -> Iterator[tuple[str, str, str]]:
     """What Talos reads in a text without a flaw, and nobody means: the line, the reason and the fix."""
     for node in go_yaml.nodes(go_yaml.compose_all(text)):
+        if isinstance(node, yaml.MappingNode):
+            yield from _mapping_doubts(text, node)
         if not isinstance(node, yaml.ScalarNode) or node.value.isascii():
             continue
         line = f"line {node.start_mark.line + 1}"
@@ -96,6 +117,13 @@ def doubts(text: str) -> Iterator[tuple[str, str, str]]:
             yield line, "has a blank that is no plain one, as web pages do", "remove it"
         elif "\ufffd" in node.value or _is_garbled(node.value):
             yield line, "has letters that were lost in another encoding", "save it as UTF-8"
+
+
+def _mapping_doubts(text: str, node: yaml.MappingNode) -> Iterator[tuple[str, str, str]]:
+    for key, value in node.value[1:] if node.flow_style else ():
+        if not text[key.end_mark.index : value.end_mark.index].lstrip().startswith(":"):
+            reason = "has a comma in a value without quotes, which ends the value there"
+            yield f"line {key.start_mark.line + 1}", reason, "put the value in quotes"
 
 
 def _is_garbled(text: str) -> bool:

@@ -12,6 +12,7 @@ from .declaration import Setting, key_of, settings_of
 from .raw_values import WrongError, shaped, single, structure, unquoted_date
 from .report import Report
 from .schema import SETTINGS_BY_KEY, Settings
+from .secret_patches import SecretPatch
 from .split_keys import split_key
 from .unread import UNREAD
 
@@ -104,10 +105,19 @@ class Reader(Report):
                 if setting.form:
                     raise date
                 self._remember(path, value, date, WARNING)
-            return single(value, setting, is_secret=self.is_secret(path))
+            return self._single(path, value, setting)
         except WrongError as error:
             is_hidden = any(note.NEVER_SHOWN in one.notes for one in (setting, *setting.members))
             return self._unread(path, SECRET_TEXT if is_hidden else value, error)
+
+    def _single(self, path: str, value: Any, setting: Setting) -> Any:
+        read = single(value, setting, is_secret=self.is_secret(path))
+        if note.ANY_TYPE in setting.notes and self.is_secret(path):
+            # A single patch may stand in place of the list.
+            entry = path if path.endswith("]") else f"{path}[0]"
+            read = SecretPatch.at(entry, read, has_lines=isinstance(value, str))
+            self.secret_patches.append(read)
+        return read
 
     def _list(self, path: str, value: Any, entry: Setting) -> Any:
         if isinstance(value, list):
@@ -132,6 +142,10 @@ class Reader(Report):
         for name, inner in value.items():
             if isinstance(inner, dict) and inner:
                 self.add(split_key(path, name, inner))
+            elif inner is None and self.is_secret(path):
+                # The key may be the rest of a secret, after a comma without quotes.
+                fix = "give it one, or put a value with a comma in quotes"
+                self.add(Problem(path, SECRET_TEXT, "has a key without a value", fix))
             elif (read := self._read(inside(path, name), inner, setting.entry)) is not UNREAD:
                 found[name] = read
         return found

@@ -7,6 +7,8 @@ from typing import Any, Final
 
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Problem
 
+from .secret_patches import SecretPatch
+
 _PART: Final = re.compile(r'\["(?P<quoted>.*?)"\]|\[(?P<index>[0-9]{1,9})\]|\.?(?P<name>[^.\[]+)')
 
 _NOTHING: Final = frozenset({"", '""', "null"})
@@ -24,6 +26,7 @@ class Report:
     def __init__(self, secret_keys: Collection[str] = (), *, from_stack: bool = True) -> None:
         """`secret_keys` are stored encrypted. `from_stack` is false where a program has the values."""
         self.secret_keys, self.from_stack = frozenset(secret_keys), from_stack
+        self.secret_patches: list[SecretPatch] = []
         # What concerns control planes and workers may be found for each.
         self._found: dict[Problem, None] = {}
 
@@ -32,6 +35,10 @@ class Report:
 
     def add(self, problem: Problem) -> None:
         """Remember a problem, without a secret value, and without a command that Pulumi would refuse."""
+        for patch in self.secret_patches:
+            if problem.setting.startswith(patch.entry):
+                self._found[patch.without_text(problem)] = None
+                return
         is_hidden = self.is_secret(problem.setting) and problem.value not in _NOTHING
         remove = self.obstacle(problem.correction[0]) if problem.correction else ""
         shown = replace(

@@ -67,6 +67,9 @@ def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
             if reader.from_stack:
                 again = set_command(TOKEN, secret=True)
                 fix += f": {remove_command(key, whole=True)}, then {again}"
+        if above and reader.is_secret(above):
+            # The key may be the rest of a secret, after a comma without quotes.
+            path, reason = above, "has a key that does not exist"
         reader.add(Problem(path, hidden, reason, fix))
         return None
     where, setting = f"{above}.{right}" if above else right, settings[right]

@@ -98,7 +98,7 @@ class TalosNode:
                 if not staged and _NEEDS_REBOOT.search(str(error) + error.output):
                     return False
                 # Talos' answer may quote the config.
-                said = without_values(error.output or str(error))
+                said = without_values(error.output or str(error), go_yaml.values(config))
                 reason = _REFUSED.sub("", said)[:300]
                 raise TalosError(f"talosctl apply-config on {self._address}: {reason}") from None
         return True

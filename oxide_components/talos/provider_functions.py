@@ -32,6 +32,12 @@ def machine_configuration(
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
     """The whole machine config of one node as YAML (secret)."""
+    known: list[str] = []
+
+    def remembered(texts: Sequence[str]) -> Sequence[str]:
+        known.extend(texts)
+        return texts
+
     generated = machine.get_configuration_output(
         cluster_name=cluster_name,
         cluster_endpoint=cluster_endpoint,
@@ -39,7 +45,7 @@ def machine_configuration(
         machine_secrets=computed(_with_provider_names, machine_secrets),
         talos_version=config_contract,
         kubernetes_version=kubernetes_version,
-        config_patches=patches,
+        config_patches=computed(remembered, patches),
         # Comments would only use up Hetzner's 32 KiB of user_data.
         docs=False,
         examples=False,
@@ -49,6 +55,7 @@ def machine_configuration(
         generated,
         f"Talos refuses the machine config of a {machine_type} node",
         "correct talos.patches or the pool's configPatches",
+        known,
     )
     return pulumi.Output.secret(result.machine_configuration)
 

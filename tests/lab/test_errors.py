@@ -82,6 +82,36 @@ def test_a_patch_that_talos_refuses_is_named_in_the_first_preview(stack: Stack) 
     assert stack.cloud_objects() == {}
 
 
+@pytest.mark.parametrize(
+    ("patch", "said"),
+    [
+        (
+            "machine:\n  time: {disabled: false, hush: hush}",
+            "line 2 (a secret, not shown) has an unk",
+        ),
+        (
+            "machine:\n  time:\n    disabled: hush",
+            "line 3 (a secret, not shown) has a value of the",
+        ),
+        (
+            "apiVersion: v1alpha1\nkind: KmsgLogConfig\nname: a\nurl: tcp://me:hush/x@example.com",
+            "line 4 (a secret, not shown) has an invalid URL",
+        ),
+    ],
+    ids=["key", "type", "url"],
+)
+def test_what_talos_says_of_a_secret_patch_is_not_shown(
+    stack: Stack, patch: str, said: str
+) -> None:
+    stack.ok("config", "set", "--secret", "--path", "talos.patches.all[0]", patch)
+    run = stack.run("preview")
+    stack.unset("talos.patches.all")
+
+    assert run.code != 0
+    assert f"talos.patches.all[0] {said}" in run.text
+    assert "hush" not in run.text
+
+
 def test_a_wrong_token_is_named_without_a_traceback(stack: Stack) -> None:
     stack.ok("config", "set", "--secret", "hcloud:token", "x" * 64)
     run = stack.run("preview")
