@@ -61,7 +61,7 @@ def test_a_cluster_that_cannot_be_told_is_refused_with_the_fix(
 
 @pytest.mark.parametrize("arguments", ["access", "access --stak prod"])
 def test_a_shell_fails_with_the_access_that_it_evaluates(arguments: str, tmp_path: Path) -> None:
-    script = f'eval "$({ROOT}/bin/oxide {arguments})"; echo "$? $KUBECONFIG $TALOSCONFIG"'
+    script = f'eval "$("{ROOT}/bin/oxide" {arguments})"; echo "$? $KUBECONFIG $TALOSCONFIG"'
     # No pulumi is there to be asked.
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path), "KUBECONFIG": "of-yesterday"}
     done = subprocess.run(

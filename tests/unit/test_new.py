@@ -15,9 +15,9 @@ WHEEL = "oxide_components-9.0.0+2-py3-none-any.whl"
 OLD_WHEEL = "oxide_components-9.0.0+1-py3-none-any.whl"
 TOKEN = "t0ken" * 12
 
-PULUMI = f"""#!{sys.executable}
+PULUMI = """
 import json, os, shutil, sys
-with open(sys.argv[0] + ".calls", "a") as calls:
+with open(sys.argv[0].replace(".py", ".calls"), "a") as calls:
     print(json.dumps(sys.argv[1:]), file=calls)
 if sys.argv[1] == os.environ.get("FAILS"):
     sys.exit(3)
@@ -37,7 +37,8 @@ def project(tmp_path: Path) -> Path:
 def new(project: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> New:
     """Runs the script with nothing but `pulumi` on PATH, and returns the calls of that."""
     pulumi = tmp_path / "pulumi"
-    pulumi.write_text(PULUMI)
+    pulumi.with_suffix(".py").write_text(PULUMI)
+    pulumi.write_text(f'#!/bin/sh\nexec "{sys.executable}" "$0.py" "$@"\n')
     pulumi.chmod(0o755)
     calls = tmp_path / "pulumi.calls"
     calls.touch()
