@@ -8,6 +8,20 @@ from typing import Any, get_type_hints
 from oxide_components import plugin
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import dump, load
+from oxide_components.engine.run import Run
+
+_RUN = [Run()]
+
+
+def this_run() -> Run:
+    """The run that `ByText` gives to life cycles."""
+    return _RUN[0]
+
+
+def new_run() -> Run:
+    """Start the next run, as a new process of the plugin does."""
+    _RUN[0] = Run()
+    return this_run()
 
 
 class Outs(dict[str, Any]):
@@ -72,7 +86,8 @@ class ByText:
         self._life_cycle.delete(self._typed(recorded))
 
     def _typed(self, given: Mapping[str, Any]) -> Any:
-        return load(self._life_cycle.kind, whole(self._life_cycle.kind, given))
+        kind = self._life_cycle.kind
+        return load(kind, {**whole(kind, given), "run": this_run()})
 
     def _outs(self, given: Mapping[str, Any], found: Any) -> Outs:
         """What is recorded then, without what was not given and has not changed."""

@@ -4,10 +4,18 @@ import threading
 
 import pytest
 
+from tests.by_text import new_run
+
+
+@pytest.fixture(autouse=True)
+def _own_run() -> None:
+    """Each test is a separate run of Pulumi."""
+    new_run()
+
 
 @pytest.fixture(autouse=True)
 def _no_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A process remembers the uid of each cluster by its name, which most tests call demo, and who is to leave it."""
+    """Reset the remaining module globals."""
     monkeypatch.setattr("oxide_components.hetzner.ownership._uids", {})
     monkeypatch.setattr("oxide_components.nodes.departures._open", set())
     monkeypatch.setattr("oxide_components.engine.progress._program", threading.Event())

@@ -22,6 +22,8 @@ import pulumi
 from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
+from .run import Run
+
 _T = TypeVar("_T")
 
 SECRET: Final = "secret"
@@ -49,6 +51,8 @@ class Properties:
 
     urn: str | None = field(default=None, compare=False)
     """Resource beside which messages stand. Never recorded."""
+    run: Run = field(default_factory=Run, compare=False)
+    """The run that handles the resource. Never recorded."""
 
     @property
     def id(self) -> str:
@@ -125,7 +129,7 @@ def _entries(value: Any) -> Iterator[tuple[str, Any]]:
         inner = dump(getattr(value, one.name))
         if _FLAT in one.metadata:
             yield from ((f"{one.name}_{key}", entry) for key, entry in inner.items())
-        elif one.name != "urn" and (
+        elif one.name not in ("urn", "run") and (
             isinstance(value, Properties) or inner not in (one.default, [], {})
         ):
             yield one.name, inner

@@ -21,6 +21,7 @@ from .life_cycle import LifeCycle, P, UnfinishedError
 from .progress import interrupt, note_program
 from .properties import Properties, dump, load
 from .resource import FOR_RESOURCES
+from .run import Run
 from .shared_credentials import NOT_RECORDED, SharedCredentials
 
 THREADS: Final = 64
@@ -72,6 +73,7 @@ class Servicer(ProviderServicer):
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
         self._configure = configure
+        self._run = Run()
         self._credentials = SharedCredentials()
         self._threads = ThreadPoolExecutor(THREADS, "life-cycle")
 
@@ -99,8 +101,8 @@ class Servicer(ProviderServicer):
     def Check(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         note_program()
         # Nothing is recorded of a new resource.
-        olds = _loaded(life_cycle, request, request.olds) if request.olds.fields else None
-        news = life_cycle.filled(olds, _loaded(life_cycle, request, request.news))
+        olds = self._loaded(life_cycle, request, request.olds) if request.olds.fields else None
+        news = life_cycle.filled(olds, self._loaded(life_cycle, request, request.news))
         if life_cycle.shares_credentials:
             self._credentials.keep(news)
         failures = [proto.CheckFailure(reason=reason) for reason in life_cycle.check(olds, news)]
@@ -117,7 +119,7 @@ class Servicer(ProviderServicer):
     def Create(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         if request.preview:
             return proto.CreateResponse(properties=request.properties)
-        news = _loaded(life_cycle, request, request.properties)
+        news = self._loaded(life_cycle, request, request.properties)
         made = life_cycle.create(self._credentials.restored(news))
         return proto.CreateResponse(id=made.id, properties=_recorded(life_cycle, made))
 
@@ -130,7 +132,7 @@ class Servicer(ProviderServicer):
     @_in_thread
     def Delete(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         # Inputs are recorded in every run: credentials that were renewed since the last change are there alone.
-        life_cycle.delete(_loaded(life_cycle, request, request.properties, request.old_inputs))
+        life_cycle.delete(self._loaded(life_cycle, request, request.properties, request.old_inputs))
         return empty_pb2.Empty()
 
     @_in_thread
@@ -138,10 +140,10 @@ class Servicer(ProviderServicer):
         # Only an import has no properties yet.
         outputs = request.properties or request.inputs
         # Inputs are recorded in every run, and so are newer.
-        known = _loaded(life_cycle, request, outputs, request.inputs)
+        known = self._loaded(life_cycle, request, outputs, request.inputs)
         self._credentials.find(known)
         if not life_cycle.reads_inputs:
-            known = _loaded(life_cycle, request, outputs)
+            known = self._loaded(life_cycle, request, outputs)
             if life_cycle.shares_credentials:
                 known = self._credentials.with_credentials(known)
         found = life_cycle.read(known)
@@ -170,22 +172,21 @@ class Servicer(ProviderServicer):
 
     def _both(self, life_cycle: LifeCycle[P], request: Any) -> tuple[P, P]:
         """What is recorded and what is wanted."""
-        news = self._credentials.restored(_loaded(life_cycle, request, request.news))
-        return _loaded(life_cycle, request, request.olds), news
+        news = self._credentials.restored(self._loaded(life_cycle, request, request.news))
+        return self._loaded(life_cycle, request, request.olds), news
+
+    def _loaded(self, life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
+        """Properties of the request's resource; later ones take precedence."""
+        values: dict[str, Any] = {}
+        for one in recorded:
+            values |= rpc.deserialize_properties(one, keep_unknowns=True)
+        found: P = load(life_cycle.kind, {**values, "urn": request.urn, "run": self._run})
+        return found
 
 
 def _message(error: Exception) -> str:
     is_for_people = isinstance(error, OxideError | RunError)
     return str(error) if is_for_people else f"{type(error).__name__}: {error}"
-
-
-def _loaded(life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
-    """Properties of the request's resource; later ones take precedence."""
-    values: dict[str, Any] = {}
-    for one in recorded:
-        values |= rpc.deserialize_properties(one, keep_unknowns=True)
-    found: P = load(life_cycle.kind, {**values, "urn": request.urn})
-    return found
 
 
 def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:

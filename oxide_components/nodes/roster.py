@@ -102,7 +102,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
         """Refuse what would cost the quorum or move a server, in the preview already."""
-        olds = olds or RosterProps(cluster_name=news.cluster_name)
+        olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
         before, after = olds.planned, news.planned
         # Tells that a roster takes part. In a run that leaves it out, as with --target, no node may be deleted.
         departures.block_deletion()

@@ -17,15 +17,12 @@ from .inputs import ChangeInputs
 SNAPSHOT_TIMEOUT = 600.0
 """Seconds that a snapshot may take; etcd holds at most a few gigabytes."""
 
-_taken: set[str] = set()
-"""Clusters of which this run has one."""
-
 
 def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
     """Keep a snapshot of etcd as `<cluster>-<UTC time>.db`, once in a run: in a file that only its owner can read, in a bucket, or both."""
     cluster, urn = props.cluster_name, props.urn
     directory, bucket = props.etcd_snapshot_directory or "", props.etcd_snapshot_bucket
-    if cluster in _taken or not (directory or bucket):
+    if props.run.cluster(cluster).has_snapshot or not (directory or bucket):
         return
     make_directory(directory)
     log_progress(urn, "takes a snapshot of etcd")
@@ -41,7 +38,7 @@ def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
         if bucket:
             log_progress(urn, f"uploads the snapshot of etcd to {bucket['endpoint']}")
             places.append(_upload(file, bucket, Path(passing)))
-    _taken.add(cluster)
+    props.run.cluster(cluster).has_snapshot = True
     log_info(urn, f"etcd snapshot: {', '.join(places)}")
 
 

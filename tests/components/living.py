@@ -12,7 +12,6 @@ from oxide_components.engine.properties import Properties, dump, load
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.rollout import (
     changing_node,
-    etcd_snapshot,
     node,
     node_config,
     server_type,
@@ -51,7 +50,6 @@ class Living:
         monkeypatch.setattr(progress, "_log", self._log)
         # A run is a process of its own.
         server_type._silent_until.clear()
-        monkeypatch.setattr(etcd_snapshot, "_taken", set())
         for module in (node, node_config):
             monkeypatch.setattr(module, "UnfinishedError", self._unfinished)
 

@@ -14,6 +14,7 @@ from oxide_components.errors import OxideError
 from oxide_components.rollout import etcd_snapshot
 from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.talos.talosctl import TalosError
+from tests.by_text import this_run
 from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 
 _DATA = bytes(16) + bytes.fromhex("edda0ced") + bytes(492)
@@ -39,11 +40,10 @@ class FakeTalosctl:
 
 @pytest.fixture(autouse=True)
 def _place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A project, and a run that has taken none yet."""
+    """A project with its own temporary directory."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "tmp"))
     (tmp_path / "tmp").mkdir()
-    monkeypatch.setattr(etcd_snapshot, "_taken", set())
     yield
     assert list((tmp_path / "tmp").iterdir()) == []
 
@@ -66,7 +66,7 @@ def _take_once(talosctl: FakeTalosctl, **props: Any) -> None:
     ]
     known: Any = talosctl
     given = {"cluster_name": "demo", "control_planes": control_planes, **props}
-    etcd_snapshot.take_once(known, load(ChangeInputs, given))
+    etcd_snapshot.take_once(known, load(ChangeInputs, {**given, "run": this_run()}))
 
 
 def _bucket(endpoint: str, **changes: str) -> dict[str, str]:

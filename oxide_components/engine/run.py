@@ -1,0 +1,22 @@
+"""The state that resources share during one run of Pulumi."""
+
+from dataclasses import dataclass, field
+
+
+@dataclass
+class ClusterRun:
+    """The progress of the run in one cluster."""
+
+    has_snapshot: bool = False
+    """Whether this run has taken an etcd snapshot."""
+
+
+@dataclass
+class Run:
+    """One preview, update, refresh or destroy. Resources get it with their properties."""
+
+    _clusters: dict[str, ClusterRun] = field(default_factory=dict)
+
+    def cluster(self, name: str) -> ClusterRun:
+        """Return the state of the cluster with this name."""
+        return self._clusters.setdefault(name, ClusterRun())
