@@ -9,6 +9,8 @@ class ClusterRun:
 
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
+    skip_type_checks_until: float = float("-inf")
+    """Monotonic time until which previews do not query server types, after Hetzner timed out."""
 
 
 @dataclass

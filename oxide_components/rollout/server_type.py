@@ -35,9 +35,6 @@ PREVIEW_PATIENCE = 5.0
 _SILENCE = 300.0
 """Seconds for which previews do not ask Hetzner again after it has not answered."""
 
-_silent_until: dict[str, float] = {}
-"""When previews ask Hetzner again about nodes of a cluster, after it has not answered for one of them."""
-
 
 def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | None:
     """Why an existing server cannot have the wanted type, as its name tells; None if it can, or is yet to be created."""
@@ -71,14 +68,15 @@ def _generation(node: NodeInputs) -> str:
 
 def preview(client: Client, node: NodeInputs, wanted: str) -> None:
     """Refuse a type that the server can never have. One that is sold out gets a warning: it may be free again for the run."""
-    if time.monotonic() < _silent_until.get(node.cluster_name, float("-inf")):
+    cluster = node.run.cluster(node.cluster_name)
+    if time.monotonic() < cluster.skip_type_checks_until:
         return
     try:
         server = client.servers.get_by_id(int(node.server_id))
         lasting, passing = _obstacles(client, server, wanted, node)
     except ERRORS as error:
         if not is_refusal(error):
-            _silent_until[node.cluster_name] = time.monotonic() + _SILENCE
+            cluster.skip_type_checks_until = time.monotonic() + _SILENCE
         return
     if lasting:
         raise OxideError(f"{node.node_name}: {lasting}")

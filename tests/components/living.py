@@ -14,7 +14,6 @@ from oxide_components.rollout import (
     changing_node,
     node,
     node_config,
-    server_type,
 )
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
 from oxide_components.talos import cluster_access
@@ -48,8 +47,6 @@ class Living:
         for module in (changing_node, node_config, node):
             monkeypatch.setattr(module, "KubernetesApi", self._kubernetes_api)
         monkeypatch.setattr(progress, "_log", self._log)
-        # A run is a process of its own.
-        server_type._silent_until.clear()
         for module in (node, node_config):
             monkeypatch.setattr(module, "UnfinishedError", self._unfinished)
 

@@ -284,7 +284,6 @@ def test_a_preview_asks_for_the_next_node_where_hetzner_has_refused_to_tell_of_o
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only silence is waited out for all of them."""
-    monkeypatch.setattr(server_type, "_silent_until", {})
     server.offers.available = False
     known, answers = server.get_by_id, [refused()]
 
