@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 class ClusterRun:
     """The progress of the run in one cluster."""
 
+    replacing: set[str] = field(default_factory=set)
+    """Names of the control planes whose servers this run replaces."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")

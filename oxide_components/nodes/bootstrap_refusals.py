@@ -41,9 +41,6 @@ _SET_TOKEN = (
 Seen = Mapping[str, BoundServer]
 """The cluster's servers by the names of their nodes."""
 
-_begun: dict[str, set[str]] = {}
-"""Control planes that the engine of this process replaces, by cluster."""
-
 
 @dataclass(frozen=True, kw_only=True)
 class BootstrapNode(Endpoint):
@@ -123,7 +120,7 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str
     existing = {node.name for node in olds.control_planes if node.is_among(seen)}
     unknown = {node.name for node in news.control_planes if not is_known(node.server_id)}
     # Those that the engine replaces are unknown, too, and it has asked for each of them before.
-    if forgotten := sorted(existing & unknown - _begun.get(news.cluster_name, set())):
+    if forgotten := sorted(existing & unknown - news.run.cluster(news.cluster_name).replacing):
         return (
             f"The stack's state has lost servers that live at Hetzner: {', '.join(forgotten)}. Nothing was changed: `oxide recover` "
             "takes over all that live"
@@ -244,7 +241,7 @@ def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | Non
             f"{', '.join(sorted(replaced))} is the only control plane, and etcd's data would go with its server, which was not "
             "touched. Take a snapshot, then go the way of docs/backups.md, 'All control planes are lost'."
         )
-    begun = _begun.setdefault(news.cluster_name, set())
+    begun = news.run.cluster(news.cluster_name).replacing
     if begun - replaced:
         return (
             f"{', '.join(sorted(begun | replaced))} would be replaced in one run, and etcd would lose its quorum. The server of "

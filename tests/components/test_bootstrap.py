@@ -19,7 +19,7 @@ from oxide_components.hetzner.project import Project
 from oxide_components.nodes import bootstrap, bootstrap_refusals, waiting
 from oxide_components.nodes.bootstrap import BootstrapLifeCycle
 from oxide_components.nodes.bootstrap_refusals import BootstrapProps
-from tests.by_text import ByText
+from tests.by_text import ByText, this_run
 
 from .fake_cluster import service_text
 
@@ -559,7 +559,7 @@ def test_a_server_that_is_to_be_replaced_is_not_taken_for_one_that_the_state_has
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     _sees(monkeypatch, ALL)
-    monkeypatch.setattr(bootstrap_refusals, "_begun", {"demo": {"demo-cp-3"}})
+    this_run().cluster("demo").replacing = {"demo-cp-3"}
     assert _refusals(_props(), _on_servers("1001", "1002", Unknown())) == []
     (refusal,) = _refusals(_props(), _on_servers("1001", Unknown(), Unknown()))
     assert "lost servers that live at Hetzner: demo-cp-2. " in refusal
@@ -571,7 +571,7 @@ def test_servers_that_are_about_to_be_replaced_are_not_taken_for_lost_ones(
     """The engine asks for each of them before it deletes any."""
     talos.answer(_living([1, 2, 3]))
     _sees(monkeypatch, ALL)
-    monkeypatch.setattr(bootstrap_refusals, "_begun", {"demo": {"demo-cp-2", "demo-cp-3"}})
+    this_run().cluster("demo").replacing = {"demo-cp-2", "demo-cp-3"}
     assert _refusals(_props(), _on_servers("1001", Unknown(), Unknown())) == []
 
 
@@ -762,7 +762,6 @@ def _living(members: list[int], *silent: int) -> dict[str, str]:
 @pytest.fixture
 def begun(monkeypatch: pytest.MonkeyPatch, talos: FakeTalos) -> None:
     """A process whose engine has replaced nothing yet, and a cluster that is well."""
-    monkeypatch.setattr(bootstrap_refusals, "_begun", {})
     monkeypatch.setattr(bootstrap_refusals, "QUORUM_PATIENCE", 0)
     _sees(monkeypatch, ALL)
     talos.answer(_living([1, 2, 3]))
