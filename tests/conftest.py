@@ -1,7 +1,5 @@
 """Fixtures for all tests of the product."""
 
-import threading
-
 import pytest
 
 from tests.by_text import new_run
@@ -18,4 +16,3 @@ def _no_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Reset the remaining module globals."""
     monkeypatch.setattr("oxide_components.hetzner.ownership._uids", {})
     monkeypatch.setattr("oxide_components.nodes.departures._open", set())
-    monkeypatch.setattr("oxide_components.engine.progress._program", threading.Event())

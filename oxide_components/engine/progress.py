@@ -21,7 +21,6 @@ _engine: list[str] = []
 
 _interrupted = threading.Event()
 _interrupted_at = float("-inf")
-_program = threading.Event()
 
 
 def report_to(engine: str) -> None:
@@ -39,16 +38,6 @@ def interrupt() -> None:
 def is_interrupted(seconds: float = 0) -> bool:
     """Whether the user has pressed Ctrl-C, so many seconds ago: for what is better brought to its end, if that is near."""
     return _interrupted.is_set() and time.monotonic() >= _interrupted_at + seconds
-
-
-def note_program() -> None:
-    """A program declares resources in this run."""
-    _program.set()
-
-
-def has_program() -> bool:
-    """Whether one does. A destroy and a refresh have none."""
-    return _program.is_set()
 
 
 def log_progress(urn: str | None, message: str) -> None:

@@ -19,6 +19,8 @@ class ClusterRun:
 class Run:
     """One preview, update, refresh or destroy. Resources get it with their properties."""
 
+    has_program: bool = False
+    """Whether a program declares resources. A destroy and a refresh have no program."""
     _clusters: dict[str, ClusterRun] = field(default_factory=dict)
 
     def cluster(self, name: str) -> ClusterRun:

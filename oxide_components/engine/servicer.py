@@ -18,7 +18,7 @@ from pulumi.runtime.proto import provider_pb2, status_pb2
 from oxide_components.errors import OxideError
 
 from .life_cycle import LifeCycle, P, UnfinishedError
-from .progress import interrupt, note_program
+from .progress import interrupt
 from .properties import Properties, dump, load
 from .resource import FOR_RESOURCES
 from .run import Run
@@ -99,7 +99,7 @@ class Servicer(ProviderServicer):
 
     @_in_thread
     def Check(self, life_cycle: LifeCycle[P], request: Any) -> Any:
-        note_program()
+        self._run.has_program = True
         # Nothing is recorded of a new resource.
         olds = self._loaded(life_cycle, request, request.olds) if request.olds.fields else None
         news = life_cycle.filled(olds, self._loaded(life_cycle, request, request.news))

@@ -8,7 +8,7 @@ has drained. With `--target` it does not even ask the roster. It spares what a r
 import threading
 from collections.abc import Iterable
 
-from oxide_components.engine.progress import has_program
+from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
 _open: set[str] = set()
@@ -17,9 +17,9 @@ _is_told = threading.Event()
 """Whether a roster has said which nodes are to leave."""
 
 
-def block_deletion(names: Iterable[str] = ()) -> None:
+def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
     """A roster takes part in this run, and these nodes are to leave, too. A destroy lets no node leave, and deletes them all."""
-    if has_program():
+    if run.has_program:
         _is_told.set()
         _open.update(names)
 
@@ -34,14 +34,14 @@ def is_blocked(names: Iterable[str]) -> bool:
     return not _open.isdisjoint(names)
 
 
-def refuse_deletion(name: str) -> None:
+def refuse_deletion(run: Run, name: str) -> None:
     """
     Make sure that nothing of a node is deleted before it has left.
 
     Raises:
         OxideError: It has not left, as far as is known.
     """
-    if name in _open or (has_program() and not _is_told.is_set()):
+    if name in _open or (run.has_program and not _is_told.is_set()):
         raise OxideError(
             f"{name} has not left the cluster, so that its server stays; run `pulumi up` again, for the whole stack"
         )

@@ -49,7 +49,7 @@ def let_leave(
     """Let nodes leave; the error names each that did not, and why. `recorded` are the control planes of the last run."""
     if not (names := [node.name for node in removed]):
         return
-    departures.block_deletion(names)
+    departures.block_deletion(cluster.run, names)
     try:
         refusal = deletion_refusal(Project(cluster.cluster_name), names)
     except OxideError as error:

@@ -13,7 +13,7 @@ from typing import Any, Self
 import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import has_program, log_info, log_warning
+from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
@@ -105,7 +105,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
         before, after = olds.planned, news.planned
         # Tells that a roster takes part. In a run that leaves it out, as with --target, no node may be deleted.
-        departures.block_deletion()
+        departures.block_deletion(news.run)
         refusal = (
             taken_refusal(after, news.taken_pools)
             or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
@@ -122,9 +122,9 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # A preview may not know the cluster's name yet, and then no node is missing.
             return True
         # The engine asks in each run, also if it leaves out the update because something has failed before.
-        if has_program():
+        if news.run.has_program:
             earlier = {node.name for node in olds.with_server(olds.superseded or ())}
-            departures.block_deletion((earlier | olds.names) - news.names)
+            departures.block_deletion(news.run, (earlier | olds.names) - news.names)
         if (
             set(olds.planned) == set(news.planned)
             and olds.autoscaled_pools == news.autoscaled_pools

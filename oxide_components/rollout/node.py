@@ -113,7 +113,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         return _Turn(news, olds).take()
 
     def delete(self, props: NodeProps) -> None:
-        departures.refuse_deletion(props.node_name)
+        departures.refuse_deletion(props.run, props.node_name)
 
     def read(self, props: NodeProps) -> NodeProps:
         """Record the Talos version that the node shows, and whether a run was cut off at it; silent nodes stay as recorded."""

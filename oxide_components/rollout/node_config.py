@@ -133,7 +133,7 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return _configure(news, olds)
 
     def delete(self, props: NodeConfigProps) -> None:
-        departures.refuse_deletion(props.node_name)
+        departures.refuse_deletion(props.run, props.node_name)
 
     def read(self, props: NodeConfigProps) -> NodeConfigProps:
         """Mark the node as open where it runs with a different config than the recorded one; silent nodes stay as recorded."""

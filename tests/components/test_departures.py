@@ -6,13 +6,12 @@ from typing import Any
 
 import pytest
 
-from oxide_components.engine import progress
 from oxide_components.errors import OxideError
 from oxide_components.nodes import departures, replaced_workers
 from oxide_components.nodes.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
-from tests.by_text import ByText
+from tests.by_text import ByText, this_run
 
 from .leaving_cluster import LeavingCluster, leaving_cluster, roster_props, update_roster
 
@@ -24,7 +23,7 @@ GONE = "demo-worker-3"
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
     """One that a program looks after."""
     monkeypatch.setattr(departures, "_is_told", threading.Event())
-    progress.note_program()
+    this_run().has_program = True
     return leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
 
 
@@ -42,10 +41,8 @@ def _replaced(nodes: list[Any]) -> dict[str, Any]:
     return {**common, "nodes": nodes, "drain_timeout": 0.01, "talosconfig": "planted", "urn": ""}
 
 
-def test_a_destroy_asks_nobody_to_leave(
-    cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(progress, "_program", threading.Event())
+def test_a_destroy_asks_nobody_to_leave(cluster: LeavingCluster) -> None:
+    this_run().has_program = False
     # `pulumi destroy --refresh` compares what is recorded, also after a run that has failed.
     ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     _delete()
