@@ -21,6 +21,8 @@ class Run:
 
     has_program: bool = False
     """Whether a program declares resources. A destroy and a refresh have no program."""
+    has_roster: bool = False
+    """Whether a roster takes part. With `--target`, the engine can skip it."""
     _clusters: dict[str, ClusterRun] = field(default_factory=dict)
 
     def cluster(self, name: str) -> ClusterRun:

@@ -5,7 +5,6 @@ After a failure the engine deletes nothing, but for `pulumi up --continue-on-err
 has drained. With `--target` it does not even ask the roster. It spares what a resource depends on whose own deletion fails.
 """
 
-import threading
 from collections.abc import Iterable
 
 from oxide_components.engine.run import Run
@@ -13,14 +12,11 @@ from oxide_components.errors import OxideError
 
 _open: set[str] = set()
 
-_is_told = threading.Event()
-"""Whether a roster has said which nodes are to leave."""
-
 
 def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
     """A roster takes part in this run, and these nodes are to leave, too. A destroy lets no node leave, and deletes them all."""
     if run.has_program:
-        _is_told.set()
+        run.has_roster = True
         _open.update(names)
 
 
@@ -41,7 +37,7 @@ def refuse_deletion(run: Run, name: str) -> None:
     Raises:
         OxideError: It has not left, as far as is known.
     """
-    if name in _open or (run.has_program and not _is_told.is_set()):
+    if name in _open or (run.has_program and not run.has_roster):
         raise OxideError(
             f"{name} has not left the cluster, so that its server stays; run `pulumi up` again, for the whole stack"
         )

@@ -1,13 +1,12 @@
 """With `--continue-on-error`, the engine deletes what the program no longer declares, whatever has failed before."""
 
-import threading
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.nodes import departures, replaced_workers
+from oxide_components.nodes import replaced_workers
 from oxide_components.nodes.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
@@ -22,7 +21,6 @@ GONE = "demo-worker-3"
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
     """One that a program looks after."""
-    monkeypatch.setattr(departures, "_is_told", threading.Event())
     this_run().has_program = True
     return leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
 
