@@ -15,4 +15,3 @@ def _own_run() -> None:
 def _no_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     """Reset the remaining module globals."""
     monkeypatch.setattr("oxide_components.hetzner.ownership._uids", {})
-    monkeypatch.setattr("oxide_components.nodes.departures._open", set())

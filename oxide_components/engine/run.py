@@ -23,6 +23,8 @@ class Run:
     """Whether a program declares resources. A destroy and a refresh have no program."""
     has_roster: bool = False
     """Whether a roster takes part. With `--target`, the engine can skip it."""
+    departing: set[str] = field(default_factory=set)
+    """Names of removed nodes that are still in the cluster. Their servers must not be deleted."""
     _clusters: dict[str, ClusterRun] = field(default_factory=dict)
 
     def cluster(self, name: str) -> ClusterRun:

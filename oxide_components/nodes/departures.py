@@ -10,24 +10,22 @@ from collections.abc import Iterable
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
-_open: set[str] = set()
-
 
 def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
     """A roster takes part in this run, and these nodes are to leave, too. A destroy lets no node leave, and deletes them all."""
     if run.has_program:
         run.has_roster = True
-        _open.update(names)
+        run.departing.update(names)
 
 
-def allow_deletion(names: Iterable[str]) -> None:
+def allow_deletion(run: Run, names: Iterable[str]) -> None:
     """They have left."""
-    _open.difference_update(names)
+    run.departing.difference_update(names)
 
 
-def is_blocked(names: Iterable[str]) -> bool:
+def is_blocked(run: Run, names: Iterable[str]) -> bool:
     """Whether one of them has yet to leave."""
-    return not _open.isdisjoint(names)
+    return not run.departing.isdisjoint(names)
 
 
 def refuse_deletion(run: Run, name: str) -> None:
@@ -37,7 +35,7 @@ def refuse_deletion(run: Run, name: str) -> None:
     Raises:
         OxideError: It has not left, as far as is known.
     """
-    if name in _open or (run.has_program and not run.has_roster):
+    if name in run.departing or (run.has_program and not run.has_roster):
         raise OxideError(
             f"{name} has not left the cluster, so that its server stays; run `pulumi up` again, for the whole stack"
         )

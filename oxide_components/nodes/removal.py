@@ -67,7 +67,7 @@ def let_leave(
             "number back: those that have left are started and join again."
         )
         raise OxideError("\n  ".join([head, *failures, fix]))
-    departures.allow_deletion(names)
+    departures.allow_deletion(cluster.run, names)
 
 
 def _ready_to_leave(

@@ -38,8 +38,8 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         """Other nodes are to leave. Where the roster has changed in an earlier run, this preview is the one that tells of their pods."""
         names = {node.name for node in news.nodes} if is_known(news.nodes) else set()
         # Since these have left, there may have been others of their names.
-        if news.nodes == olds.nodes and not departures.is_blocked(names):
-            departures.allow_deletion(names)
+        if news.nodes == olds.nodes and not departures.is_blocked(news.run, names):
+            departures.allow_deletion(news.run, names)
             return olds.pool != news.pool
         if names:
             foresee(olds, names)
@@ -60,7 +60,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         except (ProtectedError, LeftBehindError):
             raise
         except UntouchedError as error:
-            departures.allow_deletion(node.name for node in pool)
+            departures.allow_deletion(props.run, (node.name for node in pool))
             log_warning(props.urn, f"the pool's servers go without a farewell: {error}")
 
 

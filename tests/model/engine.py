@@ -14,7 +14,7 @@ from typing import Any
 
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.errors import OxideError
-from tests.by_text import LIFE_CYCLES
+from tests.by_text import LIFE_CYCLES, new_run
 
 from .cloud import REPLACED_FOR, Cloud, CloudError
 from .fakes import in_place
@@ -56,8 +56,10 @@ class Engine:
         run = self.last = Run()
         with self.in_place():
             try:
+                new_run()
                 self._preview(goals, run)
                 if not run.refused:
+                    new_run()
                     self._update(goals, run, interrupt_after, replace)
                 if run.ok:
                     self._delete_rest(goals, run, interrupt_after)
@@ -80,6 +82,7 @@ class Engine:
         return run
 
     def _read_all(self) -> None:
+        new_run()
         self.state.pending = []
         for resource in list(self.state.resources.values()):
             if resource.type in LIFE_CYCLES:
