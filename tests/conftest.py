@@ -9,9 +9,3 @@ from tests.by_text import new_run
 def _own_run() -> None:
     """Each test is a separate run of Pulumi."""
     new_run()
-
-
-@pytest.fixture(autouse=True)
-def _no_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Reset the remaining module globals."""
-    monkeypatch.setattr("oxide_components.hetzner.ownership._uids", {})

@@ -22,7 +22,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.hetzner.api import HetznerError, Thing, client, look, noun, unless_gone
+from oxide_components.hetzner.api import HetznerError, Thing, noun, unless_gone
 from oxide_components.hetzner.deletions import is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.settings.hetzner_client import ERRORS
@@ -208,12 +208,12 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
         """Tell what a destroy would clear."""
         # A refresh has to work with a broken cluster, too.
         with suppress(OxideError):
-            Leftovers(Project(props.cluster_name, look()), props).announce()
+            Leftovers(Project.for_preview(props.run, props.cluster_name), props).announce()
         return props
 
     def delete(self, props: CloudCleanupProps) -> None:
         """Clear what the cluster has left behind."""
-        project = Project(props.cluster_name, client(REMOVAL_TIMEOUT))
+        project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
         _remove_autoscaled(project, props)
 
         def servers() -> list[Thing]:

@@ -14,9 +14,9 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.hetzner.api import Kind, Thing, client, look
+from oxide_components.hetzner.api import Kind, Thing
 from oxide_components.hetzner.deletions import is_protected, protection, used_by_others
-from oxide_components.hetzner.ownership import belongs, remember_uid
+from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project
 
 from .cloud_cleanup import ClusterNetwork
@@ -41,7 +41,7 @@ class DestroyGuardProps(ClusterNetwork):
     def is_own(self, server: BoundServer, *, is_marked: bool) -> bool:
         """Whether the stack or its autoscaler has created a server in the network. `is_marked`: servers there have the stack's label."""
         labels = server.labels
-        return belongs(labels, self.cluster_name) and (
+        return belongs(labels, self.cluster_name, self.run.cluster(self.cluster_name).uid) and (
             not is_marked
             or labels.get(naming.LABEL_STACK) == self.stack
             or labels.get(naming.LABEL_POOL) in self.pools
@@ -71,7 +71,8 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     marked = [one for one in inside if one.labels.get(naming.LABEL_STACK) == props.stack]
     known = [network, *marked] if network_goes else marked
     uids = (one.labels.get(naming.LABEL_UID) for one in known)
-    remember_uid(cluster, next(filter(None, uids), None))
+    # A destroy does not check the identity. The cleanup after this guard needs the uid too.
+    project.uid = props.run.cluster(cluster).uid = next(filter(None, uids), project.uid)
     nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
     foreign: list[Thing] = [("server", one) for one in inside if one not in nodes]
     foreign += [
@@ -115,13 +116,13 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         """Tell what a destroy would be refused for: its own preview asks the plugin for nothing."""
         # A refresh has to work with a broken cluster, too.
         with suppress(OxideError):
-            for line in obstacles(Project(props.cluster_name, look()), props):
+            for line in obstacles(Project.for_preview(props.run, props.cluster_name), props):
                 log_info(props.urn, f"a destroy would be refused: {line}")
         return props
 
     def delete(self, props: DestroyGuardProps) -> None:
         """Refuse if something stands in the way, or if Hetzner does not answer, without which nothing can be deleted either."""
-        project = Project(props.cluster_name, client())
+        project = Project.of(props.run, props.cluster_name)
         try:
             found = obstacles(project, props)
         except OxideError as error:

@@ -26,7 +26,6 @@ from oxide_components.facts.versions import (
 )
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.image_builder import remove_snapshots
-from oxide_components.hetzner.ownership import remember_uid
 from oxide_components.settings.upgrade_steps import deadline, newer_versions
 from oxide_components.settings.version_skew import UNTESTED, skew_problems
 from oxide_components.talos.talosctl import client_problem
@@ -137,7 +136,8 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
         """Refuse a changed identity, versions that do not fit together, and a taken name."""
-        remember_uid(news.cluster_name, olds.uid if olds else None)
+        if olds and olds.uid:
+            news.run.cluster(news.cluster_name).uid = olds.uid
         reasons = [_change_refusal(olds, news)] if olds else []
         if too_old := _too_old(news):
             reasons.append(too_old)
@@ -148,7 +148,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             if not any(reasons):
                 reasons.append(client_problem(news.talos_version))
         if olds is None:
-            reasons.append(taken_refusal(news.cluster_name))
+            reasons.append(taken_refusal(news.run, news.cluster_name))
         reasons += [*_conflicts(olds, news), _missing_download(olds, news)]
         return list(filter(None, reasons))
 
@@ -210,7 +210,7 @@ def _conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[str]:
     before = olds.fixed_addresses if olds else {}
     new = dict((news.fixed_addresses or {}).items() - (before or {}).items())
     # An earlier release has recorded none, and then the cluster may have these names.
-    return conflicts(news.cluster_name, new, news.network_id, names=before is not None)
+    return conflicts(news.run, news.cluster_name, new, news.network_id, names=before is not None)
 
 
 def _missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | None:
@@ -229,7 +229,7 @@ def _recorded(props: IdentityProps) -> IdentityProps:
     """The same with what is found out once."""
     admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
     uid = props.uid or secrets.token_hex(8)
-    remember_uid(props.cluster_name, uid)
+    props.run.cluster(props.cluster_name).uid = uid
     return replace(props, admin_cidrs=admin_cidrs, uid=uid)
 
 
@@ -276,7 +276,7 @@ def _warnings(olds: IdentityProps, news: IdentityProps) -> Iterator[str]:
         yield from (f"{text} ({UNTESTED} allows it)" for text in _skew(news, untested=False))
     if end := deadline(kubernetes, cilium, talos, today(), untested=news.untested_versions):
         yield end
-    if not olds.uid and (other := other_stack_warning(news.cluster_name)):
+    if not olds.uid and (other := other_stack_warning(news.run, news.cluster_name)):
         yield other
 
 

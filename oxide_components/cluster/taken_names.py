@@ -1,15 +1,16 @@
 """Whether another cluster of the Hetzner project has a name already."""
 
+from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_UID
-from oxide_components.hetzner.api import Thing, look
+from oxide_components.hetzner.api import Thing
 from oxide_components.hetzner.project import Project
 
 
-def _existing(cluster_name: str) -> list[Thing]:
+def _existing(run: Run, cluster_name: str) -> list[Thing]:
     """What has the cluster's name at Hetzner; nothing if Hetzner does not say."""
     try:
-        return Project(cluster_name, look()).namesakes()
+        return Project.for_preview(run, cluster_name).namesakes()
     except OxideError:
         return []
 
@@ -18,9 +19,9 @@ def _named(found: list[Thing]) -> str:
     return listed([f"{kind} {one.name}" for kind, one in found], 3, " and ")
 
 
-def taken_refusal(cluster_name: str) -> str | None:
+def taken_refusal(run: Run, cluster_name: str) -> str | None:
     """Why a new cluster cannot have this name."""
-    if not (found := _existing(cluster_name)):
+    if not (found := _existing(run, cluster_name)):
         return None
     taken = f"oxide:clusterName: {cluster_name} is the name of a cluster"
     other = "If a different stack has it, change to that stack, or choose a different clusterName."
@@ -35,9 +36,9 @@ def taken_refusal(cluster_name: str) -> str | None:
     )
 
 
-def other_stack_warning(name: str) -> str | None:
+def other_stack_warning(run: Run, name: str) -> str | None:
     """A warning for a cluster that has no uid yet, where the objects with its name have one."""
-    found = [(kind, one) for kind, one in _existing(name) if LABEL_UID in (one.labels or {})]
+    found = [(kind, one) for kind, one in _existing(run, name) if LABEL_UID in (one.labels or {})]
     if not found:
         return None
     return (

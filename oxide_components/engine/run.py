@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 class ClusterRun:
     """The progress of the run in one cluster."""
 
+    uid: str | None = None
+    """The value of the label `cluster-uid`, as soon as the run knows it."""
     replacing: set[str] = field(default_factory=set)
     """Names of the control planes whose servers this run replaces."""
     has_snapshot: bool = False

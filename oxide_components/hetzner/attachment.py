@@ -14,11 +14,11 @@ from hcloud.networks import Network
 from hcloud.servers import BoundServer, Server
 
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import LABEL_CLUSTER, node_name
+from oxide_components.facts.naming import node_name
 from oxide_components.settings.hetzner_client import ERRORS
 
-from .api import client, explained
-from .ownership import belongs
+from .api import explained
+from .project import Project
 
 _renaming = threading.Lock()
 
@@ -48,7 +48,7 @@ class Lacking:
 
 
 def restore_missing(
-    server_id: str, lacks: Lacking, address: str, say: Callable[[str], None]
+    project: Project, server_id: str, lacks: Lacking, address: str, say: Callable[[str], None]
 ) -> str:
     """
     Give a server what it lacks.
@@ -60,33 +60,31 @@ def restore_missing(
         Its address in the subnet's network; `address` where that is not missing.
     """
     with explained(f"server {server_id}"):
-        server = client().servers.get_by_id(int(server_id))
+        server = project.client.servers.get_by_id(int(server_id))
         if lacks.subnet_id:
             address = attached(server, lacks.subnet_id, address, say)
         for id_ in lacks.firewall_ids:
             if all(one.firewall.id != id_ for one in server.public_net.firewalls):
                 say(f"gets its firewall {id_} back")
                 target = FirewallResource(type="server", server=Server(id=server.id))
-                for action in client().firewalls.apply_to_resources(Firewall(id=id_), [target]):
+                for action in project.client.firewalls.apply_to_resources(
+                    Firewall(id=id_), [target]
+                ):
                     action.wait_until_finished()
         labels = {**server.labels, **lacks.labels}
         if lacks.labels:
             server.update(labels=labels)
         if lacks.name and lacks.name != server.name:
-            _rename(server, lacks.name, labels.get(LABEL_CLUSTER, ""), say)
+            _rename(project, server, lacks.name, say)
     return address
 
 
-def _rename(server: BoundServer, name: str, cluster: str, say: Callable[[str], None]) -> None:
+def _rename(project: Project, server: BoundServer, name: str, say: Callable[[str], None]) -> None:
     """A name that cannot be had fails no run."""
     try:
         with _renaming:
-            holder = client().servers.get_by_name(name)
-            if (
-                holder
-                and belongs(holder.labels, cluster)
-                and node_name(name, holder.labels) != name
-            ):
+            holder = project.client.servers.get_by_name(name)
+            if holder and project.owns(holder) and node_name(name, holder.labels) != name:
                 # Somebody has swapped the names of two nodes. The other one gets its own in its turn.
                 holder.update(name=f"{name}-{holder.id}")
             server.update(name=name)

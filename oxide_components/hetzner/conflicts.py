@@ -2,16 +2,22 @@
 
 from collections.abc import Iterator, Mapping
 
+from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import api_load_balancer_name
 
-from .api import Thing, look, noun
+from .api import Thing, noun
 from .ownership import by_node
 from .project import Project
 
 
 def conflicts(
-    cluster_name: str, wanted: Mapping[str, str], network_id: int = 0, *, names: bool = True
+    run: Run,
+    cluster_name: str,
+    wanted: Mapping[str, str],
+    network_id: int = 0,
+    *,
+    names: bool = True,
 ) -> list[str]:
     """
     Why names or addresses cannot be had, a text for each; none if Hetzner does not say.
@@ -24,7 +30,7 @@ def conflicts(
     if not wanted:
         return []
     try:
-        project = Project(cluster_name, look())
+        project = Project.for_preview(run, cluster_name)
         servers = project.all("server")
         networks = [network_id] if network_id else [one.id for _, one in project.own("network")]
         things: list[Thing] = [("server", one) for one in servers]
@@ -44,7 +50,7 @@ def conflicts(
         found += [
             f"{one.name}: somebody has given this name to the server of {node}, and a new node needs it. Set that one's back: "
             f"`hcloud server update {one.id} --name {node}`"
-            for node, one in by_node(servers, [cluster_name], {}).items()
+            for node, one in by_node(servers, {cluster_name: project.uid}, {}).items()
             if one.name in wanted.keys() - {node}
         ]
     return [*found, *_taken_addresses(wanted, others, networks)]

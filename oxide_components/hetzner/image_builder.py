@@ -108,7 +108,7 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
     `recorded` is the one so far. After an error or Ctrl-C nothing is left over, or a warning names it and the next run removes it.
     """
     hetzner, cluster = client(), source.cluster_name
-    project = Project(cluster, hetzner)
+    project = Project(cluster, hetzner, source.uid)
     with explained(f"no Talos image for {source.architecture}"):
         _remove_helpers(cluster, source.architecture, source.uid)
         there = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
@@ -118,7 +118,7 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
                 "check that hcloud:token is that of its project"
             )
         # A run may have ended before it could record what it had made.
-        ours = project.certain(source.uid, there)
+        ours = project.certain(there)
         # An earlier release has made these, and only the record tells whose they are.
         unmarked = [one for one in there if naming.LABEL_UID not in one.labels]
         candidates = [*ours, *(one for one in unmarked if str(one.id) == recorded)]
@@ -142,7 +142,7 @@ def is_gone(image_id: str, cluster_name: str, uid: str | None) -> bool:
     A silent Hetzner, or one that shows nothing at all of the cluster because the token is that of another project, proves no loss.
     """
     try:
-        project = Project(cluster_name, look())
+        project = Project(cluster_name, look(), uid)
         if image := by_id(project.client.images, image_id):
             is_ours = image.labels.get(naming.LABEL_UID, uid) == uid
             return not (is_ours and image.status == "available")
@@ -160,7 +160,7 @@ def remove_snapshots(
             _remove_helpers(cluster_name, architecture, uid)
             hetzner = client()
             there = hetzner.images.get_all(label_selector=owned_by(cluster_name, architecture))
-            _remove_images(Project(cluster_name, hetzner).certain(uid, there), urn)
+            _remove_images(Project(cluster_name, hetzner, uid).certain(there), urn)
     except HetznerError as error:
         raise OxideError(f"{error}; run the same command again") from None
 
@@ -194,7 +194,7 @@ def _remove_helpers(cluster_name: str, architecture: str | None, uid: str | None
     kinds = (hetzner.servers, hetzner.ssh_keys)
     there = [one for kind in kinds for one in kind.get_all(label_selector=selector)]
     refusals = []
-    for helper in Project(cluster_name, hetzner).certain(uid, there):
+    for helper in Project(cluster_name, hetzner, uid).certain(there):
         try:
             _delete(helper, end)
         except ERRORS as error:

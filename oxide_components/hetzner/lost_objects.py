@@ -46,7 +46,7 @@ class View:
     @cached_property
     def servers_of_nodes(self) -> dict[str, Any]:
         """The cluster's servers by the names of their nodes."""
-        return by_node(self._client.servers.get_all(), self._names, self._server_ids)
+        return by_node(self._client.servers.get_all(), dict.fromkeys(self._names), self._server_ids)
 
     @cached_property
     def _labelled(self) -> dict[Key, Any]:

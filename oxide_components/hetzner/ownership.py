@@ -7,7 +7,7 @@ that an earlier release has made get it with the next `pulumi up`.
 
 import hashlib
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import pulumi
@@ -25,9 +25,6 @@ from oxide_components.facts.naming import (
 from .api import KINDS
 
 _LABEL_VALUE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
-
-_uids: dict[str, str] = {}
-"""Uids of the clusters that this process looks after, by their names."""
 
 
 def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOptions:
@@ -71,21 +68,15 @@ def with_stack(labels: Mapping[str, str]) -> dict[str, str]:
     return {**labels, LABEL_STACK: stack_label()}
 
 
-def remember_uid(cluster_name: str, uid: str | None) -> None:
-    """Let `belongs` tell this cluster's objects from those of others with the same name."""
-    if uid:
-        _uids[cluster_name] = uid
-
-
-def belongs(labels: Mapping[str, str] | None, cluster_name: str) -> bool:
+def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None) -> bool:
     """
     Whether an object is the cluster's, as its labels tell.
 
     The uid decides where both have one. An earlier release has made objects without, and so does the cluster autoscaler.
     """
     found = labels or {}
-    uid, ours = found.get(LABEL_UID), _uids.get(cluster_name)
-    return uid == ours if uid and ours else found.get(LABEL_CLUSTER) == cluster_name
+    theirs = found.get(LABEL_UID)
+    return theirs == uid if theirs and uid else found.get(LABEL_CLUSTER) == cluster_name
 
 
 def is_bare(thing: Any) -> bool:
@@ -94,10 +85,10 @@ def is_bare(thing: Any) -> bool:
 
 
 def by_node(
-    servers: Iterable[Any], clusters: Collection[str], recorded: Mapping[str, str]
+    servers: Iterable[Any], clusters: Mapping[str, str | None], recorded: Mapping[str, str]
 ) -> dict[str, Any]:
     """
-    Servers by the names of their nodes. What people call a server tells nothing.
+    Servers by the names of their nodes. `clusters` has the uid of each cluster by its name.
 
     A server whose id is `recorded` is that node's even if somebody has taken its labels away. For the others, labels tell.
     """
@@ -107,6 +98,6 @@ def by_node(
     others = [one for id_, one in there.items() if id_ not in known]
     # Without an index, only the name is left to go by.
     for one in sorted(others, key=lambda one: LABEL_INDEX not in (one.labels or {})):
-        if any(belongs(one.labels, cluster) for cluster in clusters):
+        if any(belongs(one.labels, name, uid) for name, uid in clusters.items()):
             found.setdefault(node_name(one.name, one.labels), one)
     return found

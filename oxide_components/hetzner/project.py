@@ -6,12 +6,13 @@ nothing at all.
 """
 
 from collections.abc import Collection, Mapping
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from hcloud import APIException, Client
 from hcloud.load_balancers import LoadBalancerTarget
 from hcloud.servers import BoundServer, Server
 
+from oxide_components.engine.run import Run
 from oxide_components.facts import naming
 from oxide_components.settings.hetzner_client import by_id
 
@@ -27,10 +28,20 @@ _LEFT: Final = ("load_balancer_target_not_found", "not_found")
 
 
 class Project:
-    """One cluster at Hetzner. Each question is a new request, by default with the client of `api.client`."""
+    """One cluster at Hetzner. Each method sends new requests."""
 
-    def __init__(self, cluster: str, client: Client | None = None) -> None:
-        self.cluster, self.client = cluster, client or api.client()
+    def __init__(self, cluster: str, client: Client, uid: str | None = None) -> None:
+        self.cluster, self.client, self.uid = cluster, client, uid
+
+    @classmethod
+    def of(cls, run: Run, cluster: str, patience: float = api.PATIENCE) -> Self:
+        """Return the project of a cluster. Each request can take `patience` seconds."""
+        return cls(cluster, api.client(patience), run.cluster(cluster).uid)
+
+    @classmethod
+    def for_preview(cls, run: Run, cluster: str) -> Self:
+        """Return the project for a preview or a refresh, with one short timeout for all requests."""
+        return cls(cluster, api.look(), run.cluster(cluster).uid)
 
     def all(self, kind: Kind, selector: str | None = None) -> list[Any]:
         """Objects of a kind, whoever has created them."""
@@ -39,7 +50,7 @@ class Project:
 
     def owns(self, thing: Any) -> bool:
         """Whether an object is the cluster's."""
-        return belongs(thing.labels, self.cluster)
+        return belongs(thing.labels, self.cluster, self.uid)
 
     def own(self, *kinds: Kind) -> list[Thing]:
         """The cluster's objects. No selector finds them all: one that has lost the cluster's label may have its uid."""
@@ -52,12 +63,13 @@ class Project:
         # Hetzner still lists a server for some seconds after its deletion.
         return [(kind, one) for kind, one in found if getattr(one, "status", None) != "deleting"]
 
-    def certain(self, uid: str | None, found: Collection[Any]) -> list[Any]:
+    def certain(self, found: Collection[Any]) -> list[Any]:
         """
         Those of some objects with the cluster's label that are certain to be its own.
 
         Objects without a uid are, if the cluster's other objects have its uid, or if no cluster of that name has any.
         """
+        uid = self.uid
         marked = [one for one in found if uid and _uid(one) == uid]
         if unmarked := [one for one in found if _uid(one) is None]:
             uids = {_uid(one) for _, one in self.namesakes()}
@@ -77,7 +89,7 @@ class Project:
 
     def by_node(self, recorded: Mapping[str, str] | None = None) -> dict[str, BoundServer]:
         """The cluster's servers by the names of their nodes, for some of which `recorded` has ids."""
-        return by_node(self.all("server"), [self.cluster], recorded or {})
+        return by_node(self.all("server"), {self.cluster: self.uid}, recorded or {})
 
     def network(self, network_id: int) -> Any:
         """The network with this id; None if it is gone."""

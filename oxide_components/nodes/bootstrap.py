@@ -174,7 +174,9 @@ def _bootstrap(props: BootstrapProps) -> str | None:
 def _attach(props: BootstrapProps) -> None:
     """Bring control planes into their network that are outside: their creation has failed half-way, and nobody else resumes it."""
     try:
-        servers = {str(one.id): one for one in Project(props.cluster_name).all("server")}
+        servers = {
+            str(one.id): one for one in Project.of(props.run, props.cluster_name).all("server")
+        }
     except HetznerError:
         # All of them may be in it, and then nothing is to be asked.
         return
@@ -204,7 +206,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
                 if node.name not in looked_at and time.monotonic() - begin >= POWER_PATIENCE:
                     looked_at.add(node.name)
                     # Servers without public addresses start last, so that a killed run may have left one off.
-                    if Project(props.cluster_name).power(node.name, on=True):
+                    if Project.of(props.run, props.cluster_name).power(node.name, on=True):
                         log_warning(props.urn, f"{node.name} was off and is started")
         return reason
 

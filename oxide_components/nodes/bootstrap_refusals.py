@@ -11,7 +11,6 @@ from oxide_components.engine.properties import flattened, is_known, record
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import LABEL_CLUSTER
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.hetzner.api import client
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.talos import etcd
 from oxide_components.talos.cluster_access import ClusterAccess
@@ -84,14 +83,14 @@ class BootstrapProps(ClusterAccess):
         """What Hetzner shows of the cluster's servers; None if it does not tell."""
         recorded = {node.name: node.server_id for node in self.control_planes}
         with suppress(OxideError):
-            return Project(self.cluster_name, client(ANSWER_TIMEOUT)).by_node(recorded)
+            return Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT).by_node(recorded)
         return None
 
     def has_leftovers(self) -> bool:
         """Whether the project has something of the cluster that outlives its servers; so it is while Hetzner does not tell."""
         public = {node.public_address for node in self.control_planes if node.is_public}
         with suppress(OxideError):
-            project = Project(self.cluster_name, client(ANSWER_TIMEOUT))
+            project = Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT)
             # Nobody else can have these addresses. Without any, placement groups with the cluster's label have to do.
             if public:
                 return any(one.ip in public for one in project.all("primary IP"))
@@ -103,7 +102,7 @@ def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
     """Why control planes may not be made, or not made anew, as far as a preview can tell; None where the run may continue."""
     if olds is None and news.restore_from and news.moved_from:
         own = [value for one in news.control_planes for value in vars(one).values()]
-        return running_refusal(news.cluster_name, news.moved_from, own)
+        return running_refusal(news.run, news.cluster_name, news.moved_from, own)
     if olds is None or not olds.control_planes:
         return None
     if (seen := olds.seen()) is None:

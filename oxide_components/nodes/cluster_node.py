@@ -105,7 +105,7 @@ class ClusterNode:
     @property
     def project(self) -> Project:
         """Its cluster at Hetzner."""
-        return Project(self.cluster.cluster_name)
+        return Project.of(self.cluster.run, self.cluster.cluster_name)
 
     def server_id(self) -> int | None:
         """Id of its server; None if it has none."""

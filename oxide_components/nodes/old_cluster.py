@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
+from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.facts.ports import TALOS_API_PORT
-from oxide_components.hetzner.api import LOOK, client
+from oxide_components.hetzner.api import LOOK
 from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project, public_address
 
@@ -16,18 +17,20 @@ ANSWER_TIMEOUT = 3.0
 """Seconds that a control plane may take to answer: a preview waits for it."""
 
 
-def running_refusal(cluster_name: str, addresses: Sequence[str], own: Sequence[str]) -> str | None:
+def running_refusal(
+    run: Run, cluster_name: str, addresses: Sequence[str], own: Sequence[str]
+) -> str | None:
     """Why nothing may be restored yet; None if no old control plane runs. New ones may have got the address of an old one."""
     servers = {}
     with suppress(OxideError):
-        found = Project(cluster_name, client(LOOK)).all("server")
+        found = Project.of(run, cluster_name, LOOK).all("server")
         servers = {public_address(one): one for one in found}
 
     def runs(address: str) -> bool:
         if (server := servers.get(address)) is None:
             # In another project, or behind a load balancer or a name.
             return _answers(address)
-        is_own = belongs(server.labels, cluster_name)
+        is_own = belongs(server.labels, cluster_name, run.cluster(cluster_name).uid)
         return not is_own and server.status not in (server.STATUS_OFF, server.STATUS_DELETING)
 
     asked = [one for one in addresses if one not in own]

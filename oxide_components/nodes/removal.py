@@ -51,7 +51,7 @@ def let_leave(
         return
     departures.block_deletion(cluster.run, names)
     try:
-        refusal = deletion_refusal(Project(cluster.cluster_name), names)
+        refusal = deletion_refusal(Project.of(cluster.run, cluster.cluster_name), names)
     except OxideError as error:
         refusal = f"{error}. Nothing was touched; run Pulumi again"
     if refusal:
@@ -77,7 +77,7 @@ def _ready_to_leave(
     recorded: Sequence[Endpoint],
 ) -> list["RemovedNode"]:
     """The nodes in their order, if the control planes that stay answer, keep a quorum, and no selector or volume binds a pod to them."""
-    removed, project = leaving_order(removed), Project(cluster.cluster_name)
+    removed, project = leaving_order(removed), Project.of(cluster.run, cluster.cluster_name)
     names = [node.name for node in removed]
     # A control plane that is yet to be created can carry nothing.
     known = {node.name for node in recorded}

@@ -19,7 +19,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.hetzner.api import LOOK, PATIENCE, client
+from oxide_components.hetzner.api import LOOK, PATIENCE
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import Project
@@ -69,7 +69,7 @@ class RosterProps(DrainInputs):
         return [*(self.superseded or ()), *(self.leaving or ())]
 
     def project(self, patience: float = LOOK) -> Project:
-        return Project(self.cluster_name, client(patience))
+        return Project.of(self.run, self.cluster_name, patience)
 
     def with_server(self, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
         """Those that have a server; all if Hetzner does not tell at once."""
@@ -270,4 +270,4 @@ def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
 def _name_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """Why new workers cannot have their names. Those of control planes are asked for with their addresses."""
     new = {node.name: "" for node in _new(olds, news) if node.role == ROLE_WORKER}
-    return "\n  ".join(conflicts(news.cluster_name, new)) or None
+    return "\n  ".join(conflicts(news.run, news.cluster_name, new)) or None

@@ -21,7 +21,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import NODE_GROUP_LABEL
-from oxide_components.hetzner.api import LOOK, client
+from oxide_components.hetzner.api import LOOK
 from oxide_components.hetzner.deletions import protection_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
@@ -74,7 +74,7 @@ class AutoscaledPoolProps(ChangeInputs):
 
     def servers(self, patience: float = REMOVAL_TIMEOUT) -> list[BoundServer]:
         """All servers of the pool, in the network in which the control planes have their recorded addresses."""
-        found = Project(self.cluster_name, client(patience)).servers()
+        found = Project.of(self.run, self.cluster_name, patience).servers()
         addresses = {node.name: node.private_address for node in self.control_planes}
         networks = (
             link.network.id

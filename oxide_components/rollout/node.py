@@ -14,6 +14,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.attachment import Lacking, restore_missing
+from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.node_info import NodeInfo
@@ -218,7 +219,11 @@ class _Turn:
             if wanted.lacks:
                 say = partial(log_warning, wanted.urn)
                 address = restore_missing(
-                    wanted.server_id, wanted.lacks, wanted.private_address, say
+                    Project.of(wanted.run, wanted.cluster_name),
+                    wanted.server_id,
+                    wanted.lacks,
+                    wanted.private_address,
+                    say,
                 )
                 self.wanted = replace(wanted, private_address=address)
             if self._concerns_node():

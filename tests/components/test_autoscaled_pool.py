@@ -14,6 +14,7 @@ from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import NODE_GROUP_LABEL, node_group
+from oxide_components.hetzner import api as hetzner_api
 from oxide_components.rollout import autoscaled_pool, homeless
 from oxide_components.rollout.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.talos import cluster_access
@@ -63,7 +64,7 @@ class Pool:
         monkeypatch.setattr(cluster_access, "Talosctl", lambda _: self.cluster)
         monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.cluster)
         hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._listed))
-        monkeypatch.setattr(autoscaled_pool, "client", lambda _patience: hetzner)
+        monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
         monkeypatch.setattr(autoscaled_pool, "remove_server", self._remove)
 
     def _listed(self, **_selector: Any) -> list[Any]:

@@ -116,7 +116,7 @@ def talos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeTalos:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 0.0)
     monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 0.0)
-    monkeypatch.setattr(hetzner_api, "client", FakeHetzner)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: FakeHetzner())
     monkeypatch.chdir(tmp_path)
     Path("etcd.db").write_bytes(b"checksum")
     return FakeTalos(tmp_path)

@@ -10,6 +10,7 @@ from hcloud.actions import Action, ActionFailedException
 from oxide_components.addons import cloud_cleanup
 from oxide_components.addons.cloud_cleanup import CloudCleanupLifeCycle
 from oxide_components.errors import OxideError
+from oxide_components.hetzner import api as hetzner_api
 from tests.by_text import ByText
 
 PROPS: dict[str, Any] = {
@@ -128,8 +129,8 @@ class Cloud:
 @pytest.fixture
 def cloud(monkeypatch: pytest.MonkeyPatch) -> Cloud:
     made = Cloud()
-    monkeypatch.setattr(cloud_cleanup, "client", lambda _patience: made)
-    monkeypatch.setattr(cloud_cleanup, "look", lambda: made)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: made)
+    monkeypatch.setattr(hetzner_api, "look", lambda *_: made)
     monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 0.0)
     return made
 
@@ -329,8 +330,8 @@ def test_a_refresh_says_what_a_destroy_would_do_and_never_fails(
     ]
     assert cloud.deleted == []
 
-    def fail() -> Any:
+    def fail(*_: object) -> Any:
         raise OxideError("no token")
 
-    monkeypatch.setattr(cloud_cleanup, "look", fail)
+    monkeypatch.setattr(hetzner_api, "look", fail)
     assert provider.read("demo", PROPS).outs == PROPS

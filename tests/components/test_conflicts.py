@@ -9,7 +9,7 @@ from requests import ConnectTimeout
 from oxide_components.cluster import identity
 from oxide_components.cluster.identity import ClusterIdentityLifeCycle
 from oxide_components.facts import naming
-from oxide_components.hetzner import conflicts
+from oxide_components.hetzner import api as hetzner_api
 from oxide_components.nodes.roster import RosterLifeCycle
 from tests.by_text import ByText
 
@@ -36,7 +36,7 @@ def hetzner(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Any]]:
     client = SimpleNamespace(
         **{kind: SimpleNamespace(get_all=lambda k=kind, **_: found[k]) for kind in found}
     )
-    monkeypatch.setattr(conflicts, "look", lambda: client)
+    monkeypatch.setattr(hetzner_api, "look", lambda *_: client)
     monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
     return found
 
@@ -128,5 +128,5 @@ def test_a_silent_hetzner_refuses_nothing(monkeypatch: pytest.MonkeyPatch) -> No
 
     client = SimpleNamespace(servers=SimpleNamespace(get_all=silent))
     monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
-    monkeypatch.setattr(conflicts, "look", lambda: client)
+    monkeypatch.setattr(hetzner_api, "look", lambda *_: client)
     assert _refusals(NODES, GROWN) == []

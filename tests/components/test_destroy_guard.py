@@ -11,6 +11,7 @@ from requests import ConnectTimeout
 from oxide_components.addons import destroy_guard
 from oxide_components.addons.destroy_guard import DestroyGuardLifeCycle
 from oxide_components.errors import OxideError
+from oxide_components.hetzner import api as hetzner_api
 from tests.by_text import ByText
 
 PROPS: dict[str, Any] = {
@@ -69,7 +70,7 @@ def refusal(
     lists = {kind: listed(others.get(kind, [])) for kind in kinds}
     networks = SimpleNamespace(get_by_id=by_id)
     hetzner = SimpleNamespace(servers=listed(list(servers)), networks=networks, **lists)
-    monkeypatch.setattr(destroy_guard, "client", lambda: hetzner)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
     try:
         ByText(DestroyGuardLifeCycle()).delete("demo", props)
     except OxideError as error:
@@ -229,16 +230,16 @@ def test_a_refresh_tells_what_a_destroy_would_be_refused_for(
 ) -> None:
     said: list[str] = []
     monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: said.append(text))
-    monkeypatch.setattr(destroy_guard, "look", lambda: destroy_guard.client())
+    monkeypatch.setattr(hetzner_api, "look", hetzner_api.client)
     assert refusal(monkeypatch, server("bastion"), server("demo-cp-1", **NODE))
     assert ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
     (line,) = said
     assert line.startswith("a destroy would be refused: server bastion")
 
-    def fail() -> Any:
+    def fail(*_: object) -> Any:
         raise OxideError("no token")
 
-    monkeypatch.setattr(destroy_guard, "look", fail)
+    monkeypatch.setattr(hetzner_api, "look", fail)
     assert ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
 
 
@@ -247,7 +248,7 @@ def test_a_silent_hetzner_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None
         raise ConnectTimeout("timed out")
 
     hetzner = SimpleNamespace(networks=SimpleNamespace(get_by_id=lambda _id: silent()))
-    monkeypatch.setattr(destroy_guard, "client", lambda: hetzner)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
     with pytest.raises(OxideError, match="Hetzner does not answer, and nothing was deleted"):
         ByText(DestroyGuardLifeCycle()).delete("demo", PROPS)
 

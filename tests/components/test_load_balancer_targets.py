@@ -8,7 +8,7 @@ from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.project import Project
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
-from tests.by_text import ByText
+from tests.by_text import ByText, this_run
 
 from .fake_balancer import FakeBalancer, refused
 from .leaving_cluster import leaving_cluster, roster_props, update_roster
@@ -21,7 +21,7 @@ BEHIND: dict[str, Any] = {"load_balancer": "demo-api"}
 @pytest.fixture
 def balancer(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeBalancer:
     balancer = FakeBalancer(living.cluster.done, 11, 12, 13)
-    monkeypatch.setattr(hetzner_api, "client", lambda: balancer)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: balancer)
     return balancer
 
 
@@ -96,14 +96,14 @@ def test_a_load_balancer_of_another_cluster_is_left_alone(
     balancer.server_ids = [12, 13]
     balancer.labels = {"cluster": "other"}
 
-    assert not Project("demo").set_target("demo-api", 11 if on else 12, on=on)
+    assert not Project.of(this_run(), "demo").set_target("demo-api", 11 if on else 12, on=on)
     assert living.cluster.done == []
 
 
 def test_the_only_target_stays(balancer: FakeBalancer) -> None:
     balancer.server_ids = [11]
 
-    assert not Project("demo").set_target("demo-api", 11, on=False)
+    assert not Project.of(this_run(), "demo").set_target("demo-api", 11, on=False)
     assert balancer.server_ids == [11]
 
 
@@ -115,8 +115,8 @@ def test_a_target_that_another_run_has_added_is_no_error(
         def targets(self) -> list[Any]:
             return []
 
-    monkeypatch.setattr(hetzner_api, "client", lambda: Racing(living.cluster.done, 11))
-    assert not Project("demo").set_target("demo-api", 11, on=True)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: Racing(living.cluster.done, 11))
+    assert not Project.of(this_run(), "demo").set_target("demo-api", 11, on=True)
 
 
 def test_a_control_plane_that_is_removed_leaves_before_its_member_of_etcd(

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from hcloud.servers import Server
 
 from oxide_components.errors import OxideError
+from oxide_components.hetzner import api as hetzner_api
 from oxide_components.nodes import old_cluster
 from oxide_components.nodes.bootstrap import BootstrapLifeCycle
 from tests.by_text import ByText
@@ -52,12 +53,12 @@ def talos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServe
 
 
 def _hetzner(monkeypatch: pytest.MonkeyPatch, servers: list[Any] | None) -> None:
-    def client(_patience: float) -> Any:
+    def client(*_: object) -> Any:
         if servers is None:
             raise OxideError("no token")
         return SimpleNamespace(servers=SimpleNamespace(get_all=lambda **_: servers))
 
-    monkeypatch.setattr(old_cluster, "client", client)
+    monkeypatch.setattr(hetzner_api, "client", client)
 
 
 def _server(cluster: str, status: str, address: str = OLD) -> Server:

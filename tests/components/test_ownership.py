@@ -13,7 +13,7 @@ from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components import Cluster, WorkerPool
 from oxide_components.cluster import identity
 from oxide_components.cluster.identity import ClusterIdentityLifeCycle
-from oxide_components.hetzner import api, image_builder, ownership
+from oxide_components.hetzner import api, image_builder
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.talos_image import TalosImageLifeCycle
 from tests.by_text import ByText
@@ -39,7 +39,6 @@ IMAGE: dict[str, Any] = {
 @pytest.fixture
 def root(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """URL of an empty Hetzner project, which the life cycles talk to."""
-    monkeypatch.setattr(ownership, "_uids", {})
     monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
     monkeypatch.setattr(image_builder, "_write", lambda *_: None)
     with running(Settings(token=TOKEN, action_seconds=0)) as url:
@@ -290,16 +289,16 @@ def test_an_image_that_somebody_protects_stays_and_stops_nothing(cloud: Client) 
 
 
 def test_no_server_of_another_cluster_is_found_or_loses_its_power(cloud: Client) -> None:
-    ownership.remember_uid("demo", "own")
+    project = Project("demo", cloud, "own")
     theirs = new_server(cloud, "demo-worker-1", labels={**CLUSTER, "cluster-uid": "first"})
     # The cluster autoscaler's servers have no uid, nor have those of 0.1.0.
     new_server(cloud, "demo-worker-2", labels=CLUSTER)
     new_server(cloud, "demo-worker-3", labels={**CLUSTER, "cluster-uid": "own"})
 
-    assert not Project("demo").power("demo-worker-1", on=False)
-    assert "demo-worker-1" not in Project("demo").by_node()
-    assert "demo-worker-2" in Project("demo").by_node()
-    assert Project("demo").power("demo-worker-3", on=False)
+    assert not project.power("demo-worker-1", on=False)
+    assert "demo-worker-1" not in project.by_node()
+    assert "demo-worker-2" in project.by_node()
+    assert project.power("demo-worker-3", on=False)
     assert cloud.servers.get_by_id(theirs.id).status == "running"
 
 

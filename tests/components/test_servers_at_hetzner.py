@@ -48,7 +48,9 @@ def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
     given = {"subnet_id": subnet, "labels": LABELS, "firewall_ids": [float(own.id)]}
     lacks = load(attachment.Lacking, given)
 
-    address = attachment.restore_missing(str(server.id), lacks, "", said.append)
+    address = attachment.restore_missing(
+        Project("demo", cloud), str(server.id), lacks, "", said.append
+    )
 
     server.reload()
     assert [(link.network.id, link.ip) for link in server.private_net] == [(network.id, address)]
@@ -59,7 +61,10 @@ def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
     assert "demo-worker-1 is not in the cluster's network" in said[0]
 
     said.clear()
-    assert attachment.restore_missing(str(server.id), lacks, "", said.append) == address
+    assert (
+        attachment.restore_missing(Project("demo", cloud), str(server.id), lacks, "", said.append)
+        == address
+    )
     assert said == []
 
 
@@ -73,7 +78,7 @@ def test_swapped_names_are_set_back_and_those_of_strangers_stay(cloud: Client) -
 
     for index, server in servers.items():
         lacks = attachment.Lacking(name=f"demo-worker-{index}")
-        attachment.restore_missing(str(server.id), lacks, "", said.append)
+        attachment.restore_missing(Project("demo", cloud), str(server.id), lacks, "", said.append)
 
     names = {one.id: one.name for one in cloud.servers.get_all()}
     assert [names[one.id] for one in servers.values()] == ["demo-worker-1", "demo-worker-2", "db"]
@@ -87,7 +92,7 @@ def test_a_new_server_leaves_the_name_of_its_node_to_the_one_before_it(cloud: Cl
     before, after = (new_server(cloud, name, labels=labels) for name in ("demo-worker-1", "new"))
 
     lacks = attachment.Lacking(name="demo-worker-1")
-    attachment.restore_missing(str(after.id), lacks, "", lambda _: None)
+    attachment.restore_missing(Project("demo", cloud), str(after.id), lacks, "", lambda _: None)
 
     assert cloud.servers.get_by_id(before.id).name == "demo-worker-1"
     assert cloud.servers.get_by_id(after.id).name == "new"
@@ -102,7 +107,9 @@ def test_an_address_that_another_server_has_is_named(cloud: Client) -> None:
     with pytest.raises(
         OxideError, match=r"demo-cp-1 cannot be attached.*another server there has 10\.0\.0\.11"
     ):
-        attachment.restore_missing(str(server.id), lacks, "10.0.0.11", print)
+        attachment.restore_missing(
+            Project("demo", cloud), str(server.id), lacks, "10.0.0.11", print
+        )
 
 
 def test_a_server_without_public_addresses_starts_once_it_is_in_its_network(cloud: Client) -> None:
@@ -181,26 +188,26 @@ def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud
         labels=naming.labels("demo", role=naming.ROLE_CONTROL_PLANE),
     ).load_balancer
 
-    seen = Project("demo").by_node({"demo-cp-3": str(bare.id)})
+    seen = Project("demo", cloud).by_node({"demo-cp-3": str(bare.id)})
     assert {node: str(one.id) for node, one in seen.items()} == {
         "demo-cp-1": str(first.id),
         "demo-cp-2": str(second.id),
         "demo-cp-3": str(bare.id),
     }
     # Whatever its labels say by now, a server on record is that of one node.
-    moved = ownership.by_node([first, second], ["demo"], {"demo-cp-3": str(first.id)})
+    moved = ownership.by_node([first, second], {"demo": None}, {"demo-cp-3": str(first.id)})
     assert moved == {"demo-cp-3": first, "demo-cp-2": second}
     copy = new_server(cloud, "copy", labels=labels[0])
-    of_node = ownership.by_node([first, copy], ["demo"], {"demo-cp-1": str(first.id)})
+    of_node = ownership.by_node([first, copy], {"demo": None}, {"demo-cp-1": str(first.id)})
     assert of_node == {"demo-cp-1": first}
-    assert Project("demo").by_node()["demo-cp-1"].id == first.id
-    assert Project("demo").power("demo-cp-1", on=False)
+    assert Project("demo", cloud).by_node()["demo-cp-1"].id == first.id
+    assert Project("demo", cloud).power("demo-cp-1", on=False)
     assert cloud.servers.get_by_id(second.id).status == "running"
 
     network = new_network(cloud, "10.0.0.0/24")
     finish(second.attach_to_network(network))
     finish(balancer.attach_to_network(network))
-    assert Project("demo").set_target("demo-api", second.id, on=True)
+    assert Project("demo", cloud).set_target("demo-api", second.id, on=True)
 
 
 def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -262,17 +269,14 @@ def test_a_type_that_the_server_can_never_have_is_refused_in_the_preview(
     server_type.preview(cloud, node, "cx43")
 
 
-def test_a_server_that_has_lost_a_label_is_known_by_the_clusters_uid(
-    cloud: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(ownership, "_uids", {"demo": "ours"})
+def test_a_server_that_has_lost_a_label_is_known_by_the_clusters_uid(cloud: Client) -> None:
     own = {naming.LABEL_UID: "ours", naming.LABEL_POOL: "worker", naming.LABEL_INDEX: "1"}
     server = new_server(cloud, "demo-worker-1", labels=own)
     new_server(cloud, "demo-worker-2", labels={**own, **LABELS, naming.LABEL_UID: "theirs"})
 
     bare = new_server(cloud, "demo-worker-3", labels={"team": "web"})
 
-    project = Project("demo")
+    project = Project("demo", cloud, "ours")
     assert [one.id for one in project.servers()] == [server.id]
     # Somebody has protected it, and taken its labels away: it is known as the node's by its name alone.
     names = ["demo-worker-2", "demo-worker-3"]

@@ -22,7 +22,7 @@ NEW = {"talos_version": "v1.13.8"}
 def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
     """The server of demo-worker-1, which answers for all others, too."""
     server = FakeServer(living.cluster, "demo-worker-1")
-    monkeypatch.setattr(hetzner_api, "client", lambda: server)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: server)
     return server
 
 

@@ -15,9 +15,9 @@ from hcloud.networks import BoundNetwork, NetworkSubnet
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
-from oxide_components.addons import cloud_cleanup
 from oxide_components.addons.cloud_cleanup import CloudCleanupLifeCycle
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.hetzner import api as hetzner_api
 from tests.by_text import ByText
 from tests.lab.hetzner_support import client, finish, refusal
 
@@ -67,7 +67,7 @@ def test_the_subnet_can_go_as_soon_as_a_destroy_has_cleared_it(
 ) -> None:
     network, _ = service(slow_cloud)
     (subnet,) = network.subnets
-    monkeypatch.setattr(cloud_cleanup, "client", lambda _patience: slow_cloud)
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: slow_cloud)
     props = {
         "cluster_name": "demo",
         "network_id": str(network.id),

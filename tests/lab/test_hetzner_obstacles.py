@@ -13,6 +13,8 @@ from hcloud.networks import BoundNetwork
 from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 
 from oxide_components.addons.destroy_guard import DestroyGuardProps, obstacles
+from oxide_components.engine.run import Run
+from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import Project
@@ -123,8 +125,8 @@ def test_a_node_does_not_leave_without_its_address(cluster: Cluster) -> None:
 def test_a_taken_address_names_who_has_it(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(conflicts, "look", lambda: cluster.cloud)
+    monkeypatch.setattr(hetzner_api, "look", lambda *_: cluster.cloud)
     finish(cluster.shop.attach_to_network(cluster.network, ip="10.0.0.9"))
     wanted = {"demo-cp-1": str(cluster.node.private_net[0].ip), "demo-api": "10.0.0.9"}
-    (reason,) = conflicts.conflicts("demo", wanted)
+    (reason,) = conflicts.conflicts(Run(), "demo", wanted)
     assert reason.startswith("server shop has 10.0.0.9 in the cluster's network, which demo-api")
