@@ -17,12 +17,10 @@ from .addons import cloud_cleanup, cloud_nodes, destroy_guard, gateway_api, rand
 from .cluster import identity
 from .engine.life_cycle import LifeCycle
 from .engine.progress import report_to
-from .engine.refused_destroy import explain_protection
-from .engine.resource import ENDPOINT, PROTECTED, TOKEN, Resource
+from .engine.resource import Resource
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
 from .hetzner import talos_image
-from .hetzner.api import use_account
 from .kubernetes import api_gate
 from .nodes import bootstrap, replaced_workers, roster
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config
@@ -96,18 +94,12 @@ def main(life_cycles: Mapping[str, LifeCycle[Any]] = LIFE_CYCLES) -> None:
 
 async def _serve(engine: str, life_cycles: Mapping[str, LifeCycle[Any]]) -> None:
     server = grpc.aio.server(options=_GRPC_CHANNEL_OPTIONS)
-    servicer = Servicer(life_cycles, _configure, Components(), engine)
+    servicer = Servicer(life_cycles, Components(), engine)
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     print(port, flush=True)
     await server.wait_for_termination()
-
-
-def _configure(values: dict[str, Any]) -> None:
-    use_account(values.get(TOKEN) or "", values.get(ENDPOINT) or "")
-    if values.get(PROTECTED):
-        explain_protection()
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema import WorkerPoolConfig
 
 from . import objects
-from .credentials import Credentials, endpoint_variable, fingerprint
+from .credentials import Credentials, fingerprint
 from .expected_node import ARCHITECTURES
 from .objects import READ, may
 
@@ -118,7 +118,7 @@ def autoscaler(
         "HCLOUD_CLUSTER_CONFIG_FILE": "/config/cluster.json",
         "HCLOUD_PUBLIC_IPV4": str(public).lower(),
         "HCLOUD_PUBLIC_IPV6": str(public and config.network.ipv6).lower(),
-        **endpoint_variable(),
+        **credentials.endpoint_variable,
     }
     if firewall_id is not None:
         environment["HCLOUD_FIREWALL"] = objects.id_text(firewall_id)

@@ -11,7 +11,7 @@ from oxide_components.settings.addons import POD_ROUTES
 from oxide_components.settings.charts import ENCRYPTED_VOLUMES, VOLUMES, CsiAddon
 from oxide_components.settings.cluster_config import ClusterConfig
 
-from .credentials import Credentials, endpoint_variable
+from .credentials import Credentials
 from .objects import ON_CONTROL_PLANES, variables
 from .random_secrets import ENCRYPTION_SECRET
 
@@ -32,7 +32,7 @@ def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> 
         "HCLOUD_LOAD_BALANCERS_DISABLE_PRIVATE_INGRESS": "true",
         # A destroy knows load balancers by it, also in a shared network.
         "HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE": str(config.network.worker_subnet),
-        **endpoint_variable(),
+        **credentials.endpoint_variable,
     }
     return {
         "replicaCount": min(2, config.control_planes),
@@ -85,7 +85,7 @@ def csi_values(
             # A destroy finds the volumes by them.
             "volumeExtraLabels": {LABEL_CLUSTER: config.cluster_name, LABEL_NETWORK: network_id},
             "podAnnotations": credentials.annotations,
-            "extraEnvVars": variables(endpoint_variable()),
+            "extraEnvVars": variables(credentials.endpoint_variable),
         },
         "node": {
             # It asks the metadata service which server it runs on, and that is closed to the pod network.

@@ -1,11 +1,12 @@
 """What controllers inside the cluster need to work with Hetzner's API."""
 
 import hashlib
-import os
 from dataclasses import dataclass
 from typing import Any
 
 import pulumi
+
+from oxide_components.settings.account import Account
 
 from .objects import fixed_secret, id_text, named
 
@@ -18,6 +19,13 @@ class Credentials:
     """Its name, known once it exists."""
     fingerprint: pulumi.Output[str]
     """Of the token."""
+    endpoint: str = ""
+    """URL of the API. Empty for Hetzner's own."""
+
+    @property
+    def endpoint_variable(self) -> dict[str, str]:
+        """The environment variable that gives controllers the endpoint, if there is one."""
+        return {"HCLOUD_ENDPOINT": self.endpoint} if self.endpoint else {}
 
     @property
     def annotations(self) -> dict[str, pulumi.Output[str]]:
@@ -30,31 +38,26 @@ class Credentials:
 
 
 def hcloud_credentials(
-    name: str, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions
+    name: str, account: Account, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions
 ) -> Credentials:
-    """Declare the Secret that Hetzner's charts expect, with the stack's own token."""
-    token = pulumi.Config("hcloud").get_secret("token") or os.environ.get("HCLOUD_TOKEN")
-    if not token:
+    """Declare the Secret that Hetzner's charts expect, with the token of the cluster's account."""
+    account = account.with_environment()
+    if not account.token:
         raise pulumi.RunError(
-            "oxide:addons: the cluster's controllers need an API token, and there is none; set it with "
-            "`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
+            "oxide:addons: the cluster's controllers need an API token, and there is none; "
+            + account.how_to_set_token
         )
-    hidden = pulumi.Output.secret(token)
+    hidden = pulumi.Output.secret(account.token)
     texts = {"token": hidden, "network": id_text(network_id)}
     secret = fixed_secret(name, named("hcloud"), texts, opts)
     return Credentials(
         secret.metadata.apply(lambda metadata: str(metadata.name)),
         # A hash of so long a random text can be shown.
         pulumi.Output.unsecret(hidden.apply(fingerprint)),
+        account.endpoint,
     )
 
 
 def fingerprint(text: str) -> str:
     """A text that another one makes different, and that tells nothing of it."""
     return hashlib.sha256(text.encode()).hexdigest()[:16]
-
-
-def endpoint_variable() -> dict[str, str]:
-    """The variable that gives controllers the address of Hetzner's API; none for the real one."""
-    endpoint = pulumi.Config("hcloud").get("endpoint") or os.environ.get("HCLOUD_ENDPOINT")
-    return {"HCLOUD_ENDPOINT": endpoint} if endpoint else {}

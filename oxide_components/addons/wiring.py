@@ -13,6 +13,7 @@ from oxide_components.facts import naming
 from oxide_components.hetzner.ownership import stack_label
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.kubernetes.helm_release import helm_release
+from oxide_components.settings.account import Account
 from oxide_components.settings.charts import Chart, CloudController, CsiAddon
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -74,6 +75,7 @@ class Addons:
     def __init__(
         self,
         config: ClusterConfig,
+        account: Account,
         network_id: pulumi.Input[int],
         in_cluster: pulumi.ResourceOptions,
         kubeconfig: pulumi.Input[str],
@@ -83,7 +85,9 @@ class Addons:
         self._in_cluster, self._kubeconfig = in_cluster, kubeconfig
         self.before_cilium: list[pulumi.Resource] = []
         if guarded_addons(config):
-            self.credentials = hcloud_credentials(scope.name("hcloud"), network_id, in_cluster)
+            self.credentials = hcloud_credentials(
+                scope.name("hcloud"), account, network_id, in_cluster
+            )
         if (controller := config.addons.cloud_controller) and self.credentials:
             values = cloud_controller_values(config, self.credentials)
             self.before_cilium = [self._release("cloud-controller", controller, values, in_cluster)]

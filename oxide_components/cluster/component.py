@@ -20,6 +20,7 @@ from oxide_components.nodes.control_plane import ControlPlane
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.node_info import NodeInfo, node_table
 from oxide_components.rollout.order import nodes_as_wanted
+from oxide_components.settings.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.talos.patch_preview import preview_patches
 
@@ -70,10 +71,11 @@ class Cluster(pulumi.ComponentResource):
 
         `name` begins the names of all its resources, and is its own name unless `args` has a `cluster_name`.
         """
+        account = account_of(opts)
         check = with_run_error(ClusterConfig.of)
-        config = args if isinstance(args, ClusterConfig) else check(name, args or {})
+        config = args if isinstance(args, ClusterConfig) else check(name, args or {}, None, account)
         own = pulumi.ResourceOptions.merge(
-            with_own_provider(name, opts, protected=config.deletion_protection),
+            with_own_provider(name, opts, account=account, protected=config.deletion_protection),
             labelled(lambda: identity.uid),
         )
         super().__init__(naming.TYPE_CLUSTER, name, {}, own)
@@ -138,7 +140,7 @@ class Cluster(pulumi.ComponentResource):
             # A whole destroy takes the cluster with its servers; it need not answer any more.
             deleted_with=identity,
         )
-        addons = Addons(config, network_id, in_cluster, kubeconfig, scope)
+        addons = Addons(config, account, network_id, in_cluster, kubeconfig, scope)
         cilium = declare_cilium(
             config,
             identity.cilium_version,

@@ -64,7 +64,11 @@ class Foundation:
             self.balancer = ApiLoadBalancer(scope.name("api"), balancer, after_identity)
 
         self.own_images: dict[str, TalosImage] = {}
-        self.images = given_images(config.talos.image) if config.talos.image else self._snapshots()
+        self.images = (
+            given_images(config.talos.image, scope.parent)
+            if config.talos.image
+            else self._snapshots()
+        )
 
         source = TalosSecretsArgs(
             config_contract=identity.contract, secrets_file=config.backup.secrets_file

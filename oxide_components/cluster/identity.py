@@ -176,7 +176,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
     def delete(self, props: IdentityProps) -> None:
         """Remove what a killed run may have left of the making of an image."""
-        remove_snapshots(props.cluster_name, uid=props.uid, urn=props.urn)
+        remove_snapshots(props.run.account, props.cluster_name, uid=props.uid, urn=props.urn)
 
     def update(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
         """Record the versions, and what was not recorded before."""

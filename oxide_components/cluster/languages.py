@@ -11,6 +11,7 @@ from pulumi.provider import ConstructResult
 from oxide_components.engine.servicer import ComponentInputs
 from oxide_components.facts import naming
 from oxide_components.nodes.workers import WorkerPoolArgs
+from oxide_components.settings.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.declaration import (
     BOOL_OR_MAPPING,
@@ -58,7 +59,9 @@ def construct(
         args["join"] = pulumi.Output.secret(join)
         pool = WorkerPool(name, cast(WorkerPoolArgs, args), opts)
         return ConstructResult(pool.urn, {"serverIds": pool.server_ids})
-    cluster = Cluster(name, ClusterConfig.of(name, plain_args, given.secret_keys), opts)
+    cluster = Cluster(
+        name, ClusterConfig.of(name, plain_args, given.secret_keys, account_of(opts)), opts
+    )
     shown = cluster.outputs
     return ConstructResult(cluster.urn, {name: shown[name] for name in _CLUSTER_OUTPUTS})
 

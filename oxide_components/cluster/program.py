@@ -11,6 +11,7 @@ import pulumi
 
 from oxide_components.engine.resource import start_plugin
 from oxide_components.errors import ConfigError
+from oxide_components.settings.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 
 if TYPE_CHECKING:
@@ -20,9 +21,11 @@ SHOWN = 32
 """Exit code that tells Pulumi's Python host that the user has already been told."""
 
 
-def load_config() -> ClusterConfig:
+def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
     """
     The settings of the stack, for a program that makes one cluster of them.
+
+    If the cluster gets its own hcloud provider, pass the cluster's `opts`.
 
     What is wrong with them ends the program before anything is declared. From then on an interrupt ends it without a traceback.
     """
@@ -31,7 +34,7 @@ def load_config() -> ClusterConfig:
     # At its end Python would search all objects for garbage, which takes a tenth of a run without changes.
     atexit.register(gc.freeze)
     try:
-        return ClusterConfig.load(pulumi.Config())
+        return ClusterConfig.load(pulumi.Config(), account_of(opts))
     except ConfigError as error:
         pulumi.log.error(str(error))
         sys.exit(SHOWN)

@@ -18,12 +18,15 @@ from oxide_components.facts.naming import (
     is_dns_name,
     node_name,
 )
+from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import SERVER, explained
 from oxide_components.hetzner.lost_objects import View
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import not_ready_reason
+from oxide_components.settings.account import Account
 from oxide_components.settings.hetzner_client import ERRORS, by_id, way_out
 
+from .accounts import Accounts, token_fix, token_source
 from .findings import (
     Finding,
     Nodes,
@@ -33,7 +36,9 @@ from .findings import (
     kubelet_findings,
     quorum_without,
 )
-from .stack import PulumiCli, for_stack, hetzner_client, view_of
+from .stack import PulumiCli, exported, for_stack, resources_of
+
+_IDENTITY = "oxide:index:ClusterIdentity"
 
 _API_TIMEOUT = 5.0
 """Seconds that a server of the Kubernetes API may take for one answer."""
@@ -43,9 +48,14 @@ def findings(pulumi: PulumiCli) -> list[Finding]:
     """Everything that is wrong with the stack's cluster, causes before their consequences."""
     outputs = pulumi.outputs("nodes", "kubeconfig", "talosconfig")
     nodes = outputs["nodes"]
-    hetzner = hetzner_client(pulumi)
+    deployment = exported(pulumi, "--show-secrets")
+    accounts = Accounts(pulumi, deployment)
+    account = accounts.of(_identity(deployment, outputs))
+    hetzner = hetzner_api.client(account)
     try:
-        found = list(_at_hetzner(hetzner, view_of(pulumi, hetzner), nodes, outputs.get("join")))
+        found = list(
+            _at_hetzner(account, accounts.view(account, deployment), nodes, outputs.get("join"))
+        )
     except ERRORS as error:
         found = [Finding("Hetzner", f"does not answer: {error}", way_out(error))]
     talosconfig, control_planes = outputs["talosconfig"], control_planes_of(nodes)
@@ -77,6 +87,13 @@ def findings(pulumi: PulumiCli) -> list[Finding]:
     return found + _probe("backups", backup_findings(api), found)
 
 
+def _identity(deployment: Mapping[str, Any], outputs: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the identity resource of the cluster with these outputs; empty if it is unknown."""
+    urn = (outputs.get("join") or {}).get("identity")
+    identities = [one for one in resources_of(deployment) if one["type"] == _IDENTITY]
+    return next((one for one in identities if urn in (None, one["urn"])), {})
+
+
 def _probe(subject: str, probe: Iterator[Finding], causes: Sequence[Finding]) -> list[Finding]:
     """What a generator finds, or why it fails. Further findings about the subjects of the causes are taken for consequences and left out."""
     named = {one.subject for one in causes}
@@ -88,14 +105,13 @@ def _probe(subject: str, probe: Iterator[Finding], causes: Sequence[Finding]) ->
 
 
 def _at_hetzner(
-    hetzner: Client, view: View, nodes: Nodes, join: Mapping[str, Any] | None
+    account: Account, view: View, nodes: Nodes, join: Mapping[str, Any] | None
 ) -> Iterator[Finding]:
     if view.is_elsewhere:
         yield Finding(
             "Hetzner",
-            "hcloud:token is of a project that has nothing of this cluster",
-            "set the token of the cluster's project: `pulumi config set --secret hcloud:token`. Run no `pulumi refresh` before: it would "
-            "forget the cluster",
+            f"{token_source(account)} is of a project that has nothing of this cluster",
+            f"set {token_fix(account)}. Do not run `pulumi refresh` before that: it would remove the cluster from the state",
         )
         return
     yield from _servers(view.servers_of_nodes, nodes)
@@ -108,7 +124,7 @@ def _at_hetzner(
             yield Finding(name, "the stack's state does not know its server", step)
     # Existing nodes do without the image that they came from, so that only the next new one would notice.
     for architecture, id_ in ((join or {}).get("images") or {}).items():
-        image = by_id(hetzner.images, id_)
+        image = by_id(hetzner_api.client(account).images, id_)
         if (status := image.status if image else "gone") != "available":
             step = "run `pulumi up --refresh`; if talos.image names it, make that snapshot again"
             problem = f"snapshot {id_} is {status}, and no new server can boot without it"

@@ -15,30 +15,30 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from hcloud import APIException, Client
+from hcloud import APIException
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.engine.orphans import end_orphans
 from oxide_components.engine.progress import wait_until
 from oxide_components.errors import OxideError
+from oxide_components.hetzner import api
 from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.hetzner.lost_objects import View
 from oxide_components.hetzner.pending_creates import (
     MADE_AGAIN,
     PendingCreate,
     existing_ids,
-    pending_creates,
+    pending_resources,
 )
+from oxide_components.settings.account import Account
 
+from .accounts import Accounts, token_fix, token_source
 from .stack import (
     PulumiCli,
     PulumiError,
     apis_of,
     exported,
-    hetzner_client,
-    renew_token,
     resources_of,
-    view_of,
 )
 
 RESTART_TIMEOUT = 600.0
@@ -70,14 +70,7 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     """Release the lock, settle what was begun or lost, run `pulumi up`. Returns an exit code."""
     if not confirmed and not _agreed(pulumi.stack_name()):
         return 1
-    client = hetzner_client(pulumi)
-    # A refresh would forget the whole cluster.
-    if view_of(pulumi, client).is_elsewhere:
-        raise OxideError(
-            "Hetzner knows none of the objects that the stack's state tells of, so that hcloud:token seems to be of another project. "
-            "Nothing was changed. Set the token of the cluster's project (`pulumi config set --secret hcloud:token`) and run this command "
-            "again. If it is the right one, somebody has deleted them all: `pulumi refresh` forgets them"
-        )
+    _refuse_other_projects(pulumi)
     for orphan in end_orphans():
         print(f"ended {orphan}: its pulumi is gone", flush=True)
     # Fails where no lock is left, which is as good.
@@ -85,13 +78,16 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
         pulumi.read("cancel", "--yes")
     # In plain text, because tokens and the kubeconfig are read from it; an import encrypts it again.
     deployment = exported(pulumi, "--show-secrets")
-    is_renewed = renew_token(deployment)
-    begun = _begun(deployment, client)
-    current = _with_addresses(deployment, client)
+    accounts = Accounts(pulumi, deployment)
+    is_renewed = accounts.renew_tokens()
+    begun, current = dict[str, str](), deployment
+    for account in accounts.of_clusters:
+        begun |= _begun(deployment, accounts, account)
+        current = _with_addresses(current, accounts, account)
     if is_renewed or begun or current != deployment:
         deployment = taken_over(current, begun)
         pulumi.write(json.dumps(deployment), "stack", "import")
-    _find_lost(pulumi, client, deployment)
+    _find_lost(pulumi, accounts, deployment)
     wait_for_api(deployment)
     yes = ["--yes"] if confirmed else []
     unseen = ["--skip-preview"] if confirmed else []
@@ -99,44 +95,73 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     # Its preview refuses what must not begin, such as new control planes for an etcd that has lost its quorum.
     code = code or pulumi.show("up", *yes)
     if code == 0:
-        for line in unrecorded_warnings(view_of(pulumi, client)):
-            print(f"warning: {line}", file=sys.stderr)
+        for _, view in _views(pulumi):
+            for line in unrecorded_warnings(view):
+                print(f"warning: {line}", file=sys.stderr)
     return code
 
 
-def _begun(deployment: Mapping[str, Any], client: Client) -> dict[str, str]:
-    """Ids by URN of what a killed engine had begun to make, as far as it exists."""
+def _views(pulumi: PulumiCli) -> list[tuple[Account, View]]:
+    """Compare the current state with the Hetzner project of each cluster."""
+    deployment = exported(pulumi, "--show-secrets")
+    accounts = Accounts(pulumi, deployment)
+    return [(account, accounts.view(account, deployment)) for account in accounts.of_clusters]
+
+
+def _refuse_other_projects(pulumi: PulumiCli) -> None:
+    """Reject a token of a different project: a refresh would remove the cluster from the state."""
+    for account, view in _views(pulumi):
+        if view.is_elsewhere:
+            raise OxideError(
+                f"Hetzner knows none of the objects in the stack's state, so {token_source(account)} probably belongs to a different project. "
+                f"Nothing was changed. Set {token_fix(account)} and run this command again. If the token is correct, all objects "
+                "have been deleted: `pulumi refresh` removes them from the state"
+            )
+
+
+def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) -> dict[str, str]:
+    """Return the ids, by URN, of the objects that a killed engine had begun to create."""
     recorded = [(one["type"], str(one.get("id"))) for one in resources_of(deployment)]
-    found = existing_ids(pending_creates(deployment), client, recorded)
-    for pending in pending_creates(deployment):
-        id_ = found.get(pending.urn)
-        again = "can be made again" if pending.type in MADE_AGAIN else "does not exist"
-        _tell(pending.urn, f"exists as {id_}: taken over" if id_ else f"{again}: forgotten")
+    pending = [
+        PendingCreate.of(one)
+        for one in accounts.resources_in(account, pending_resources(deployment))
+    ]
+    found = existing_ids(pending, api.client(account), recorded)
+    for one in pending:
+        id_ = found.get(one.urn)
+        again = "can be made again" if one.type in MADE_AGAIN else "does not exist"
+        _tell(one.urn, f"exists as {id_}: taken over" if id_ else f"{again}: forgotten")
     return found
 
 
-def _with_addresses(deployment: Mapping[str, Any], client: Client) -> dict[str, Any]:
+def _with_addresses(
+    deployment: Mapping[str, Any], accounts: Accounts, account: Account
+) -> dict[str, Any]:
     """The deployment with the public addresses that control planes have got at Hetzner. The given one stays as it was."""
     text = json.dumps(deployment)
-    view = View(resources_of(deployment), client)
+    view = accounts.view(account, deployment)
     if moved := view.moved_addresses():
         # The recorded credentials name them too, and a refresh goes by those.
         text = _IPV4.sub(lambda one: moved.get(one[0], one[0]), text)
     current: dict[str, Any] = json.loads(text)
     for resource in resources_of(current):
-        if resource["type"] == PRIMARY_IP and resource.get("id"):
+        if (
+            resource["type"] == PRIMARY_IP
+            and resource.get("id")
+            and accounts.of(resource) == account
+        ):
             before, found = str(resource["id"]), view.public_net_for(resource["inputs"])
             if found and str(found.primary_ipv4.id) != before:
                 _tell(resource["urn"], f"is {found.ipv4.ip} at Hetzner now: taken over")
                 with contextlib.suppress(APIException):
                     # It may be gone. If not, the new one needs its name, and the end of this command tells of it.
-                    left = client.primary_ips.get_by_id(int(before))
+                    left = api.client(account).primary_ips.get_by_id(int(before))
                     left.update(name=f"{left.name}-{before}")
                 resource.update(_with_id(resource, str(found.primary_ipv4.id)))
     return current
 
 
-def _find_lost(pulumi: PulumiCli, client: Client, deployment: Mapping[str, Any]) -> None:
+def _find_lost(pulumi: PulumiCli, accounts: Accounts, deployment: Mapping[str, Any]) -> None:
     """Take over what the program wants and Hetzner has, and the state does not know any more."""
     is_over = False
     while not is_over:
@@ -144,11 +169,14 @@ def _find_lost(pulumi: PulumiCli, client: Client, deployment: Mapping[str, Any])
         wanted = [one for one in unmade if _is_clear(one)]
         if not wanted:
             return
-        planned = [PendingCreate.of(resource) for resource in wanted]
-        view = View(resources_of(deployment), client)
-        found = view.lost(planned)
+        found, warnings = dict[str, str](), list[str]()
+        for account in accounts.of_clusters:
+            planned = [PendingCreate.of(one) for one in accounts.resources_in(account, wanted)]
+            view = accounts.view(account, deployment)
+            found |= view.lost(planned)
+            warnings += _taken_names(view, planned)
         if not found:
-            for line in _taken_names(view, planned):
+            for line in warnings:
                 print(f"warning: {line}", file=sys.stderr)
             return
         for urn, id_ in found.items():
@@ -255,10 +283,10 @@ def with_lost(
 
 def wait_for_api(deployment: Mapping[str, Any]) -> None:
     """Wait for the control plane through which Pulumi reaches the cluster: without it a refresh fails, and it may be restarting."""
-    for _, api in apis_of(deployment):
-        reason = partial(api.not_ready_reason, api.servers[0])
+    for _, kubernetes in apis_of(deployment):
+        reason = partial(kubernetes.not_ready_reason, kubernetes.servers[0])
         if why := reason():
-            print(f"waiting for the Kubernetes API at {api.servers[0]}: {why}", flush=True)
+            print(f"waiting for the Kubernetes API at {kubernetes.servers[0]}: {why}", flush=True)
             # Where it stays silent, the refresh says what that means.
             with contextlib.suppress(OxideError):
                 wait_until("the Kubernetes API", None, RESTART_TIMEOUT, reason)

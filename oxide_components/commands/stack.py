@@ -8,19 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from hcloud import Client
-
-from oxide_components.engine.resource import PACKAGE, TOKEN
 from oxide_components.errors import OxideError
-from oxide_components.hetzner.api import client, token, use_account
-from oxide_components.hetzner.lost_objects import View
 from oxide_components.kubernetes.api import KubernetesApi
-
-_TOKENS = {"pulumi:providers:hcloud": "token", f"pulumi:providers:{PACKAGE}": TOKEN}
-"""Type of a provider, and its property with the token."""
-
-_SECRET = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
-"""What marks a secret in an exported state."""
 
 
 class PulumiError(OxideError):
@@ -116,33 +105,6 @@ def outputs_of(
     )
 
 
-def renew_token(deployment: Mapping[str, Any]) -> bool:
-    """
-    Give the providers in a state with plain secrets the stack's token, and tell whether one had another.
-
-    A refresh uses the token of the last run. If that was of another project, it would find nothing and forget the whole cluster.
-    """
-    renewed = False
-    for resource in resources_of(deployment):
-        name = _TOKENS.get(resource["type"], "")
-        recorded = resource.get("inputs", {}).get(name)
-        plain = json.loads(recorded["plaintext"]) if isinstance(recorded, Mapping) else recorded
-        if recorded and plain != token():
-            for properties in (resource["inputs"], resource.get("outputs") or {}):
-                properties[name] = {**_SECRET, "plaintext": json.dumps(token())}
-            renewed = True
-    return renewed
-
-
-def hetzner_client(pulumi: PulumiCli) -> Client:
-    """Client with the stack's own token and endpoint. OxideError if the stack has no token."""
-    settings = json.loads(pulumi.read("config", "--show-secrets", "--json"))
-    use_account(
-        *(settings.get(f"hcloud:{key}", {}).get("value") or "" for key in ("token", "endpoint"))
-    )
-    return client()
-
-
 def exported(pulumi: PulumiCli, *options: str) -> dict[str, Any]:
     """The stack's state."""
     deployment: dict[str, Any] = json.loads(pulumi.read("stack", "export", *options))
@@ -164,8 +126,3 @@ def apis_of(
             with suppress(OxideError, OSError, KeyError, TypeError, ValueError):
                 kubeconfig = json.loads(resource["inputs"]["kubeconfig"]["plaintext"])
                 yield resource["inputs"]["cluster_name"], KubernetesApi(kubeconfig, timeout)
-
-
-def view_of(pulumi: PulumiCli, hetzner: Client) -> View:
-    """What the stack's state and Hetzner know of each other."""
-    return View(resources_of(exported(pulumi)), hetzner)

@@ -1,13 +1,15 @@
 """What a program declares of Oxide's own resources; their life cycles run in the plugin `oxide`."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, ClassVar, Generic
 
 import pulumi
 from pulumi.resource import DependencyResource
 from pulumi.runtime import settings as runtime
+
+from oxide_components.settings.account import Account, account_of, hcloud_provider
 
 from .dependencies import fact
 from .life_cycle import LifeCycle, P
@@ -19,6 +21,9 @@ PACKAGE = "oxide"
 
 TOKEN = "hcloud_token"
 ENDPOINT = "hcloud_endpoint"
+HCLOUD_PROVIDER = "hcloud_provider"
+"""URN of the explicit hcloud provider that has this token. The command `oxide` reads it."""
+
 FOR_RESOURCES = "for_resources"
 """Tells the plugin that this provider serves resources: it gets their secrets in plain text, and the engine marks them again."""
 
@@ -70,24 +75,34 @@ class Resource(pulumi.CustomResource, Generic[P]):
 
 class Provider(pulumi.ProviderResource):
     """
-    The plugin's configuration: Hetzner's token and endpoint, as the stack has them.
+    The plugin's configuration: Hetzner's token and endpoint, as the hcloud provider has them.
 
     Nothing that a run has yet to make may come in here. While the engine does not know a provider's configuration, its previews
     ask neither for a check nor for a comparison, so that nothing would be refused or announced.
     """
 
-    def __init__(self, name: str, parent: pulumi.Resource | None, *, protected: bool) -> None:
+    def __init__(
+        self, name: str, parent: pulumi.Resource | None, account: Account, *, protected: bool
+    ) -> None:
         warn_of_missing_plugin()
-        hcloud = pulumi.Config("hcloud")
         properties = {
-            TOKEN: hcloud.get_secret("token"),
-            ENDPOINT: hcloud.get("endpoint"),
+            TOKEN: pulumi.Output.secret(account.token) if account.token else None,
+            ENDPOINT: account.endpoint or None,
+            HCLOUD_PROVIDER: account.provider or None,
             FOR_RESOURCES: True,
             PROTECTED: protected or None,
         }
         # The stand-in that another language has for a parent does not tell whether it is protected.
         options = pulumi.ResourceOptions(parent=parent, protect=False)
         super().__init__(PACKAGE, f"{name}-{PACKAGE}", properties, options)
+
+
+def configured_account(values: Mapping[str, Any]) -> Account:
+    """Return the account in the configuration of a `Provider`."""
+    token, endpoint, provider = (
+        values.get(key) or "" for key in (TOKEN, ENDPOINT, HCLOUD_PROVIDER)
+    )
+    return Account(token=token, endpoint=endpoint, provider=provider).with_environment()
 
 
 _started: dict[str, Provider] = {}
@@ -100,7 +115,7 @@ def start_plugin(name: str, *, protected: bool) -> None:
 
     Otherwise it starts when the program has declared everything, and the program waits for it.
     """
-    _started[name] = Provider(name, None, protected=protected)
+    _started[name] = Provider(name, None, account_of(None), protected=protected)
     # No promise of the SDK's, and nothing depends on it but time.
     with suppress(ImportError):
         from pulumi.runtime.sync_await import _sync_await
@@ -110,14 +125,24 @@ def start_plugin(name: str, *, protected: bool) -> None:
 
 
 def with_own_provider(
-    name: str, opts: pulumi.ResourceOptions | None, *, protected: bool = False
+    name: str,
+    opts: pulumi.ResourceOptions | None,
+    *,
+    account: Account | None = None,
+    protected: bool = False,
 ) -> pulumi.ResourceOptions | None:
-    """Options of a component whose resources need the plugin: with a provider `<name>-oxide`, unless there is one around it."""
+    """
+    Add a provider `<name>-oxide` to the options of a component whose resources need the plugin.
+
+    A component inherits the provider of its parent, unless it has its own hcloud provider.
+    """
     parent = opts.parent if opts else None
-    if parent is not None and parent.get_provider(f"{PACKAGE}:index:Node") is not None:
+    if parent and parent.get_provider(f"{PACKAGE}:index:Node") and not hcloud_provider(opts):
         return opts
     _wait_in_turn()
-    own = _started.pop(name, None) or Provider(name, parent, protected=protected)
+    own = _started.pop(name, None) or Provider(
+        name, parent, account or account_of(opts), protected=protected
+    )
     # First, so that a provider in the caller's options takes precedence.
     return pulumi.ResourceOptions.merge(pulumi.ResourceOptions(providers=[own]), opts)
 

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field
 
+from oxide_components.settings.account import Account
+
 
 @dataclass
 class ClusterRun:
@@ -21,6 +23,8 @@ class ClusterRun:
 class Run:
     """One preview, update, refresh or destroy. Resources get it with their properties."""
 
+    account: Account = field(default_factory=Account)
+    """The Hetzner project of the provider. Each provider runs in its own process."""
     has_program: bool = False
     """Whether a program declares resources. A destroy and a refresh have no program."""
     has_roster: bool = False

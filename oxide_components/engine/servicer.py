@@ -20,7 +20,8 @@ from oxide_components.errors import OxideError
 from .life_cycle import LifeCycle, P, UnfinishedError
 from .progress import interrupt
 from .properties import Properties, dump, load
-from .resource import FOR_RESOURCES
+from .refused_destroy import explain_protection
+from .resource import FOR_RESOURCES, PROTECTED, configured_account
 from .run import Run
 from .shared_credentials import NOT_RECORDED, SharedCredentials
 
@@ -65,14 +66,12 @@ class Servicer(ProviderServicer):
     def __init__(
         self,
         life_cycles: Mapping[str, LifeCycle[Any]],
-        configure: Callable[[dict[str, Any]], None],
         components: Provider,
         engine: str,
     ) -> None:
-        """`configure` gets the provider's configuration before anything else is asked; `engine` is the engine's address."""
+        """`engine` is the address of the engine."""
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
-        self._configure = configure
         self._run = Run()
         self._credentials = SharedCredentials()
         self._threads = ThreadPoolExecutor(THREADS, "life-cycle")
@@ -86,7 +85,9 @@ class Servicer(ProviderServicer):
 
     async def Configure(self, request: Any, context: Any) -> Any:
         values, _ = rpc.deserialize_properties_unwrap_secrets(request.args)
-        self._configure(values)
+        self._run = Run(account=configured_account(values))
+        if values.get(PROTECTED):
+            explain_protection()
         return proto.ConfigureResponse(
             acceptSecrets=not values.get(FOR_RESOURCES), supportsPreview=True
         )

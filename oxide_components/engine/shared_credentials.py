@@ -8,7 +8,7 @@ resources that the cluster has once.
 
 import threading
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from .life_cycle import P
 from .properties import Properties
@@ -28,7 +28,7 @@ class SharedCredentials:
 
     def __init__(self) -> None:
         self._given: dict[str | None, Properties] = {}
-        self._found: dict[str, dict[str, str]] = {}
+        self._found: dict[str, dict[str, Any]] = {}
         self._change = threading.Condition()
 
     def keep(self, inputs: Properties) -> None:

@@ -1,6 +1,5 @@
 """Hetzner's API for what the provider would do without regard for the cluster: its clients, its errors and its kinds of objects."""
 
-import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final, Literal
@@ -9,6 +8,7 @@ from hcloud import APIException, Client
 
 from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
+from oxide_components.settings.account import Account
 from oxide_components.settings.hetzner_client import ERRORS, hetzner_client
 
 PATIENCE = 120.0
@@ -44,9 +44,6 @@ KINDS: Final[Mapping[str, Kind]] = {
 }
 """What a program declares with a name and labels, by Pulumi type."""
 
-_account: dict[str, str] = {}
-"""Token and endpoint of the stack."""
-
 
 class HetznerError(OxideError):
     """Hetzner refuses, or does not answer."""
@@ -81,37 +78,24 @@ def listing(hetzner: Client, kind: Kind) -> Any:
     return getattr(hetzner, f"{noun(kind)}s".replace("-", "_"))
 
 
-def use_account(token: str, endpoint: str) -> None:
-    """Let `client` talk with this token to this endpoint; empty texts mean that the stack sets none."""
-    _account.update(token=token, endpoint=endpoint)
+def client(account: Account, patience: float = PATIENCE) -> Client:
+    """Return a client for a resource's provider. Raise OxideError if the account has no token."""
+    return _client(account, patience=patience, given_up=is_interrupted)
 
 
-def client(patience: float = PATIENCE) -> Client:
-    """Client with the stack's own token and endpoint, to be used inside a resource's provider. OxideError if there is no token."""
-    return _client(patience=patience, given_up=is_interrupted)
+def look(account: Account) -> Client:
+    """Return a client for a preview or a refresh, with one short timeout for all requests."""
+    return _client(account, patience=LOOK, in_all=True, given_up=is_interrupted)
 
 
-def look() -> Client:
-    """The same for a look in a preview or a refresh: it has some seconds for all of its requests together."""
-    return _client(patience=LOOK, in_all=True, given_up=is_interrupted)
+def cleaner(account: Account, patience: float) -> Client:
+    """Return a client that deletes billed objects: it retries for `CLEANING` s after Ctrl-C."""
+    return _client(
+        account, patience=patience, in_all=True, given_up=lambda: is_interrupted(CLEANING)
+    )
 
 
-def cleaner(patience: float) -> Client:
-    """The same for what has to be removed because it costs money: Ctrl-C ends no repetition for `CLEANING` seconds."""
-    return _client(patience=patience, in_all=True, given_up=lambda: is_interrupted(CLEANING))
-
-
-def token() -> str:
-    """The stack's token. OxideError if there is none."""
-    # The environment counts only where the stack says nothing: another project's token would see nothing of ours.
-    found = _account.get("token") or os.environ.get("HCLOUD_TOKEN")
-    if not found:
-        raise OxideError(
-            "no Hetzner Cloud token: set it with `pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
-        )
-    return found
-
-
-def _client(**options: Any) -> Client:
-    endpoint = _account.get("endpoint") or os.environ.get("HCLOUD_ENDPOINT")
-    return hetzner_client(token(), endpoint, **options)
+def _client(account: Account, **options: Any) -> Client:
+    if not account.token:
+        raise OxideError(f"no Hetzner Cloud token: {account.how_to_set_token}")
+    return hetzner_client(account.token, account.endpoint, **options)

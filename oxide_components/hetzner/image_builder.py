@@ -19,6 +19,7 @@ from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.image_factory import SCHEMATICS, disk_image, schematic_of
+from oxide_components.settings.account import Account
 from oxide_components.settings.hetzner_client import ERRORS, by_id, is_refusal
 
 from .api import CLEANING, HetznerError, cleaner, client, explained, look
@@ -107,10 +108,10 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
 
     `recorded` is the one so far. After an error or Ctrl-C nothing is left over, or a warning names it and the next run removes it.
     """
-    hetzner, cluster = client(), source.cluster_name
+    hetzner, cluster = client(source.run.account), source.cluster_name
     project = Project(cluster, hetzner, source.uid)
     with explained(f"no Talos image for {source.architecture}"):
-        _remove_helpers(cluster, source.architecture, source.uid)
+        _remove_helpers(source.run.account, cluster, source.architecture, source.uid)
         there = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
         if recorded and not there and not project.namesakes():
             raise OxideError(
@@ -135,14 +136,14 @@ def _is_from(image: BoundImage, source: TalosSource) -> bool:
     return bool(image.status == "available" and source.content.items() <= image.labels.items())
 
 
-def is_gone(image_id: str, cluster_name: str, uid: str | None) -> bool:
+def is_gone(account: Account, image_id: str, cluster_name: str, uid: str | None) -> bool:
     """
     Whether the cluster has lost its snapshot: it was removed, or belongs to another cluster of the same name.
 
     A silent Hetzner, or one that shows nothing at all of the cluster because the token is that of another project, proves no loss.
     """
     try:
-        project = Project(cluster_name, look(), uid)
+        project = Project(cluster_name, look(account), uid)
         if image := by_id(project.client.images, image_id):
             is_ours = image.labels.get(naming.LABEL_UID, uid) == uid
             return not (is_ours and image.status == "available")
@@ -152,13 +153,18 @@ def is_gone(image_id: str, cluster_name: str, uid: str | None) -> bool:
 
 
 def remove_snapshots(
-    cluster_name: str, architecture: str | None = None, *, uid: str | None, urn: str | None
+    account: Account,
+    cluster_name: str,
+    architecture: str | None = None,
+    *,
+    uid: str | None,
+    urn: str | None,
 ) -> None:
     """Remove the cluster's snapshots, of all architectures or of one, and what a killed run has left. An earlier release had no uid."""
     try:
         with explained(f"Talos images of {cluster_name}"):
-            _remove_helpers(cluster_name, architecture, uid)
-            hetzner = client()
+            _remove_helpers(account, cluster_name, architecture, uid)
+            hetzner = client(account)
             there = hetzner.images.get_all(label_selector=owned_by(cluster_name, architecture))
             _remove_images(Project(cluster_name, hetzner, uid).certain(there), urn)
     except HetznerError as error:
@@ -185,10 +191,12 @@ def _remove_images(images: Sequence[BoundImage], urn: str | None) -> None:
                 raise
 
 
-def _remove_helpers(cluster_name: str, architecture: str | None, uid: str | None) -> None:
+def _remove_helpers(
+    account: Account, cluster_name: str, architecture: str | None, uid: str | None
+) -> None:
     """Remove the servers and SSH keys that make a snapshot, those of a killed run as well."""
     # Hetzner locks a server as long as it copies the disk.
-    hetzner = cleaner(_SNAPSHOT_TIMEOUT)
+    hetzner = cleaner(account, _SNAPSHOT_TIMEOUT)
     end = time.monotonic() + _SNAPSHOT_TIMEOUT
     selector = owned_by(cluster_name, architecture)
     kinds = (hetzner.servers, hetzner.ssh_keys)
@@ -255,7 +263,9 @@ def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
     finally:
         # Whatever happened: a forgotten server costs money.
         try:
-            _remove_helpers(source.cluster_name, source.architecture, source.uid)
+            _remove_helpers(
+                source.run.account, source.cluster_name, source.architecture, source.uid
+            )
         except (*ERRORS, HetznerError) as error:
             fix = f"`hcloud server delete {source.name}`"
             log_warning(source.urn, f"the server {source.name} may be left ({error}): {fix}")

@@ -14,13 +14,16 @@ Images = Mapping[str, pulumi.Input[str]]
 """Ids of snapshots by architecture."""
 
 
-def given_images(image: str) -> pulumi.Input[Images]:
+def given_images(image: str, parent: pulumi.Resource) -> pulumi.Input[Images]:
     """The user's snapshots, by id or as the newest of a label selector. A missing one is an error of the first server that needs it."""
     if image.isdigit():
         return {"x86": image, "arm": image}
     # The function for a single image would fail with a traceback where there is none. A snapshot that is still being made boots nothing.
     asked = hcloud.get_images_output(
-        with_selector=image, with_statuses=["available"], most_recent=True
+        with_selector=image,
+        with_statuses=["available"],
+        most_recent=True,
+        opts=pulumi.InvokeOutputOptions(parent=parent),
     )
     fix = "check hcloud:token and the connection"
     found = with_explanation(asked, "Hetzner's images cannot be listed", fix)

@@ -47,14 +47,10 @@ MADE_AGAIN: Final = frozenset({"hcloud:index/rdns:Rdns"})
 """Types whose creation can be repeated: it sets a value that is always there."""
 
 
-def pending_creates(deployment: Mapping[str, Any]) -> list[PendingCreate]:
-    """Pending creations in an exported stack."""
+def pending_resources(deployment: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the resources of an exported stack whose creation is pending."""
     operations = deployment.get("deployment", {}).get("pending_operations") or []
-    return [
-        PendingCreate.of(operation["resource"])
-        for operation in operations
-        if operation.get("type") == "creating"
-    ]
+    return [one["resource"] for one in operations if one.get("type") == "creating"]
 
 
 def existing_ids(

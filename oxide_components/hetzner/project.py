@@ -36,12 +36,12 @@ class Project:
     @classmethod
     def of(cls, run: Run, cluster: str, patience: float = api.PATIENCE) -> Self:
         """Return the project of a cluster. Each request can take `patience` seconds."""
-        return cls(cluster, api.client(patience), run.cluster(cluster).uid)
+        return cls(cluster, api.client(run.account, patience), run.cluster(cluster).uid)
 
     @classmethod
     def for_preview(cls, run: Run, cluster: str) -> Self:
         """Return the project for a preview or a refresh, with one short timeout for all requests."""
-        return cls(cluster, api.look(), run.cluster(cluster).uid)
+        return cls(cluster, api.look(run.account), run.cluster(cluster).uid)
 
     def all(self, kind: Kind, selector: str | None = None) -> list[Any]:
         """Objects of a kind, whoever has created them."""

@@ -29,7 +29,9 @@ class TalosImageProps(TalosSource):
     @property
     def is_lost(self) -> bool:
         """Whether the snapshot is gone."""
-        return not self.image_id or is_gone(self.image_id, self.cluster_name, self.uid)
+        return not self.image_id or is_gone(
+            self.run.account, self.image_id, self.cluster_name, self.uid
+        )
 
 
 class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
@@ -67,7 +69,9 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
     def delete(self, props: TalosImageProps) -> None:
         """Remove the snapshot."""
-        remove_snapshots(props.cluster_name, props.architecture, uid=props.uid, urn=props.urn)
+        remove_snapshots(
+            props.run.account, props.cluster_name, props.architecture, uid=props.uid, urn=props.urn
+        )
 
 
 class TalosImage(Resource[TalosImageProps], life_cycle=TalosImageLifeCycle):

@@ -93,7 +93,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
             _check_step(olds.talos_version, news)
             if olds.server_type != news.server_type and is_known(news.server_type):
-                client = hetzner_api.client(server_type.PREVIEW_PATIENCE)
+                client = hetzner_api.client(news.run.account, server_type.PREVIEW_PATIENCE)
                 server_type.preview(client, news, news.server_type)
         changes = dict(_changes(olds, news))
         if olds.pending and {*changes.values()} <= {Effect.WAITING}:

@@ -183,7 +183,7 @@ class TypeChange:
 def prepare(node: ChangingNode, wanted: str) -> TypeChange | None:
     """The change that a running server needs, if any. One that is off gets its type and starts at once, with the old one if Hetzner refuses."""
     with explained(node.name):
-        client = hetzner_api.client()
+        client = hetzner_api.client(node.props.run.account)
         server = client.servers.get_by_id(int(node.props.server_id))
         change, is_off = TypeChange(node, server, wanted), server.status == "off"
         if server.server_type.name == wanted:

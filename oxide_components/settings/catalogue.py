@@ -12,6 +12,7 @@ from hcloud import Client
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.facts.naming import LABEL_CLUSTER, node_name
 
+from .account import Account
 from .groups import server_names
 from .hetzner_client import by_id, hetzner_client
 from .schema import Settings
@@ -72,14 +73,13 @@ class Catalogue:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Hetzner:
-    """Access to one Hetzner project. The repr hides the token."""
+class Hetzner(Account):
+    """An account whose offers the settings are checked against."""
 
-    token: str = field(repr=False)
-    endpoint: str | None = None
-
-    def look(self, settings: Settings) -> Catalogue:
-        """What concerns a stack. Raises the errors of the client."""
+    def look(self, settings: Settings) -> Catalogue | None:
+        """Return what concerns a stack; None for an unknown account. Raises the client's errors."""
+        if not self.is_known:
+            return None
         client = hetzner_client(self.token, self.endpoint, patience=TIMEOUT, in_all=True)
         return _look(client, settings)
 

@@ -1,6 +1,5 @@
 """A stack's configuration: read once, checked completely, then plain frozen values."""
 
-import os
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -11,6 +10,7 @@ from oxide_components.errors import WARNING, ConfigError, Problem
 from oxide_components.facts.firewall_rules import normalise
 from oxide_components.facts.hetzner_limits import ZONES
 
+from .account import Account, account_of
 from .catalogue import Hetzner
 from .catalogue_checks import cost
 from .declaration import SECRET, from_program
@@ -40,7 +40,7 @@ class ClusterConfig(Settings):
     """Hetzner's list prices a month by server type and location, such as `cx33 fsn1`."""
 
     @classmethod
-    def load(cls, source: "pulumi.Config") -> Self:
+    def load(cls, source: "pulumi.Config", account: Account | None = None) -> Self:
         """Reads the running Pulumi program's configuration. Raises ConfigError with every problem at once, misspelt keys included."""
         from pulumi import get_stack
 
@@ -60,12 +60,16 @@ class ClusterConfig(Settings):
             texts=_texts(source.name, get_stack()),
             stack=get_stack(),
             namespace=source.name,
-            hetzner=_hetzner(),
+            hetzner=_hetzner(account),
         )
 
     @classmethod
     def of(
-        cls, name: str, args: Mapping[str, Any], secret_keys: Collection[str] | None = None
+        cls,
+        name: str,
+        args: Mapping[str, Any],
+        secret_keys: Collection[str] | None = None,
+        account: Account | None = None,
     ) -> Self:
         """Checks settings that a program gives, with their names in snake_case or as a stack has them.
 
@@ -81,7 +85,7 @@ class ClusterConfig(Settings):
             secret_keys=secret_keys or (),
             stack=name,
             namespace=title,
-            hetzner=_hetzner(),
+            hetzner=_hetzner(account),
             told=lambda problem: problem.as_argument(in_python=is_python),
         )
         if secret_keys is not None:
@@ -145,14 +149,10 @@ class ClusterConfig(Settings):
         )
 
 
-def _hetzner() -> Hetzner | None:
-    """Access with the stack's own token; None where the provider gets its token in another way."""
-    from pulumi import Config
-
-    config = Config("hcloud")
-    token = config.get("token") or os.environ.get("HCLOUD_TOKEN")
-    endpoint = config.get("endpoint") or os.environ.get("HCLOUD_ENDPOINT")
-    return Hetzner(token=token, endpoint=endpoint) if token else None
+def _hetzner(account: Account | None) -> Hetzner | None:
+    """Return access to the account, by default that of the stack. None if there is no token."""
+    account = (account or account_of(None)).with_environment()
+    return Hetzner(token=account.token, endpoint=account.endpoint) if account.token else None
 
 
 def _texts(namespace: str, stack: str) -> set[str]:

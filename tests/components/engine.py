@@ -12,9 +12,10 @@ from google.protobuf import struct_pb2
 from pulumi.runtime import rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
-from oxide_components.engine.resource import Resource
+from oxide_components.engine.resource import ENDPOINT, TOKEN, Resource
 from oxide_components.engine.servicer import Servicer
 from oxide_components.plugin import LIFE_CYCLES, Components
+from tests.by_text import this_run
 
 _R = TypeVar("_R")
 
@@ -102,7 +103,12 @@ class Engine:
     @staticmethod
     def _started() -> Servicer:
         """The plugin of one run."""
-        return Servicer(LIFE_CYCLES, lambda _: None, Components(), "127.0.0.1:1")
+        servicer = Servicer(LIFE_CYCLES, Components(), "127.0.0.1:1")
+        account = this_run().account
+        values = {TOKEN: account.token, ENDPOINT: account.endpoint}
+        request = provider_pb2.ConfigureRequest(args=_struct(values))
+        asyncio.run(servicer.Configure(request, _Context()))
+        return servicer
 
     def _checked(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
         request = provider_pb2.CheckRequest(

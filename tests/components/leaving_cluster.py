@@ -34,7 +34,7 @@ class LeavingCluster(FakeCluster):
     strangers: Mapping[int, str] = MappingProxyType({})
     """Names of servers of others by their ids."""
 
-    def hetzner(self, **_patience: Any) -> Any:
+    def hetzner(self, _account: Any, **_patience: Any) -> Any:
         """Hetzner's client."""
         kinds = ("networks", "primary_ips", "placement_groups", "load_balancers")
         lists = {

@@ -9,6 +9,7 @@ import pytest
 
 from oxide_components import Cluster
 from oxide_components.addons.credentials import hcloud_credentials
+from oxide_components.settings.account import Account
 
 from .recording import Recorder, record, resolve
 
@@ -20,7 +21,7 @@ TOKEN = "planted-token-of-many-characters"
 @pytest.fixture(autouse=True)
 def _token(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda: None)
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     yield
     pulumi.runtime.set_all_config({})
 
@@ -45,7 +46,7 @@ def test_another_token_has_another_fingerprint_that_tells_nothing_of_it() -> Non
     found = []
 
     def build() -> None:
-        found.append(hcloud_credentials("one", 4711, pulumi.ResourceOptions()))
+        found.append(hcloud_credentials("one", Account(), 4711, pulumi.ResourceOptions()))
 
     record(build)
     fingerprint, hidden = resolve(found[0].fingerprint)

@@ -31,7 +31,7 @@ def hetzner(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Any]]:
     found: dict[str, list[Any]] = {
         "networks": [SimpleNamespace(id=7, name="demo", labels={"cluster": "demo"})],
         "servers": [],
-        "load_balancers": [],
+        **{kind: [] for kind in ("load_balancers", "firewalls", "placement_groups", "primary_ips")},
     }
     client = SimpleNamespace(
         **{kind: SimpleNamespace(get_all=lambda k=kind, **_: found[k]) for kind in found}

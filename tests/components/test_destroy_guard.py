@@ -230,7 +230,7 @@ def test_a_refresh_tells_what_a_destroy_would_be_refused_for(
 ) -> None:
     said: list[str] = []
     monkeypatch.setattr(destroy_guard, "log_info", lambda _urn, text: said.append(text))
-    monkeypatch.setattr(hetzner_api, "look", hetzner_api.client)
+    monkeypatch.setattr(hetzner_api, "look", lambda account: hetzner_api.client(account))
     assert refusal(monkeypatch, server("bastion"), server("demo-cp-1", **NODE))
     assert ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs == PROPS
     (line,) = said

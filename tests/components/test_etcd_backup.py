@@ -21,7 +21,7 @@ BUCKET = {
 
 @pytest.fixture(autouse=True)
 def _no_hetzner(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda: None)
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
 
 
 def _made(**backup: Any) -> Recorder:

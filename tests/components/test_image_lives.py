@@ -14,10 +14,11 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.engine import progress
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner import image_builder
 from oxide_components.hetzner.image_builder import TalosSource
 from oxide_components.hetzner.talos_image import TalosImage
+from oxide_components.settings.account import Account
+from tests.by_text import this_run
 
 from .engine import Engine, FailedError
 
@@ -33,11 +34,10 @@ WANTED: dict[str, Any] = {**SOURCE, "location": "nbg1", "uid": "0123456789ab"}
 
 
 @pytest.fixture
-def snapshot(monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
+def snapshot() -> Iterator[int]:
     """A snapshot that an earlier run has begun, and a project in which no other can be made."""
-    monkeypatch.setattr(hetzner_api, "_account", {})
     with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
-        hetzner_api.use_account(TOKEN, f"{url}/v1")
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
         client = Client(token=TOKEN, api_endpoint=f"{url}/v1")
         made = client.servers.create("any", ServerType(name="cx23"), Image(name="debian-13"))
         made.action.wait_until_finished()

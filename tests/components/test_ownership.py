@@ -16,7 +16,8 @@ from oxide_components.cluster.identity import ClusterIdentityLifeCycle
 from oxide_components.hetzner import api, image_builder
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.talos_image import TalosImageLifeCycle
-from tests.by_text import ByText
+from oxide_components.settings.account import Account
+from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_server
 
 from . import recording
@@ -42,7 +43,7 @@ def root(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
     monkeypatch.setattr(image_builder, "_write", lambda *_: None)
     with running(Settings(token=TOKEN, action_seconds=0)) as url:
-        monkeypatch.setattr(api, "_account", {"token": TOKEN, "endpoint": f"{url}/v1"})
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
         yield url
 
 

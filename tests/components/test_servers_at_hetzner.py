@@ -22,17 +22,18 @@ from oxide_components.nodes.bootstrap import BootstrapLifeCycle
 from oxide_components.nodes.bootstrap_refusals import BootstrapNode, BootstrapProps
 from oxide_components.rollout import server_type
 from oxide_components.rollout.inputs import NodeInputs
-from tests.by_text import ByText
+from oxide_components.settings.account import Account
+from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 
 LABELS = {"cluster": "demo", "role": "worker"}
 
 
 @pytest.fixture
-def cloud(monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+def cloud() -> Iterator[Client]:
     """A Hetzner project that is the stack's."""
     with running(Settings(token=TOKEN, action_seconds=0.01)) as root:
-        monkeypatch.setattr(api, "_account", {"token": TOKEN, "endpoint": f"{root}/v1"})
+        this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
         yield client(root)
 
 
@@ -156,7 +157,7 @@ def test_a_new_control_plane_outside_of_its_network_is_attached_before_the_load_
 
 def _recorded(public: str) -> BootstrapProps:
     node = BootstrapNode(name="demo-cp-1", private_address="10.0.0.11", public_address=public)
-    return BootstrapProps(cluster_name="demo", control_planes=[node])
+    return BootstrapProps(cluster_name="demo", control_planes=[node], run=this_run())
 
 
 def test_only_what_carries_the_label_is_seen_and_addresses_outlive_servers(cloud: Client) -> None:
@@ -211,13 +212,13 @@ def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud
 
 
 def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(api, "_account", {"token": TOKEN, "endpoint": "http://127.0.0.1:9/v1"})
+    this_run().account = Account(token=TOKEN, endpoint="http://127.0.0.1:9/v1")
     monkeypatch.setattr(bootstrap_refusals, "ANSWER_TIMEOUT", 0)
 
     assert _recorded("192.0.2.1").seen() is None
     assert _recorded("192.0.2.1").has_leftovers()
     with pytest.raises(api.HetznerError, match="servers of demo: Hetzner: "):
-        Project("demo", api.client(0)).servers()
+        Project.of(this_run(), "demo", 0).servers()
 
 
 @pytest.mark.parametrize(

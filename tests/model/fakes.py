@@ -38,7 +38,6 @@ def in_place(world: World) -> Iterator[None]:
         id(Talosctl): lambda _talosconfig: FakeTalosctl(world),
         id(KubernetesApi): api,
         id(lock.cluster_lock): contextlib.nullcontext,
-        id(recover.hetzner_client): lambda _pulumi: Client(world),
         # The same few configs are compared over and over, and parsing them is most of the work.
         id(config_diff.changed_keys): _changed_keys,
         id(config_diff.with_versions_of): _with_versions_of,

@@ -14,7 +14,7 @@ def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     found: list[str] = []
     for level in ("info", "warn"):
         monkeypatch.setattr(f"pulumi.log.{level}", lambda text, *_, **__: found.append(text))
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda: None)
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     return found
 
 

@@ -1,5 +1,6 @@
 """Helm values of the add-ons: what live clusters depend on."""
 
+from dataclasses import replace
 from typing import Any, cast
 
 import pytest
@@ -22,7 +23,7 @@ CREDENTIALS = Credentials(cast(Any, "hcloud"), cast(Any, "abc"))
 @pytest.fixture(autouse=True)
 def _no_hetzner(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("HCLOUD_ENDPOINT", raising=False)
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda: None)
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
 
 
 def _config(**settings: Any) -> ClusterConfig:
@@ -115,7 +116,7 @@ def test_the_api_of_a_lab_reaches_both_controllers_and_nobody_else(
     assert "HCLOUD_ENDPOINT" not in controller()["env"]
     assert csi()["controller"]["extraEnvVars"] == []
     there = "http://127.0.0.1:1/v1"
-    monkeypatch.setenv("HCLOUD_ENDPOINT", there)
+    monkeypatch.setitem(globals(), "CREDENTIALS", replace(CREDENTIALS, endpoint=there))
     assert controller()["env"]["HCLOUD_ENDPOINT"] == {"value": there}
     assert csi()["controller"]["extraEnvVars"] == [{"name": "HCLOUD_ENDPOINT", "value": there}]
 

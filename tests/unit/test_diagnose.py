@@ -4,6 +4,7 @@ import json
 from functools import partial
 from types import SimpleNamespace
 from typing import Any, ClassVar
+from unittest import mock
 
 import pytest
 from hcloud import APIException
@@ -15,6 +16,7 @@ from oxide_components.commands.stack import PulumiCli
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.hetzner.lost_objects import SERVER, View
 from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.settings.account import Account
 from oxide_components.talos.talosctl import TalosError
 
 
@@ -55,7 +57,7 @@ def test_an_address_that_the_firewall_does_not_admit_is_the_only_finding(
     if balancer:
         monkeypatch.setattr(_Pulumi, "nodes", CONTROL_PLANES[:1])
         monkeypatch.setattr(diagnose, "_at_hetzner", lambda *_: [])
-    monkeypatch.setattr(diagnose, "hetzner_client", lambda _: hetzner)
+    monkeypatch.setattr(diagnose.hetzner_api, "client", lambda _: hetzner)
     monkeypatch.setattr(diagnose, "KubernetesApi", _SilentApi)
     monkeypatch.setattr(diagnose, "stranger_address", lambda _: "198.51.100.9")
 
@@ -178,7 +180,8 @@ def _found(*servers: SimpleNamespace, images: dict[str, str]) -> dict[str, str]:
     """Problem by subject."""
     hetzner = _hetzner(*servers)
     view = View([RECORDED], hetzner)
-    found = diagnose._at_hetzner(hetzner, view, NODES, {"images": images})
+    with mock.patch.object(diagnose.hetzner_api, "client", return_value=hetzner):
+        found = list(diagnose._at_hetzner(Account(), view, NODES, {"images": images}))
     return {one.subject: one.problem for one in found}
 
 

@@ -6,12 +6,14 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import pytest
 from hcloud import APIException
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.commands import recover, stack
+from oxide_components.commands.accounts import Accounts
 from oxide_components.commands.recover import (
     taken_over,
     unrecorded_warnings,
@@ -30,7 +32,7 @@ from oxide_components.hetzner.pending_creates import (
     PARTS,
     PendingCreate,
     existing_ids,
-    pending_creates,
+    pending_resources,
 )
 
 
@@ -121,11 +123,11 @@ def test_only_creations_are_pending_creates() -> None:
         }
     }
 
-    assert [p.inputs for p in pending_creates(deployment)] == [{"name": "n"}]
+    assert [one["inputs"] for one in pending_resources(deployment)] == [{"name": "n"}]
 
 
 def test_a_stack_without_pending_operations_has_none() -> None:
-    assert pending_creates({"deployment": {"pending_operations": None}}) == []
+    assert pending_resources({"deployment": {"pending_operations": None}}) == []
 
 
 def test_an_object_with_this_name_and_label_is_taken_over() -> None:
@@ -287,12 +289,17 @@ def test_an_address_that_a_control_plane_has_got_at_hetzner_takes_the_place_of_i
         client.servers = SimpleNamespace(get_all=lambda: [server])
         client.primary_ips = SimpleNamespace(get_by_id=lambda _id: old)
 
+    def with_addresses() -> dict[str, Any]:
+        accounts = Accounts(_Commands(), deployment)
+        with mock.patch.object(hetzner_api, "client", return_value=client):
+            return recover._with_addresses(deployment, accounts, accounts.of_stack)
+
     serving(30, "192.0.2.1")
-    assert recover._with_addresses(deployment, client) == deployment
+    assert with_addresses() == deployment
     assert renamed == []
 
     serving(31, "198.51.100.9")
-    ip, found, api = recover._with_addresses(deployment, client)["deployment"]["resources"]
+    ip, found, api = with_addresses()["deployment"]["resources"]
     assert (ip["id"], ip["outputs"]["id"]) == ("31", "31")
     assert found["inputs"]["public_address"] == "198.51.100.9"
     assert api["inputs"]["kubeconfig"]["plaintext"] == "https://198.51.100.9:6443 192.0.2.11"
@@ -427,6 +434,8 @@ class _Commands:
     def read(self, *arguments: str) -> str:
         if arguments[:2] == ("stack", "export"):
             return json.dumps(self.deployment)
+        if arguments[0] == "config":
+            return json.dumps({"hcloud:token": {"value": "right"}})
         self.told.append(arguments[0])
         if arguments[0] != "preview":
             return ""
@@ -452,10 +461,9 @@ class _Commands:
 def recovered(monkeypatch: pytest.MonkeyPatch) -> Callable[[_Commands, Any], int]:
     """Runs the command on a stack and a project."""
     monkeypatch.setattr(recover, "end_orphans", list)
-    monkeypatch.setattr(hetzner_api, "_account", {"token": "right"})
 
     def run(stack: Any, client: Any) -> int:
-        monkeypatch.setattr(recover, "hetzner_client", lambda _: client)
+        monkeypatch.setattr(hetzner_api, "client", lambda _: client)
         return recover.recover(stack, confirmed=True)
 
     return run
@@ -545,24 +553,68 @@ def test_a_found_resource_names_only_what_the_state_has() -> None:
     assert ("parent" in other, other["dependencies"]) == (False, ["worker"])
 
 
+def _provider(kind: str, name: str, token: str, **inputs: str) -> dict[str, Any]:
+    key = "token" if kind == "hcloud" else "hcloud_token"
+    secret = {key: {"sign": "x", "plaintext": json.dumps(token)}} if token else {}
+    type_token = f"pulumi:providers:{kind}"
+    return {"urn": f"{type_token}::{name}", "type": type_token, "inputs": {**secret, **inputs}}
+
+
+def _with_provider(resource: dict[str, Any], provider: dict[str, Any]) -> dict[str, Any]:
+    return {**resource, "provider": f"{provider['urn']}::id"}
+
+
+def _identity(provider: dict[str, Any]) -> dict[str, Any]:
+    kind = "oxide:index:ClusterIdentity"
+    return _with_provider({"urn": f"{kind}::{provider['urn']}", "type": kind}, provider)
+
+
+def _tokens(stack: _Commands) -> dict[str, str]:
+    return {
+        one["urn"].rpartition("::")[2]: json.loads(value["plaintext"])
+        for one in stack.deployment["deployment"]["resources"]
+        for key, value in one.get("inputs", {}).items()
+        if key.endswith("token")
+    }
+
+
 def test_a_refresh_does_not_use_the_token_of_an_earlier_run(
     recovered: Callable[[_Commands, Any], int],
 ) -> None:
-    def provider(kind: str, key: str, token: str) -> dict[str, Any]:
-        secret = {"sign": "x", "plaintext": json.dumps(token)}
-        type_token = f"pulumi:providers:{kind}"
-        return {"urn": f"{kind} {token}", "type": type_token, "inputs": {key: secret}}
-
+    own = _provider("oxide", "cluster-oxide", "wrong")
     stack = _Commands(
-        provider("hcloud", "token", "wrong"),
-        provider("oxide", "hcloud_token", "wrong"),
-        provider("hcloud", "token", "right"),
-        {"urn": "env", "type": "pulumi:providers:hcloud", "inputs": {}},
-        {"urn": "stack", "type": "pulumi:pulumi:Stack"},
+        _provider("hcloud", "default_1", "wrong"),
+        own,
+        _provider("hcloud", "default_2", "right"),
+        _provider("hcloud", "default_from_environment", ""),
+        _identity(own),
     )
     recovered(stack, _client())
 
-    *providers, silent, _ = stack.deployment["deployment"]["resources"]
-    tokens = [json.loads(one["plaintext"]) for each in providers for one in each["inputs"].values()]
-    assert tokens == ["right"] * 3
-    assert silent["inputs"] == {}
+    assert _tokens(stack) == dict.fromkeys(("default_1", "cluster-oxide", "default_2"), "right")
+
+
+def test_recover_keeps_the_token_of_the_users_own_provider(
+    recovered: Callable[[_Commands, Any], int],
+) -> None:
+    own, users = _provider("oxide", "cluster-oxide", "wrong"), _provider("hcloud", "dns", "theirs")
+    stack = _Commands(own, users, _identity(own), _with_provider(_server("mail", "7"), users))
+    recovered(stack, _client())
+
+    assert _tokens(stack) == {"cluster-oxide": "right", "dns": "theirs"}
+
+
+def test_recover_uses_the_token_of_the_clusters_explicit_provider(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    explicit = _provider("hcloud", "blue", "blue")
+    own = _provider("oxide", "blue-oxide", "outdated", hcloud_provider=explicit["urn"])
+    stack: Any = _Commands(_provider("hcloud", "default", "users"), explicit, own, _identity(own))
+    used = set()
+    monkeypatch.setattr(recover, "end_orphans", list)
+    monkeypatch.setattr(hetzner_api, "client", lambda one: used.add(one.token) or _client())
+
+    recover.recover(stack, confirmed=True)
+
+    assert used == {"blue"}
+    assert _tokens(stack) == {"default": "users", "blue": "blue", "blue-oxide": "blue"}

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from oxide_components.commands import recover
+from oxide_components.hetzner import api
 
 
 class _Pulumi:
@@ -38,9 +39,7 @@ def test_nothing_is_changed_after_a_refresh_that_failed_or_was_declined(
         "load_balancers",
     )
     monkeypatch.setattr(recover, "end_orphans", list)
-    monkeypatch.setattr(
-        recover, "hetzner_client", lambda _: SimpleNamespace(**dict.fromkeys(kinds, listing))
-    )
+    monkeypatch.setattr(api, "client", lambda _: SimpleNamespace(**dict.fromkeys(kinds, listing)))
     pulumi: Any = _Pulumi(code)
 
     assert recover.recover(pulumi, confirmed=True) == code

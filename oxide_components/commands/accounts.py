@@ -1,0 +1,117 @@
+"""The Hetzner accounts of the clusters in a stack, as its state and its settings define them."""
+
+import json
+import shlex
+from collections.abc import Iterable, Mapping
+from functools import cached_property
+from typing import Any, Final
+
+from oxide_components.engine.resource import HCLOUD_PROVIDER, PACKAGE, TOKEN
+from oxide_components.hetzner import api
+from oxide_components.hetzner.lost_objects import View
+from oxide_components.settings.account import Account
+
+from .stack import PulumiCli, resources_of
+
+Resource = Mapping[str, Any]
+
+_HCLOUD: Final = "pulumi:providers:hcloud"
+_OXIDE: Final = f"pulumi:providers:{PACKAGE}"
+
+_SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
+"""The marker of a secret in an exported state."""
+
+
+class Accounts:
+    """
+    The account of each resource in a state that was exported with plain secrets.
+
+    An explicit hcloud provider has the token that the last run recorded. A default provider has
+    the token in the stack's settings, which can be newer than the recorded one.
+    """
+
+    def __init__(self, pulumi: PulumiCli, deployment: Mapping[str, Any]) -> None:
+        self._pulumi, self._resources = pulumi, resources_of(deployment)
+        self._providers = {
+            one["urn"]: one for one in self._resources if one["type"] in (_HCLOUD, _OXIDE)
+        }
+
+    @cached_property
+    def of_stack(self) -> Account:
+        """The account in the stack's settings."""
+        settings = json.loads(self._pulumi.read("config", "--show-secrets", "--json"))
+        token, endpoint = (
+            settings.get(f"hcloud:{key}", {}).get("value") or "" for key in ("token", "endpoint")
+        )
+        return Account(token=token, endpoint=endpoint).with_environment()
+
+    @cached_property
+    def of_clusters(self) -> list[Account]:
+        """The accounts that Oxide's components use."""
+        own = [one for one in _at_hetzner(self._resources) if f"{PACKAGE}:index:" in one["urn"]]
+        return list(dict.fromkeys(map(self.of, own))) or [self.of_stack]
+
+    def of(self, resource: Resource) -> Account:
+        """Return the account of a resource of hcloud or Oxide."""
+        urn, _, _id = (resource.get("provider") or "").rpartition("::")
+        return self._of_provider(self._providers.get(urn))
+
+    def resources_in(self, account: Account, resources: Iterable[Resource]) -> list[Resource]:
+        """Select the resources of hcloud and Oxide that use an account."""
+        return [one for one in _at_hetzner(resources) if self.of(one) == account]
+
+    def view(self, account: Account, deployment: Mapping[str, Any]) -> View:
+        """Compare the resources of a state that use an account with its Hetzner project."""
+        return View(self.resources_in(account, resources_of(deployment)), api.client(account))
+
+    def renew_tokens(self) -> bool:
+        """
+        Write the current token into the providers that Oxide uses. Return whether any has changed.
+
+        A refresh uses the recorded token. If that belongs to a different project, the refresh finds
+        nothing and removes the whole cluster from the state.
+        """
+        renewed = False
+        for provider in self._providers.values():
+            account = self._of_provider(provider)
+            key = TOKEN if provider["type"] == _OXIDE else "token"
+            recorded = _plain(provider, key)
+            if recorded and account in self.of_clusters and recorded != account.token:
+                for properties in (provider["inputs"], provider.get("outputs") or {}):
+                    properties[key] = {**_SECRET, "plaintext": json.dumps(account.token)}
+                renewed = True
+        return renewed
+
+    def _of_provider(self, provider: Resource | None) -> Account:
+        if provider and provider["type"] == _OXIDE:
+            provider = self._providers.get(_plain(provider, HCLOUD_PROVIDER))
+        # Pulumi reserves this prefix for default providers.
+        if provider is None or provider["urn"].rpartition("::")[2].startswith("default"):
+            return self.of_stack
+        token, endpoint = _plain(provider, "token"), _plain(provider, "endpoint")
+        return Account(token=token, endpoint=endpoint, provider=provider["urn"]).with_environment()
+
+
+def token_source(account: Account) -> str:
+    """Name the token of an account for a message."""
+    name = account.provider.rpartition("::")[2]
+    return f"the token of the provider {name}" if name else "hcloud:token"
+
+
+def token_fix(account: Account) -> str:
+    """Describe how to give an account the token of the cluster's project."""
+    if not account.provider:
+        return "the token of the cluster's project (`pulumi config set --secret hcloud:token`)"
+    record = f"pulumi up --target {shlex.quote(account.provider)}"
+    return f"the token of the cluster's project in the program, record it (`{record}`)"
+
+
+def _at_hetzner(resources: Iterable[Resource]) -> list[Resource]:
+    """Select the resources whose provider has a token. Components have no provider."""
+    types = ("hcloud:", f"{PACKAGE}:index:")
+    return [one for one in resources if one["type"].startswith(types) and one.get("custom", True)]
+
+
+def _plain(provider: Resource, key: str) -> str:
+    value = (provider.get("inputs") or {}).get(key) or ""
+    return str(json.loads(value["plaintext"]) if isinstance(value, Mapping) else value)
