@@ -4,6 +4,7 @@ Everything inbound that no rule names is dropped on public addresses; the privat
 closed too: nothing in Oxide needs it, and the APIs themselves tell whether a node is up.
 """
 
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_network
@@ -30,6 +31,18 @@ CLUSTER_PORTS: Final[dict[int, str]] = {
     10250: "the kubelet",
 }
 """Ports of the cluster's own services, which no setting opens to the world."""
+
+METRICS_PORTS: Final[dict[int, str]] = {
+    2381: "etcd's metrics",
+    9962: "Cilium's metrics",
+    9963: "Cilium's metrics",
+    9964: "Cilium's metrics",
+    9965: "Hubble's metrics",
+}
+"""TCP ports on which nodes serve metrics without authentication."""
+
+_WIDE: Final = {4: 2**24, 6: 2**112}
+"""Addresses of an IPv4 /8 and of an IPv6 /16: more than the network of any operator."""
 
 
 @dataclass(frozen=True, order=True)
@@ -91,3 +104,29 @@ def is_public(cidrs: Iterable[str]) -> bool:
     v4 = collapse_addresses(n for n in networks if isinstance(n, IPv4Network))
     v6 = collapse_addresses(n for n in networks if isinstance(n, IPv6Network))
     return any(n.prefixlen == 0 for n in v4) or any(n.prefixlen == 0 for n in v6)
+
+
+def is_private(cidr: str) -> bool:
+    """Whether no address of a CIDR is routed on the internet."""
+    network = ip_network(cidr)
+    # Older Pythons look only at the first and the last address, and call 0.0.0.0/0 private.
+    return network.is_private and network.prefixlen >= 7
+
+
+def is_wide(cidrs: Iterable[str]) -> bool:
+    """Whether CIDRs together cover a large part of the internet."""
+    networks = [ip_network(cidr) for cidr in cidrs]
+    v4 = collapse_addresses(n for n in networks if isinstance(n, IPv4Network))
+    v6 = collapse_addresses(n for n in networks if isinstance(n, IPv6Network))
+    public = [n for n in (*v4, *v6) if not is_private(str(n))]
+    return any(
+        sum(n.num_addresses for n in public if n.version == version) >= size
+        for version, size in _WIDE.items()
+    )
+
+
+def covers_port(ports: str, port: int) -> bool:
+    """Whether a port, a range such as 8000-8100, or `any` includes a port. Never true for 0."""
+    if found := re.fullmatch(r"([0-9]{1,5})(?: *- *([0-9]{1,5}))?", ports):
+        return 0 < int(found[1]) <= port <= int(found[2] or found[1])
+    return ports == "any" and port > 0

@@ -2,13 +2,14 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from ipaddress import IPv4Network, ip_network
 from typing import Final
 
 from oxide_components.errors import WARNING, Problem, show
 from oxide_components.facts import firewall_rules, hetzner_limits
 from oxide_components.facts.addressing import RFC1918
-from oxide_components.facts.firewall_rules import ANYWHERE, Rule, is_public, normalise
+from oxide_components.facts.firewall_rules import ANYWHERE, Rule, is_public, is_wide, normalise
 from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 
 from .schema import ExtraRule, Role, Settings
@@ -62,6 +63,10 @@ def admin_cidr_problems(
     elif texts and public_nodes and all(":" in text for text in texts):
         reason = "admits nobody, not even this program, because nodes are reached over IPv4"
         yield Problem("adminCidrs", listed, reason, "add your public IPv4 address")
+    elif is_wide(texts) and not allow_public:
+        reason = "opens the Talos and Kubernetes APIs to a large part of the internet"
+        fix = "list your own CIDRs, or set api.allowPublic to true"
+        yield Problem("adminCidrs", listed, reason, fix, level=WARNING)
     for network in map(ip_network, texts):
         if isinstance(network, IPv4Network) and any(map(network.subnet_of, _PRIVATE)):
             reason = "is a private range, which never appears as a source on public addresses"
@@ -96,10 +101,21 @@ def rule_problems(rules: Sequence[ExtraRule]) -> Iterator[Problem]:
     """What is wrong with the user's rules, each by itself."""
     for index, extra in enumerate(rules):
         yield from _entry_problems(f"{_KEY}[{index}]", extra)
-    if any(extra.given("direction") == "out" for extra in rules):
-        reason = "drops all outbound traffic of these nodes that no rule admits, image pulls, DNS and time included"
-        fix = "admit tcp 443, udp 443, tcp and udp 53 and udp 123 as well unless that is meant"
-        yield Problem(_KEY, "out", reason, fix, level=WARNING)
+
+
+def valid_rules(rules: Sequence[ExtraRule], role: Role) -> tuple[Rule, ...]:
+    """
+    The rules for a role, each with its setting as the description.
+
+    Returns none if a rule is invalid, because that one may be what the others lack.
+    """
+    if any(rule_problems(rules)):
+        return ()
+    return tuple(
+        replace(extra.rule, description=f"{_KEY}[{index}]")
+        for index, extra in enumerate(rules)
+        if extra.is_for(role)
+    )
 
 
 @check
@@ -153,14 +169,32 @@ def firewall_problems(
                 opened[key], reach[key] = one.rule, one.ports
     own = firewall_rules.rules_for(role, admin_cidrs)
     yield from _duplicates(own, opened)
+    yield from _exposed_services(opened, reach, ports, admin_cidrs, allow_public=allow_public)
+    yield from too_many(role, [*own, *opened.values()], _KEY if extra else "firewall.workerPorts")
+
+
+def _exposed_services(
+    opened: Mapping[str, Rule],
+    reach: Mapping[str, range],
+    ports: Mapping[str, int],
+    admin_cidrs: Sequence[str],
+    *,
+    allow_public: bool,
+) -> Iterator[Problem]:
+    """Rules that open a TCP port of the cluster's own services to the internet."""
     inbound = [key for key, one in opened.items() if (one.direction, one.protocol) == ("in", "tcp")]
-    told = set()
-    for port, service in firewall_rules.CLUSTER_PORTS.items():
+    told: set[str] = set()
+    wide: dict[str, str] = {}
+    for port, service in (firewall_rules.CLUSTER_PORTS | firewall_rules.METRICS_PORTS).items():
         is_api = port in (TALOS_API_PORT, KUBERNETES_API_PORT)
         is_allowed = is_api and (allow_public or is_public(admin_cidrs))
         keys = [key for key in inbound if port in reach[key] and (key in ports or not is_allowed)]
         sources = [cidr for key in keys for cidr in opened[key].source_ips]
-        if keys and keys[0] not in told and is_public([*sources, *(admin_cidrs if is_api else ())]):
+        is_open = is_public([*sources, *(admin_cidrs if is_api else ())])
+        if not is_open or port in firewall_rules.METRICS_PORTS:
+            if is_wide(sources):
+                wide.setdefault(keys[0], f"opens port {port}, {service}, to much of the internet")
+        elif keys and keys[0] not in told:
             first = keys[0]
             told.add(first)
             fix = "leave the port out or name the ranges that need it"
@@ -170,7 +204,9 @@ def firewall_problems(
                 fix = "name the ranges that need it, or set api.allowPublic to true"
             reason = f"opens port {port}, {service}, to everybody"
             yield Problem(first, opened[first].port, reason, fix)
-    yield from too_many(role, [*own, *opened.values()], _KEY if extra else "firewall.workerPorts")
+    for key in (key for key in wide if key not in told):
+        fix = "leave the port out, or list only the CIDRs that need it"
+        yield Problem(key, opened[key].port, wide[key], fix, level=WARNING)
 
 
 def _duplicates(own: Sequence[Rule], opened: Mapping[str, Rule]) -> Iterator[Problem]:

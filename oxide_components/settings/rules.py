@@ -21,6 +21,7 @@ from . import (
 from .catalogue import Catalogue
 from .catalogue_checks import catalogue_problems
 from .etcd_snapshots import snapshot_source
+from .profile_checks import node_problems
 from .schema import BackupSettings, Settings, TalosSettings
 from .unread import check, known
 
@@ -57,6 +58,7 @@ def problems(
         addons.node_address_problems,
         addons.cloud_controller_problems,
         talos.patch_problems,
+        node_problems,
         addons.scheduling_problems,
         groups.long_name_problems,
         groups.size_problems,

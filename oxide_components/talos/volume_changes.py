@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from oxide_components.settings.combined_patches import DIRECTORY_VOLUMES
 from oxide_components.settings.paths import value_at
 
 from .config_diff import documents_by_name
@@ -53,8 +54,13 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
     for name in sorted(old.keys() | new.keys()):
         kind, _, volume = name.partition("/")
         was, wanted = old.get(name, {}), new.get(name, {})
-        if name in _ON_EVERY_NODE or (kind in (_SYSTEM, *_OTHERS) and was and wanted):
-            yield from _changes(volume, was, wanted, grows=kind == _SYSTEM)
+        is_partition = "provisioning" in was, "provisioning" in wanted
+        if kind == _SYSTEM and volume in DIRECTORY_VOLUMES and not all(is_partition):
+            if any(is_partition):
+                yield f"{volume} cannot move to or from its own partition, because Talos migrates no data"
+        elif name in _ON_EVERY_NODE or (kind in (_SYSTEM, *_OTHERS) and was and wanted):
+            grows = kind == _SYSTEM and volume not in DIRECTORY_VOLUMES
+            yield from _changes(volume, was, wanted, grows=grows)
         elif kind in _OTHERS and not was:
             yield from _no_room(volume, wanted, old.get(f"{_SYSTEM}/EPHEMERAL", {}))
 

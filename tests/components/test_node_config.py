@@ -258,6 +258,9 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         ([], [_data(provisioning=SYSTEM_DISK)], "volume data finds no room"),
         ([_sized("50GiB")], [_sized("50GiB"), _data(provisioning=SYSTEM_DISK)], ""),
         ([_data()], [], ""),
+        ([], [_volume(name="LOG", provisioning={"maxSize": "5GB"})], "LOG cannot move to or from"),
+        ([_volume(name="CRI", provisioning={"maxSize": "5GB"})], [], "CRI cannot move to or from"),
+        ([], [_volume(name="KUBELET")], ""),
     ],
 )
 def test_what_talos_ignores_of_volumes_that_exist_is_refused(

@@ -186,6 +186,7 @@ def test_what_the_configuration_permits_the_components_take() -> None:
             "adminCidrs": '["0.0.0.0/0"]',
             "api.allowPublic": "true",
             "firewall.rules": json.dumps(rules),
+            "talos.patches.all": '[{"machine": {"time": {"servers": ["10.0.2.2"]}}}]',
         }
     )
 

@@ -291,13 +291,14 @@ def test_firewall_rules_of_the_user_have_defaults_and_one_form() -> None:
             {"protocol": "tcp", "port": 8443, "sourceCidrs": ["203.0.113.7", "203.0.113.7/32"]},
             {"protocol": "icmp", "sourceCidrs": ["::/0"], "role": "controlPlane"},
             {"protocol": "udp", "port": "any", "direction": "out", "destinationCidrs": ["::/0"]},
-        ]
+        ],
+        talos__patches__all=["machine: {time: {servers: [ntp1.hetzner.de]}}"],
     )
     tcp, icmp, udp = config.firewall.rules
     assert (tcp.role, tcp.rule.traffic) == ("all", ("in", "tcp", "8443", "203.0.113.7/32"))
     assert (icmp.role, icmp.rule.traffic) == ("controlPlane", ("in", "icmp", "", "::/0"))
     assert udp.rule.traffic == ("out", "udp", "any", "::/0")
-    assert ["drops all outbound traffic" in line for line in config.warnings] == [True]
+    assert ["drops tcp 443 and tcp 53" in line for line in config.warnings] == [True]
 
 
 def test_the_same_traffic_for_different_roles_is_no_duplicate() -> None:
