@@ -24,6 +24,24 @@ except ImportError:
 YAMLError = yaml.YAMLError
 """What a text raises that is no YAML. It may quote the text."""
 
+MAX_SIZE: Final = 2**20
+"""Characters of a setting, or of a text with its aliases expanded."""
+MAX_SIZE_TEXT: Final = "1 MiB"
+
+MAX_DEPTH: Final = 100
+"""Levels of nesting. libyaml and all later code walk through a structure by recursion."""
+
+MAX_KEYS: Final = 1000
+"""Keys of one mapping in a machine config, such as the labels of a node."""
+
+_OVERHEAD: Final = 8
+"""Characters that indentation and punctuation add to a node, roughly."""
+
+
+class LimitError(yaml.YAMLError):
+    """A text is beyond a limit. The message is the rest of a sentence, and quotes nothing."""
+
+
 _TAG: Final = "tag:yaml.org,2002:"
 TIMESTAMP: Final = f"{_TAG}timestamp"
 """Tag of a plain date, which Talos takes where any value may stand, and refuses where a text has to."""
@@ -163,8 +181,41 @@ def values(*texts: str) -> list[str]:
 
 
 def _checked(text: str | bytes) -> str | bytes:
+    """The text for the parser. Raises LimitError before any alias is expanded."""
     # libyaml accepts no subclass of str.
-    return str(text) if isinstance(text, str) else text
+    text = str(text) if isinstance(text, str) else text
+    size, has_aliases = 0, False
+    # Size and height of each anchor's node; None until the node has ended.
+    anchors: dict[str | None, tuple[int, int] | None] = {}
+    # Anchor, size at its start and height so far of each collection that has not ended.
+    unfinished: list[tuple[str | None, int, int]] = []
+    for event in yaml.parse(text, _Loader):
+        height = 0
+        if isinstance(event, yaml.CollectionStartEvent):
+            unfinished.append((event.anchor, size, 0))
+            anchors[event.anchor] = None
+            size += _OVERHEAD
+        elif isinstance(event, yaml.CollectionEndEvent):
+            anchor, start, below = unfinished.pop()
+            anchors[anchor] = size - start, (height := below + 1)
+        elif isinstance(event, yaml.ScalarEvent):
+            anchors[event.anchor] = len(event.value) + _OVERHEAD, 0
+            size += len(event.value) + _OVERHEAD
+        elif isinstance(event, yaml.AliasEvent):
+            if (known := anchors.get(event.anchor, (0, 0))) is None:
+                raise LimitError("has an alias that contains itself")
+            size, height, has_aliases = size + known[0], known[1], True
+        _check_limits(size if has_aliases else 0, len(unfinished) + height)
+        if unfinished and height > unfinished[-1][2]:
+            unfinished[-1] = *unfinished[-1][:2], height
+    return text
+
+
+def _check_limits(size: int, depth: int) -> None:
+    if size > MAX_SIZE:
+        raise LimitError(f"is larger than {MAX_SIZE_TEXT} with its aliases expanded")
+    if depth > MAX_DEPTH:
+        raise LimitError(f"is nested more than {MAX_DEPTH} levels deep")
 
 
 def compose_all(text: str | bytes) -> list[yaml.Node]:
@@ -176,7 +227,8 @@ def load_all(text: str | bytes) -> list[Any]:
     """All documents of a text. Raises YAMLError."""
     try:
         return list(yaml.load_all(_checked(text), _Loader))
-    except (ValueError, RecursionError) as error:
+    except (ValueError, LookupError) as error:
+        # PyYAML's constructors raise these for a value that does not fit its tag.
         raise YAMLError(str(error)) from None
 
 

@@ -24,6 +24,7 @@ from oxide_components.kubernetes.kubeconfig import people_kubeconfig
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.rollout.etcd_snapshot import take
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.paths import value_at
 from oxide_components.settings.user_files import secrets_problem, whole_path
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask, write_private
@@ -92,12 +93,16 @@ def _read(file: str) -> tuple[str, str, list[str]]:
         documents = [one for one in go_yaml.load_all(text) if isinstance(one, Mapping)]
     except OSError as error:
         raise OxideError(f"{file} cannot be read: {error.strerror}") from None
+    except go_yaml.LimitError as error:
+        raise OxideError(f"{file} {error}") from None
     except go_yaml.YAMLError:
         # Its message would quote the text.
         documents = []
     for one in documents:
-        if contexts := one.get("contexts"):
-            endpoints = (contexts.get(one.get("context")) or {}).get("endpoints") or []
+        # A kubeconfig has a list there.
+        if isinstance(contexts := one.get("contexts"), Mapping):
+            found = value_at(contexts.get(str(one.get("context"))), "endpoints")
+            endpoints = map(str, found if isinstance(found, list) else ())
             return text, "", [urlsplit(f"//{each}").hostname or each for each in endpoints]
     if not any("machine" in one for one in documents):
         raise OxideError(f"{file} is neither a talosconfig nor the machine config of a node")

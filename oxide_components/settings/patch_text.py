@@ -62,6 +62,8 @@ def flaw(text: str) -> tuple[str, str, str] | None:
     try:
         documents = go_yaml.compose_all(text)
         go_yaml.load_all(text)
+    except go_yaml.LimitError as error:
+        return "the text", str(error), "use fewer aliases or levels"
     except go_yaml.YAMLError as error:
         mark = getattr(error, "problem_mark", None)
         last = max(len(text.rstrip().splitlines()), 1)
@@ -120,6 +122,9 @@ def doubts(text: str) -> Iterator[tuple[str, str, str]]:
 
 
 def _mapping_doubts(text: str, node: yaml.MappingNode) -> Iterator[tuple[str, str, str]]:
+    if len(node.value) > go_yaml.MAX_KEYS:
+        reason = f"begins a mapping with more than {go_yaml.MAX_KEYS} keys"
+        yield f"line {node.start_mark.line + 1}", reason, "use fewer"
     for key, value in node.value[1:] if node.flow_style else ():
         if not text[key.end_mark.index : value.end_mark.index].lstrip().startswith(":"):
             reason = "has a comma in a value without quotes, which ends the value there"

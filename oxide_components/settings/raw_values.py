@@ -13,9 +13,6 @@ from oxide_components.facts.spellings import SWITCHES, chosen, tidy, visible
 from .declaration import ANY_TEXT, ANY_TYPE, NEVER_SHOWN, NUMBER, PATH, Setting
 from .user_files import whole_path
 
-_MAX_DEPTH: Final = 100
-"""Levels of a structure. Whatever walks through it later does so by recursion, which Python bounds."""
-
 _SEPARATOR: Final = r"[\s,;]+"
 
 _WHOLE_NUMBER: Final = r"([+-]?[0-9]+(?:_[0-9]+)*)(\.(?!000$)0*)?"
@@ -39,23 +36,28 @@ def structure(given: Any) -> Any:
     """What a text holds, or the text itself where that is neither JSON, as Pulumi stores it, nor YAML, as people paste it."""
     with suppress(RecursionError):
         value = _parsed(given) if isinstance(given, str) else given
-        if not _is_deeper(value, _MAX_DEPTH):
+        if not _is_deeper(value, go_yaml.MAX_DEPTH):
             try:
                 # Python's own JSON also has NaN, and halves of letters.
-                json.dumps(value, ensure_ascii=False, allow_nan=False).encode()
+                text = json.dumps(value, ensure_ascii=False, allow_nan=False).encode()
             except ValueError:
                 raise WrongError("holds an endless number or half a letter", "correct it") from None
+            if len(text) > go_yaml.MAX_SIZE:
+                raise WrongError(f"is larger than {go_yaml.MAX_SIZE_TEXT}", "write less into it")
             return value
-    raise WrongError(f"is nested more than {_MAX_DEPTH} levels deep", "write less into it")
+    raise WrongError(f"is nested more than {go_yaml.MAX_DEPTH} levels deep", "write less into it")
 
 
 def _parsed(text: str) -> Any:
     with suppress(ValueError):
         return json.loads(text)
-    with suppress(go_yaml.YAMLError, ValueError, TypeError, AttributeError):
-        # By way of JSON, which has no sets and no circles.
+    try:
+        # By way of JSON, which has no sets.
         return json.loads(json.dumps(go_yaml.load(text)))
-    return text
+    except go_yaml.LimitError as error:
+        raise WrongError(str(error), "write less into it") from None
+    except (go_yaml.YAMLError, ValueError, TypeError, AttributeError):
+        return text
 
 
 def _is_deeper(value: Any, levels: int) -> bool:

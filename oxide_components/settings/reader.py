@@ -4,8 +4,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import MISSING
 from typing import Any, TypeVar, cast
 
-from oxide_components.errors import SECRET_TEXT, WARNING, Level, Problem, inside, show
+from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Problem, inside, show
 from oxide_components.facts.spellings import SWITCHES, tidy, visible
+from oxide_components.go_yaml import MAX_KEYS
 
 from . import declaration as note
 from .declaration import Setting, key_of, settings_of
@@ -136,8 +137,13 @@ class Reader(Report):
             raise WrongError("is not a mapping", fix)
         if setting.members:
             return self.record(path, value, setting.type)
-        if setting.entry.type is Any:
-            return value
+        return value if setting.entry.type is Any else self._entries(path, value, setting)
+
+    def _entries(self, path: str, value: dict[str, Any], setting: Setting) -> dict[str, Any]:
+        """A mapping whose keys the user chooses, such as labels."""
+        if len(value) > MAX_KEYS:
+            reason = f"is more than the limit of {MAX_KEYS}"
+            self.add(Problem(path, f"{len(value)} keys", reason, "use fewer", level=ONLY_NEW))
         found = {}
         for name, inner in value.items():
             if isinstance(inner, dict) and inner:

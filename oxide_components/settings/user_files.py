@@ -5,7 +5,6 @@ import codecs
 import os
 import re
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 from typing import Any, Final
 
 from oxide_components import go_yaml
@@ -60,9 +59,12 @@ def _decoded(file: str) -> tuple[str, bool]:
     What is none in it becomes U+FFFD. Raises ValueError with the rest of a sentence if it cannot be read, or is empty.
     """
     try:
-        data = Path(file).read_bytes()
+        with open(file, "rb") as stream:
+            data = stream.read(go_yaml.MAX_SIZE + 1)
     except OSError as error:
         raise ValueError(f"cannot be read: {(error.strerror or str(error)).lower()}") from None
+    if len(data) > go_yaml.MAX_SIZE:
+        raise ValueError(f"is larger than {go_yaml.MAX_SIZE_TEXT}")
     encoding, is_marked = "utf-8-sig", data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     if is_marked:
         encoding = "utf-16"
@@ -134,7 +136,7 @@ def secrets_problem(file: str) -> tuple[str, str] | None:
     if found := flaw(text):
         line, reason, fix = found
         return f"cannot be read, because {line} {reason}", fix
-    secrets = go_yaml.load_all(text)[0]
+    secrets = next(iter(go_yaml.load_all(text)), None)
     if not isinstance(secrets, dict):
         return "holds no secrets of a cluster", ""
     known = [said for key, said in _OTHER_SECRETS.items() if key in secrets]
