@@ -3,7 +3,6 @@
 import json
 import os
 import shlex
-import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from oxide_components import go_yaml
+from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import ConfigError, OxideError
 from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.facts.nodes import Endpoint
@@ -148,11 +148,11 @@ def _keep_secrets(secrets: str) -> None:
 
 def _keep_snapshot(talosctl: Talosctl, endpoint: Endpoint, name: str) -> str:
     file = f"{name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
-    with tempfile.TemporaryDirectory(prefix=".oxide-", dir=".") as passing:
-        if reasons := take(talosctl, [endpoint], Path(passing) / file):
+    with scratch_directory(".") as passing:
+        if reasons := take(talosctl, [endpoint], passing / file):
             raise OxideError(f"no snapshot of etcd: {reasons}")
         # Unlike a renamed file, a link never replaces another one.
-        os.link(Path(passing) / file, file)
+        os.link(passing / file, file)
     return file
 
 

@@ -2,7 +2,6 @@
 
 import json
 import ssl
-import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -13,6 +12,7 @@ from urllib.parse import quote
 from urllib3 import PoolManager, ProxyManager, make_headers
 from urllib3.exceptions import HTTPError, ProtocolError
 
+from oxide_components.engine.private_files import private_file
 from oxide_components.errors import OxideError, listed
 
 from .kubeconfig import credentials
@@ -50,11 +50,9 @@ class KubernetesApi:
         self._context = ssl.create_default_context(
             cadata=found.certificate_authority.decode("ascii")
         )
-        # Python's ssl loads client certificates from files only. Nobody else can read this one.
-        with tempfile.NamedTemporaryFile(prefix="oxide-") as file:
-            file.write(found.client_certificate + b"\n" + found.client_key)
-            file.flush()
-            self._context.load_cert_chain(file.name)
+        # Python's ssl loads client certificates from files only.
+        with private_file(found.client_certificate + b"\n" + found.client_key) as file:
+            self._context.load_cert_chain(file)
 
     def request(
         self, method: str, path: str, body: _Body = None, content_type: str = _JSON

@@ -3,11 +3,11 @@
 import hashlib
 import re
 import shutil
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import OxideError
 from oxide_components.settings.etcd_snapshots import (
     ENCRYPTED,
@@ -82,8 +82,8 @@ def _latest(folder: str, bucket: Bucket) -> str:
 
 
 def _fetch(source: str, bucket: Bucket | None, key_file: str | None, file: Path) -> None:
-    with tempfile.TemporaryDirectory(prefix=".oxide-", dir=file.parent) as passing:
-        fetched = Path(passing) / "fetched"
+    with scratch_directory(file.parent) as passing:
+        fetched = passing / "fetched"
         if bucket and source.startswith(IN_STORAGE):
             _download(source, bucket, fetched)
         else:

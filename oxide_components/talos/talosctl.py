@@ -1,4 +1,4 @@
-"""Runs talosctl: the Talos client that Oxide's life cycle drives. Credentials live in a 0600 file as long as needed."""
+"""Runs talosctl: the Talos client that Oxide's life cycle drives."""
 
 import contextlib
 import functools
@@ -6,13 +6,13 @@ import os
 import re
 import shutil
 import subprocess
-import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Self, TypeVar
 
+from oxide_components.engine.private_files import descriptors, private_file
 from oxide_components.engine.progress import is_interrupted
 from oxide_components.engine.watchdog import when_engine_is_gone
 from oxide_components.errors import OxideError, without_values
@@ -20,8 +20,6 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.settings.upgrade_steps import TALOSCTL_PAGE, talosctl_problem
 
 _running: set[subprocess.Popen[str]] = set()
-_directories: set[tempfile.TemporaryDirectory[str]] = set()
-"""Where credentials lie right now."""
 _MISSING = f"talosctl is not on PATH; install the version of your talosVersion ({TALOSCTL_PAGE}) and run `pulumi up` again"
 _VERSION = re.compile(r"v\d+\.\d+\.\d+[\w.-]*")
 
@@ -63,23 +61,16 @@ class Talosctl:
         self._talosconfig = talosconfig
 
     def __enter__(self) -> Self:
-        self._directory = tempfile.TemporaryDirectory(prefix="oxide-")
-        _directories.add(self._directory)
-        self._config_path = Path(self._directory.name) / "talosconfig"
-        write_private(self._config_path, self._talosconfig)
+        self._files = contextlib.ExitStack()
+        self._config_path = self._files.enter_context(self.file(self._talosconfig))
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._directory.cleanup()
-        _directories.discard(self._directory)
+        self._files.close()
 
-    @contextlib.contextmanager
-    def file(self, text: str) -> Iterator[Path]:
-        """A file of this text that only its owner can read, as long as the block lasts."""
-        with tempfile.NamedTemporaryFile("w", dir=self._directory.name) as file:
-            file.write(text)
-            file.flush()
-            yield Path(file.name)
+    def file(self, text: str) -> contextlib.AbstractContextManager[Path]:
+        """A path at which talosctl can read this text while the block runs: see `private_file`."""
+        return private_file(text.encode())
 
     def client_version(self) -> str:
         """Version of talosctl itself, such as v1.13.0. TalosError if it does not tell."""
@@ -135,11 +126,9 @@ def ask(talosctl: Talosctl, node: Endpoint, *args: str, timeout: float = 20) -> 
 
 @when_engine_is_gone
 def end_running() -> None:
-    """End every talosctl that this process started, and remove its credentials."""
+    """End every talosctl that this process started."""
     for process in tuple(_running):
         process.kill()
-    for directory in tuple(_directories):
-        directory.cleanup()
 
 
 @functools.cache
@@ -162,6 +151,7 @@ def _run(
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
+        pass_fds=descriptors(command),
         text=True,
         errors="replace",
     ) as process:

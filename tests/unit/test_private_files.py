@@ -1,0 +1,96 @@
+"""Credentials in temporary files do not outlive a process that is killed."""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from oxide_components.engine.private_files import private_file, remove_abandoned, scratch_directory
+from oxide_components.talos.talosctl import Talosctl
+
+
+@pytest.fixture
+def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """An empty temporary directory, and a talosctl that prints the files that it is given."""
+    script = (
+        '#!/bin/sh\nfor one; do case $one in --talosconfig=*|--file=*) cat "${one#*=}";; esac; done'
+    )
+    (tmp_path / "talosctl").write_text(script)
+    (tmp_path / "talosctl").chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    (tmp_path / "tmp").mkdir()
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "tmp"))
+    monkeypatch.setattr("tempfile.tempdir", None)
+    return tmp_path / "tmp"
+
+
+@contextmanager
+def killed_in(block: str) -> Iterator[None]:
+    """Runs a process that waits inside this `with` block, and ends it with SIGKILL."""
+    script = f"{block}\n    print(flush=True); input()"
+    with subprocess.Popen(
+        [sys.executable, "-c", script], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline()
+        try:
+            yield
+        finally:
+            process.kill()
+
+
+SNAPSHOT = """
+from oxide_components.engine.private_files import scratch_directory
+with scratch_directory() as directory:
+    (directory / "etcd.db").write_text("hush")"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems have no files without a name")
+def test_talos_credentials_never_have_a_name(temporary: Path) -> None:
+    block = """
+from oxide_components.talos.talosctl import Talosctl
+with Talosctl("hush") as talosctl, talosctl.file("hush"):"""
+
+    with killed_in(block):
+        assert list(temporary.iterdir()) == []
+
+
+@pytest.mark.parametrize("has_memory_files", [True, False])
+def test_each_call_of_talosctl_reads_the_whole_files(
+    temporary: Path, monkeypatch: pytest.MonkeyPatch, has_memory_files: bool
+) -> None:
+    if not has_memory_files:
+        monkeypatch.delattr(os, "memfd_create", raising=False)
+
+    with Talosctl("credentials ") as talosctl, talosctl.file("config") as file:
+        for _ in range(2):
+            said = talosctl.run("apply-config", f"--file={file}", node="a", endpoint="b")
+            assert said == "credentials config"
+        assert file.stat().st_mode & 0o077 == 0
+
+    assert list(temporary.iterdir()) == []
+
+
+def test_a_private_file_ends_with_its_block() -> None:
+    with private_file(b"hush") as file:
+        assert file.read_bytes() == b"hush"
+
+    assert not file.exists()
+
+
+def test_a_scratch_directory_is_deleted_once_its_process_is_dead(temporary: Path) -> None:
+    own = temporary / ".oxide-settings"
+    own.mkdir()
+    (own / "notes").write_text("not Oxide's")
+
+    with killed_in(SNAPSHOT):
+        assert remove_abandoned() == []
+        assert len(list(temporary.glob("*/etcd.db"))) == 1
+    with scratch_directory():
+        pass
+
+    assert list(temporary.iterdir()) == [own]
