@@ -17,7 +17,7 @@ from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.drain import pods_to_move
-from oxide_components.kubernetes.places import left_behind
+from oxide_components.kubernetes.places import placement
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.node import Node, NodeProps
 
@@ -225,8 +225,8 @@ def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Itera
 
 def _homeless(api: KubernetesApi, nodes: Iterable[str]) -> Iterator[str]:
     """Pods that are down until their node is back, and those that end with its restart."""
-    found = [left_behind(api, {node}, taints_count=True) for node in nodes]
-    if pods := [pod for one in found for pod in one.pods]:
+    found = [placement(api, {node}, comes_back=True) for node in nodes]
+    if pods := [str(pod) for one in found for pod in one.verdicts if pod.stays or pod.needs]:
         yield f"Down while their node restarts, because no other takes them: {listed(pods)}"
     if lone := [pod for one in found for pod in one.lone_pods]:
         yield f"Ended by the restart of their node, because they have no controller: {listed(lone)}"

@@ -17,6 +17,8 @@ class ClusterRun:
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")
     """Monotonic time until which previews do not query server types, after Hetzner timed out."""
+    is_api_silent: bool = False
+    """Whether the Kubernetes API did not answer a preview, which then stops querying it."""
 
 
 @dataclass

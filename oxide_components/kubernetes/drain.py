@@ -1,7 +1,7 @@
 """Draining: emptying a node through the eviction API, which keeps to every PodDisruptionBudget."""
 
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -9,43 +9,11 @@ from oxide_components.engine.progress import comes_true, log_progress, wait_unti
 from oxide_components.errors import listed
 
 from .api import ApiUnavailableError, KubernetesApi
-from .objects import NETWORK_NOT_READY, KubeNode
+from .scheduling import CORDON, Pod, tolerations_of
 
 _MIRROR = "kubernetes.io/config.mirror"
 _FINISHED = frozenset({"Succeeded", "Failed"})
-_KEEPS_AWAY = frozenset({"NoSchedule", "NoExecute"})
-_CORDON = "node.kubernetes.io/unschedulable"
-_SETTLING = frozenset(
-    {
-        "node.kubernetes.io/not-ready",
-        "node.kubernetes.io/unreachable",
-        "node.kubernetes.io/network-unavailable",
-        NETWORK_NOT_READY,
-        "node.cloudprovider.kubernetes.io/uninitialized",
-        # The cloud controller's, of a server that was off, until its next round.
-        "node.cloudprovider.kubernetes.io/shutdown",
-    }
-)
-"""
-Taints of a node that comes (back) into service, which go by themselves.
-
-The Ready condition is ahead of them: the node controller looks after its NoExecute taints every 5 s
-(`--node-monitor-period`), Cilium's operator after its own when the agent is up.
-"""
-_UNDER_PRESSURE = frozenset(
-    {
-        "node.kubernetes.io/disk-pressure",
-        "node.kubernetes.io/memory-pressure",
-        "node.kubernetes.io/pid-pressure",
-    }
-)
-"""Taints of a node that takes no pods for the moment: the kubelet keeps each for 5 min after its cause has gone."""
-_PASSING = frozenset({_CORDON, *_SETTLING, *_UNDER_PRESSURE})
-"""Taints that say nothing of which pods belong on a node. Every cordoned node has the cordon's, beside `unschedulable`."""
 _ENDING = "is terminating"
-
-REFUGE_TIMEOUT = 30.0
-"""Seconds that a node which could take the pods of another may take to become Ready and free of pressure."""
 
 KUBELET_TIMEOUT = 60.0
 """Seconds beyond its grace period after which a pod is no longer waited for on a node that is not Ready: no kubelet ends it."""
@@ -79,51 +47,17 @@ def pod_name(pod: Mapping[str, Any]) -> str:
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
 
 
-def keeps_away(taints: Collection[Mapping[str, Any]], pod: Mapping[str, Any]) -> bool:
-    """Whether taints that stay keep a pod off their node."""
-    return any(_stays(taint) and not _tolerates(pod, taint) for taint in taints)
-
-
-def places_for_pods_of(
-    nodes: Collection[KubeNode], origin: KubeNode, leaving: Collection[str]
-) -> list[KubeNode]:
-    """Nodes that are not `leaving` and on which the pods of `origin` can run once they are Ready: schedulable, and without more taints."""
-    return [
-        node
-        for node in nodes
-        if node.name not in leaving and not node.is_cordoned and _taints(node) <= _taints(origin)
-    ]
-
-
-def can_move_pods(
-    api: KubernetesApi, origin: KubeNode, leaving: Collection[str], urn: str | None
-) -> bool:
-    """
-    Whether the pods of a leaving node have somewhere to go; nodes that are not Ready get `REFUGE_TIMEOUT` to become so.
-
-    A place that stays under pressure is one: pods that may not wait for it are held by their budgets. An API that stays silent is an error.
-    """
-    ready: list[KubeNode] = []
-
-    def is_known() -> bool:
-        nonlocal ready
-        found = places_for_pods_of(api.list_nodes(), origin, leaving)
-        ready = [node for node in found if node.is_ready]
-        if not found or not all(map(_is_under_pressure, ready)):
-            return True
-        names = ", ".join(node.name for node in found)
-        log_progress(urn, f"{names} not Ready or under pressure; waiting for a place for its pods")
-        return False
-
-    comes_true(is_known, REFUGE_TIMEOUT, silence=(ApiUnavailableError,))
-    return bool(ready)
-
-
 def drain(
-    api: KubernetesApi, node: str, timeout: float, urn: str | None, *, comes_back: bool = False
+    api: KubernetesApi,
+    node: str,
+    timeout: float,
+    urn: str | None,
+    *,
+    comes_back: bool = False,
+    stays: Callable[[Pod], bool] = lambda _pod: False,
 ) -> None:
     """
-    Evict every pod of a cordoned node and wait until they are gone, and their volumes are free.
+    Evict the pods of a cordoned node, except where one `stays`, and wait until their volumes are free.
 
     If the node `comes_back` from a restart, pods without a controller stay: they end with it, but can still be looked at. When time is up,
     the error names the pods and what holds them.
@@ -134,12 +68,13 @@ def drain(
 
     def remaining() -> str | None:
         nonlocal at_first, volumes
-        pods = _still_there(api, node, pods_to_move(api, node, comes_back=comes_back), due)
+        pods = [pod for pod in pods_to_move(api, node, comes_back=comes_back) if not stays(pod)]
+        pods = _still_there(api, node, pods, due)
         if at_first is None:
             volumes, at_first = api.volumes_of(pods), set(map(_uid, pods))
         # Where there is no better place, the successor of such a pod comes back at once, and would be evicted for ever.
-        cordon = {"key": _CORDON, "effect": "NoSchedule"}
-        return _evicted(api, [p for p in pods if _uid(p) in at_first or not _tolerates(p, cordon)])
+        pods = [pod for pod in pods if _uid(pod) in at_first or not tolerations_of(pod, CORDON)]
+        return _evicted(api, pods)
 
     def are_free() -> bool:
         with suppress(ApiUnavailableError):
@@ -170,20 +105,20 @@ def _still_there(
     return [pod for pod in pods if _uid(pod) not in overdue]
 
 
+def pods_on(api: KubernetesApi, node: str) -> list[dict[str, Any]]:
+    """All pods of a node."""
+    return api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")
+
+
 def pods_to_move(
     api: KubernetesApi, node: str, *, comes_back: bool = False
 ) -> list[dict[str, Any]]:
     """Pods that a drain of the node has to move; `comes_back` as for `drain`."""
     return [
         pod
-        for pod in api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")
+        for pod in pods_on(api, node)
         if is_evictable(pod) and (has_controller(pod) or not comes_back)
     ]
-
-
-def lone_pods(api: KubernetesApi, node: str) -> list[str]:
-    """Pods of a node that nothing makes anew: they end when the node restarts."""
-    return [pod_name(pod) for pod in pods_to_move(api, node) if not has_controller(pod)]
 
 
 def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | None:
@@ -202,27 +137,3 @@ def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | Non
 
 def _uid(pod: Mapping[str, Any]) -> str:
     return str(pod["metadata"].get("uid", ""))
-
-
-def _tolerates(pod: Mapping[str, Any], taint: Mapping[str, Any]) -> bool:
-    return any(
-        toleration.get("key") in (None, "", taint["key"])
-        and toleration.get("effect") in (None, "", taint["effect"])
-        and (
-            toleration.get("operator") == "Exists"
-            or (toleration.get("value") or "") == (taint.get("value") or "")
-        )
-        for toleration in pod.get("spec", {}).get("tolerations") or []
-    )
-
-
-def _stays(taint: Mapping[str, Any]) -> bool:
-    return taint.get("effect") in _KEEPS_AWAY and taint.get("key") not in _PASSING
-
-
-def _taints(node: KubeNode) -> set[tuple[str, str]]:
-    return {(one.get("key", ""), one.get("value") or "") for one in filter(_stays, node.taints)}
-
-
-def _is_under_pressure(node: KubeNode) -> bool:
-    return any(taint.get("key") in _UNDER_PRESSURE for taint in node.taints)

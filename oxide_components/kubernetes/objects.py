@@ -2,9 +2,9 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final, Self
+from typing import Any, Final
 
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 
@@ -64,11 +64,6 @@ class KubeNode:
     def is_taken_out(self) -> bool:
         """Whether Oxide has cordoned it, and it still is."""
         return self.is_marked and self.is_cordoned
-
-    @property
-    def back(self) -> Self:
-        """How it will be when it takes pods again."""
-        return replace(self, raw={**self.raw, "spec": {**self._spec, "unschedulable": False}})
 
     def addresses(self, *kinds: str) -> list[str]:
         """Those of these kinds, such as InternalIP."""

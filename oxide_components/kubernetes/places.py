@@ -1,268 +1,382 @@
-"""Which pods would find no node once some have left: selectors bind them, and volumes that cannot follow."""
+"""Whether the pods of some nodes can move to other nodes: yes, not now, or never."""
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any, Final, Self
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from typing import Any, Final
 
-from oxide_components.engine.progress import comes_true
+from oxide_components.engine.progress import comes_true, log_progress
 from oxide_components.errors import UntouchedError, listed
-from oxide_components.facts.naming import CLUSTER_AUTOSCALER, NODE_GROUP_LABEL, POOL_NODE_LABEL
+from oxide_components.facts.naming import (
+    CLUSTER_AUTOSCALER,
+    CONTROL_PLANE_POOL,
+    NODE_GROUP_LABEL,
+    POOL_NODE_LABEL,
+)
+from oxide_components.facts.nodes import PlannedNode
 
 from .api import ApiUnavailableError, KubernetesApi
-from .drain import has_controller, keeps_away, pod_name, pods_to_move
+from .drain import has_controller, is_evictable, pod_name, pods_on
 from .objects import KubeNode, claims_of
+from .scheduling import (
+    HOST,
+    LOCATION,
+    Place,
+    Pod,
+    Terms,
+    demands,
+    selector_terms,
+    terms_text,
+    volume_terms,
+)
 
 PLACE_TIMEOUT = 60.0
-"""Seconds that other nodes may take to be Ready and tell their location."""
-
-_LOCATION: Final = "csi.hetzner.cloud/location"
-"""Label by which Hetzner's CSI driver binds a volume to nodes. A node has it once the driver runs there."""
-_REGION: Final = "topology.kubernetes.io/region"
-"""The cloud controller's label with the location, which comes earlier."""
-_ZONE: Final = "topology.kubernetes.io/zone"
-"""The cloud controller's label with the location and a number, such as fsn1-dc14."""
-_HOST: Final = "kubernetes.io/hostname"
+"""Seconds that a removal waits while the answer is "not now"."""
 
 _AUTOSCALER: Final = (
     "/apis/apps/v1/namespaces/kube-system/deployments"
     f"?fieldSelector=metadata.name%3D{CLUSTER_AUTOSCALER}"
 )
 
-_Terms = Sequence[Mapping[str, Any]]
-"""Terms of a node selector, of which one has to hold."""
+_Claim = tuple[str, str]
+"""Namespace and name of a PVC."""
 
 
 class LeftBehindError(UntouchedError):
-    """Pods would find no node any more."""
+    """Removing or restarting some nodes would leave pods without a node, or erase data."""
+
+
+class Answer(Enum):
+    """Whether another node accepts a pod."""
+
+    YES = auto()
+    NOT_NOW = auto()
+    """Other nodes fit, but none of them is available: cordoned, not Ready or not joined."""
+    NEVER = auto()
+    """No other node fits, even if all of them are healthy."""
 
 
 @dataclass(frozen=True, kw_only=True)
-class Place:
-    """A node that pods could go to."""
+class Verdict:
+    """The answer for one pod."""
 
-    labels: Mapping[str, str]
-    taints: Collection[Mapping[str, Any]] = ()
-    is_planned: bool = False
-    """Whether there is no such node yet. It may have further labels, so that in doubt it suits."""
+    pod: str
+    node: str
+    answer: Answer
+    needs: str = ""
+    """For NEVER: the selectors and volumes that no node matches. Empty if taints are the reason."""
+    blocked_by: Mapping[str, str] = field(default_factory=dict)
+    """For NOT_NOW: the problem of each node that fits, by its name."""
+    stays: bool = False
+    """Whether a drain skips the pod, because a PDB would wait in vain for its replacement."""
 
-    @classmethod
-    def planned(cls, location: str, pool: str = "") -> Self:
-        """A node that is yet to be made. What is empty is not known."""
-        where = dict.fromkeys((_LOCATION, _REGION, _ZONE), location)
-        labels = {key: value for key, value in {**where, POOL_NODE_LABEL: pool}.items() if value}
-        return cls(labels={_HOST: "", **labels}, is_planned=True)
-
-    def suits(self, terms: _Terms) -> bool:
-        """Whether the node has what one of the terms demands."""
-        return any((all_ := _demands(term)) and all(map(self._meets, all_)) for term in terms)
-
-    def _meets(self, demand: Mapping[str, Any]) -> bool:
-        key, values = demand["key"], demand.get("values") or []
-        value = self.labels.get(key)
-        if self.is_planned:
-            if value is None:
-                return True
-            if key == _ZONE:
-                values = [zone.partition("-")[0] for zone in values]
-        match demand["operator"]:
-            case "In":
-                return value in values
-            case "NotIn":
-                return value not in values
-            case "Exists":
-                return value is not None
-            case "DoesNotExist":
-                return value is None
-        # Numbers are compared as well. No label that Oxide or Hetzner sets has one.
-        return True
+    def __str__(self) -> str:
+        if self.answer is not Answer.NEVER or self.blocked_by:
+            return f"pod {self.pod}"
+        needs = self.needs or "it needs a node without taints that it does not tolerate"
+        return f"pod {self.pod} ({needs})"
 
 
 @dataclass(frozen=True, kw_only=True)
-class LeftBehind:
-    """What some nodes would leave behind."""
+class Placement:
+    """What happens to the pods and volumes of some nodes if these are removed or restarted."""
 
-    pods: list[str] = field(default_factory=list)
-    """Pods that no other node takes, with what binds each."""
-    nodes: set[str] = field(default_factory=set)
-    """Names of the nodes on which those run."""
-    claims: list[str] = field(default_factory=list)
-    """Claims whose volumes no other node reaches, and which none of those pods use."""
-    lone_pods: list[str] = field(default_factory=list)
-    """Pods without a controller, which nothing makes anew."""
-    is_certain: bool = True
-    """Whether all other nodes are Ready and have told their location."""
+    verdicts: Sequence[Verdict] = ()
+    lone_pods: Sequence[str] = ()
+    """Pods without a controller, which nothing recreates."""
+    erased: Mapping[_Claim, str] = field(default_factory=dict)
+    """PVCs whose data is on the disk of one of the nodes, with the name of that node."""
+    claims: Sequence[str] = ()
+    """PVCs whose volumes survive, but that no other node reaches and no refused pod uses."""
+    has_other_workers: bool = False
+    """Whether fixed workers remain. Otherwise the control planes become schedulable."""
 
-    def refusal(self) -> str:
-        """Why the nodes cannot leave, and what to do."""
-        return (
-            f"No node would take {listed(self.pods)} once {listed(sorted(self.nodes))} left. Keep a pool there, or move the data first "
-            f"(docs/operations.md, Moving a pool). {self.let_wait}"
-        )
+    def pods(self, answer: Answer) -> list[Verdict]:
+        return [one for one in self.verdicts if one.answer is answer]
 
     @property
-    def let_wait(self) -> str:
-        """How to continue all the same. Pods that are gone from their node hold nothing up."""
-        # Otherwise kubectl refuses a node with such a pod.
+    def staying(self) -> list[str]:
+        """Names of the pods that are not evicted and stop with their node."""
+        return [one.pod for one in self.verdicts if one.stays]
+
+    def not_now_reason(self) -> str | None:
+        """Why the nodes cannot be drained now, and the fix; None if no pod has to wait."""
+        if not (pods := self.pods(Answer.NOT_NOW)):
+            return None
+        problems = {name: text for one in pods for name, text in sorted(one.blocked_by.items())}
+        cordoned = " ".join(name for name, text in problems.items() if text == "is cordoned")
+        fix = f"Run `kubectl uncordon {cordoned}`" if cordoned else "Repair or replace such a node"
+        return (
+            f"No other node can run {listed([*map(str, pods)])} of {listed(_nodes_of(pods))} now: "
+            f"{listed([f'{name} {text}' for name, text in problems.items()])}. {fix} first. "
+            f"{self.let_wait(pods)}"
+        )
+
+    def never_reason(self) -> str | None:
+        """Why the nodes cannot be removed, however long one waits, and the fix; None if they can."""
+        if self.erased:
+            return self.erased_reason()
+        # Without other workers, the control planes drop their taint at the end of the run.
+        pods = [one for one in self.pods(Answer.NEVER) if one.needs or self.has_other_workers]
+        if not pods:
+            return None
+        return (
+            f"No node would take {listed([*map(str, pods)])} once {listed(_nodes_of(pods))} left. "
+            "Keep a pool that fits, or move the workload first (docs/operations.md, Moving a "
+            f"pool). {self.let_wait(pods)}"
+        )
+
+    def erased_reason(self) -> str | None:
+        """Which local volumes a removal would erase, and the fix; None if there are none."""
+        if not self.erased:
+            return None
+        nodes = sorted({*self.erased.values()})
+        names = [f"{namespace}/{name}" for namespace, name in self.erased]
+        commands = [f"`kubectl -n {space} delete pvc {name}`" for space, name in self.erased]
+        return (
+            f"The data of PVC {listed(names)} would be erased: it is on the local disk of "
+            f"{listed(nodes)}, whatever the reclaim policy says. To keep the data, keep the node "
+            f"or copy the data elsewhere. To give it up, run {self._drain_command(nodes)}, then "
+            f"{listed(commands)}"
+        )
+
+    def let_wait(self, pods: Sequence[Verdict]) -> str:
+        """How to continue anyway: a node without pods blocks nothing."""
+        command = self._drain_command(_nodes_of(pods))
+        return f"If these pods may wait, drain their nodes yourself: {command}"
+
+    def _drain_command(self, nodes: Sequence[str]) -> str:
+        # Without --force, kubectl rejects a node with a pod that has no controller.
         force = " --force" if self.lone_pods else ""
         return (
-            "If these pods may wait, drain their nodes yourself: "
-            f"`kubectl drain {' '.join(sorted(self.nodes))} --ignore-daemonsets --delete-emptydir-data{force}`"
+            f"`kubectl drain {' '.join(nodes)} --ignore-daemonsets --delete-emptydir-data{force}`"
         )
 
 
-def left_behind(
-    api: KubernetesApi,
-    leaving: Collection[str],
-    coming: Iterable[Place] = (),
-    ended_groups: Collection[str] = (),
-    *,
-    taints_count: bool = False,
-) -> LeftBehind:
-    """
-    What the nodes with these names would leave behind.
+@dataclass(frozen=True, kw_only=True)
+class Change:
+    """What else happens to the cluster's nodes in the same run."""
 
-    Args:
-        coming: Nodes that will be made before. One of an autoscaled pool says what all new ones of that pool will be like.
-        ended_groups: Node groups of the cluster autoscaler that leave as well, and are not made anew.
-        taints_count: Whether the nodes are drained even if taints keep their pods off all others.
+    coming: Sequence[Place] = ()
+    """Nodes that are created first. One with a node group stands for all new nodes of the group."""
+    leaving: Collection[str] = ()
+    """Names of other nodes that are removed too."""
+    ended_groups: Collection[str] = ()
+    """Node groups of the cluster autoscaler that are removed with all their nodes."""
+    staying: Sequence[PlannedNode] = ()
+    """Nodes that should exist. One without a Node object is broken, not absent."""
+
+
+def placement(
+    api: KubernetesApi,
+    names: Collection[str],
+    change: Change | None = None,
+    *,
+    comes_back: bool = False,
+) -> Placement:
     """
-    gone, staying, are_ready = {}, [], True
-    for node in api.list_nodes():
-        place = _place(node)
-        if node.name in leaving or place.labels.get(NODE_GROUP_LABEL) in ended_groups:
-            gone[node.name] = place
-        elif not node.is_ready:
-            are_ready = False
-        # One that Oxide has cordoned takes pods again when it has changed.
-        elif node.is_marked or not node.is_cordoned:
-            staying.append(place)
-    are_located = all(_LOCATION in place.labels for place in staying)
-    has_locations = any(_LOCATION in place.labels for place in gone.values())
-    found = LeftBehind(is_certain=are_ready and (are_located or not has_locations))
-    coming = [*coming]
-    known = {place.labels.get(NODE_GROUP_LABEL, "") for place in coming}
-    places = [*staying, *coming, *_autoscaled(api, {*ended_groups, *known})]
-    volumes = {
-        (claim["namespace"], claim["name"]): terms
-        for volume in api.items("/api/v1/persistentvolumes")
-        if (terms := _volume_terms(volume)) and (claim := volume["spec"].get("claimRef"))
-    }
-    stranded: set[tuple[str, str]] = set()
-    pods = [
-        (name, pod)
-        for name in gone
-        for pod in pods_to_move(api, name)
-        if not pod["metadata"].get("deletionTimestamp")
+    Find out where the pods of the named nodes can go if the nodes are removed.
+
+    If a node `comes_back` from a restart, its volumes are safe and pods without a controller stay.
+    CPU, memory and pod affinity are not considered; PDBs protect against those during the drain.
+    """
+    change = change or Change()
+    nodes = {node.name: node for node in api.list_nodes()}
+    ended = [
+        name
+        for name, node in nodes.items()
+        if node.labels.get(NODE_GROUP_LABEL) in change.ended_groups and name not in change.leaving
     ]
-    for name, pod in pods:
-        text = f"pod {pod_name(pod)}"
-        claims = claims_of(pod) & volumes.keys()
-        bonds = [(f"claim {claim[1]}", volumes[claim]) for claim in sorted(claims)]
-        bonds.append(("it", _selector_terms(pod)))
-        if not has_controller(pod):
-            found.lone_pods.append(text)
-        elif needs := _unmet(bonds, pod, places, taints_count=taints_count):
-            found.pods.append(f"{text} ({needs})")
-            found.nodes.add(name)
-            stranded |= claims
-    found.claims.extend(
-        f"{namespace}/{name}"
-        for (namespace, name), terms in sorted(volumes.items())
-        if (namespace, name) not in stranded
-        and any(place.suits(terms) for place in gone.values())
-        and not any(place.suits(terms) for place in places)
+    gone = {
+        name: Place.of(nodes[name]) if name in nodes else Place(labels={HOST: name})
+        for name in sorted({*names, *ended})
+    }
+    existing = [Place.of(nodes[n]) for n in nodes if n not in gone and n not in change.leaving]
+    others = [*existing, *change.coming, *_not_joined(change.staying, nodes)]
+    if not comes_back and any(LOCATION in place.labels for place in gone.values()):
+        others += _not_located(existing)
+    groups = {*change.ended_groups, *(one.labels.get(NODE_GROUP_LABEL) for one in change.coming)}
+    scalable = _autoscaled(api, groups)
+    volumes = _bound_volumes(api)
+    affinity = {claim: terms for claim in volumes if (terms := volume_terms(volumes[claim]))}
+
+    verdicts, lone_pods = [], []
+    erased: dict[_Claim, str] = {}
+    refused: set[_Claim] = set()
+    for name, place in gone.items():
+        pods = pods_on(api, name)
+        if not comes_back:
+            erased |= dict.fromkeys(_local_claims(place, pods, volumes, existing), name)
+        for pod in filter(_has_to_move, pods):
+            verdict = _verdict(name, pod, affinity, others, scalable)
+            if not has_controller(pod):
+                lone_pods.append(f"pod {verdict.pod}")
+                # Its owner can recreate it only if a node is available.
+                if comes_back or verdict.answer is not Answer.NOT_NOW:
+                    continue
+            if comes_back and verdict.answer is Answer.NOT_NOW and _is_broken(nodes.get(name)):
+                # Its pods are down already, and the restart may be the repair.
+                verdict = replace(verdict, answer=Answer.NEVER, stays=True)
+            verdicts.append(verdict)
+            refused |= claims_of(pod) if verdict.needs else set()
+    return Placement(
+        verdicts=verdicts,
+        lone_pods=lone_pods,
+        erased=erased,
+        claims=[
+            "/".join(claim)
+            for claim, terms in sorted(affinity.items())
+            if claim not in {*refused, *erased}
+            and any(place.suits(terms) for place in gone.values())
+            and not any(place.suits(terms) for place in [*others, *scalable])
+        ],
+        has_other_workers=any(map(_is_fixed_worker, existing)),
     )
+
+
+def wait_for_removal(
+    api: KubernetesApi, names: Collection[str], change: Change, urn: str | None
+) -> Placement:
+    """
+    Wait up to `PLACE_TIMEOUT` until the named nodes can be removed without harm to their pods.
+
+    Raises:
+        LeftBehindError: They cannot.
+        ApiUnavailableError: The API did not answer in that time.
+    """
+    found = Placement()
+
+    def is_decided() -> bool:
+        nonlocal found
+        found = placement(api, names, change)
+        if found.never_reason() or not (reason := found.not_now_reason()):
+            return True
+        log_progress(urn, reason)
+        return False
+
+    comes_true(is_decided, PLACE_TIMEOUT, silence=(ApiUnavailableError,))
+    if reason := found.never_reason() or found.not_now_reason():
+        raise LeftBehindError(reason)
     return found
 
 
 def refuse_left_behind(
-    api: KubernetesApi, leaving: Collection[str], ended_groups: Collection[str] = ()
+    api: KubernetesApi, names: Collection[str], change: Change, urn: str | None
 ) -> None:
-    """Make sure that all pods of some nodes find another, before the first of them is touched. Either error is an UntouchedError."""
-    found = LeftBehind()
-
-    def is_known() -> bool:
-        nonlocal found
-        found = left_behind(api, leaving, ended_groups=ended_groups)
-        return found.is_certain or not found.pods
-
+    """`wait_for_removal` before the first node is touched: both errors are UntouchedErrors."""
     try:
-        comes_true(is_known, PLACE_TIMEOUT, silence=(ApiUnavailableError,))
+        wait_for_removal(api, names, change, urn)
+    except LeftBehindError as error:
+        raise LeftBehindError(f"{error}. Nothing was touched") from None
     except ApiUnavailableError as silent:
         raise UntouchedError(
-            f"The Kubernetes API does not tell where the pods of {listed(sorted(leaving))} could go: {silent}. Nothing was touched; "
-            "run `pulumi up` again"
+            f"The Kubernetes API does not tell where the pods of {listed(sorted(names))} could go: "
+            f"{silent}. Nothing was touched; run `pulumi up` again"
         ) from None
-    if found.pods:
-        raise LeftBehindError(f"{found.refusal()}. Nothing was touched")
 
 
-def _unmet(
-    bonds: Sequence[tuple[str, _Terms]],
-    pod: Mapping[str, Any],
-    places: Sequence[Place],
-    *,
-    taints_count: bool,
-) -> str:
-    """What a pod needs that no node has; empty where one takes it."""
-    tolerated = [place for place in places if not keeps_away(place.taints, pod)]
-    if taints_count and not tolerated:
-        return "it needs a node without taints that it does not tolerate"
-    # Where taints keep it off every other node, its node is not drained at all, whatever binds it.
-    places = tolerated or places
-    bonds = [(what, terms) for what, terms in bonds if terms]
-    if any(all(place.suits(terms) for _, terms in bonds) for place in places):
-        return ""
-    # For each of several there may be a node.
+def _verdict(
+    node: str,
+    pod: Pod,
+    affinity: Mapping[_Claim, Terms],
+    others: Sequence[Place],
+    scalable: Sequence[Place],
+) -> Verdict:
+    """The answer for one pod. `scalable` nodes may never come, so they rank below all others."""
+    bonds = [(f"claim {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
+    if terms := selector_terms(pod):
+        bonds.append(("it", terms))
+
+    def fits(place: Place) -> bool:
+        return all(place.suits(terms) for _, terms in bonds)
+
+    tolerated = [place for place in others if place.is_tolerated_by(pod)]
+    verdict = Verdict(pod=pod_name(pod), node=node, answer=Answer.YES, stays=not tolerated)
+    problems = [(place.name, place.problem_for(pod)) for place in tolerated if fits(place)]
+    if problems and all(problem for _, problem in problems):
+        return replace(verdict, answer=Answer.NOT_NOW, blocked_by=dict(reversed(problems)))
+    if problems or any(map(fits, scalable)):
+        return verdict
+    # If it tolerates no node, the question is whether one would fit without its taints.
+    places = [*(tolerated or others), *scalable]
+    # Each bond alone may match some node.
     unmet = [one for one in bonds if not any(place.suits(one[1]) for place in places)] or bonds
-    return ", ".join(f"{what} needs {_text(terms)}" for what, terms in unmet)
+    needs = ", ".join(f"{what} needs {terms_text(terms)}" for what, terms in unmet)
+    return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
 
 
-def _text(terms: _Terms) -> str:
-    return " or ".join(
-        " ".join(
-            f"{one['key']}={'|'.join(one['values'])}"
-            if one["operator"] == "In"
-            else " ".join([one["key"], one["operator"], *(one.get("values") or ())])
-            for one in _demands(term)
+def _local_claims(
+    node: Place, pods: Sequence[Pod], volumes: Mapping[_Claim, Any], others: Sequence[Place]
+) -> Iterator[_Claim]:
+    """PVCs whose data is on the node's disk and on no other existing node's."""
+    used = {claim for pod in pods for claim in claims_of(pod)}
+    # Kubernetes deletes these together with their pods.
+    ephemeral = {
+        (pod["metadata"]["namespace"], f"{pod['metadata']['name']}-{volume['name']}")
+        for pod in pods
+        for volume in pod.get("spec", {}).get("volumes") or ()
+        if "ephemeral" in volume
+    }
+    for claim in sorted(volumes.keys() - ephemeral):
+        spec, terms = volumes[claim]["spec"], volume_terms(volumes[claim])
+        # CSI drivers for local disks name the node under a label of their own.
+        is_named = any(
+            demand["operator"] == "In" and node.name in demand["values"]
+            for term in terms
+            for demand in demands(term)
         )
-        for term in terms
-    )
+        is_on_disk = "local" in spec or "hostPath" in spec
+        is_here = is_named or (is_on_disk and (node.suits(terms) if terms else claim in used))
+        if is_here and not any(place.suits(terms) for place in others):
+            yield claim
 
 
-def _demands(term: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    # The name of the node is the only field that there is.
-    fields = [{**one, "key": _HOST} for one in term.get("matchFields") or ()]
-    return [*(term.get("matchExpressions") or ()), *fields]
+def _bound_volumes(api: KubernetesApi) -> dict[_Claim, Any]:
+    return {
+        (claim["namespace"], claim["name"]): volume
+        for volume in api.items("/api/v1/persistentvolumes")
+        if volume.get("status", {}).get("phase") == "Bound"
+        and (claim := volume["spec"].get("claimRef"))
+    }
 
 
-def _selector_terms(pod: Mapping[str, Any]) -> _Terms:
-    """A pod's selector and its required affinity, which both have to hold."""
-    spec = pod.get("spec", {})
-    selector = [
-        {"key": key, "operator": "In", "values": [value]}
-        for key, value in (spec.get("nodeSelector") or {}).items()
+def _has_to_move(pod: Pod) -> bool:
+    return is_evictable(pod) and not pod["metadata"].get("deletionTimestamp")
+
+
+def _is_broken(node: KubeNode | None) -> bool:
+    return node is None or not node.is_ready or node.no_network_reason is not None
+
+
+def _is_fixed_worker(place: Place) -> bool:
+    pool = place.labels.get(POOL_NODE_LABEL, CONTROL_PLANE_POOL)
+    return pool != CONTROL_PLANE_POOL and NODE_GROUP_LABEL not in place.labels
+
+
+def _nodes_of(pods: Iterable[Verdict]) -> list[str]:
+    return sorted({one.node for one in pods})
+
+
+def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list[Place]:
+    """Workers without a Node object. A control plane would have a taint that keeps pods away."""
+    return [
+        replace(Place.planned(one.location, one.pool, one.name), problem="is not in the cluster")
+        for one in expected
+        if one.name not in nodes and one.pool != CONTROL_PLANE_POOL
     ]
-    affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
-    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}
-    terms = required.get("nodeSelectorTerms") or ([{}] if selector else [])
-    return [{"matchExpressions": [*selector, *_demands(term)]} for term in terms]
 
 
-def _volume_terms(volume: Mapping[str, Any]) -> _Terms:
-    """Terms for the nodes that reach a volume; none for one that all nodes reach, or that nobody has."""
-    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
-    terms: _Terms = required.get("nodeSelectorTerms") or ()
-    return terms if volume.get("status", {}).get("phase") == "Bound" else ()
+def _not_located(places: Iterable[Place]) -> list[Place]:
+    """New nodes as they may be once they have their location labels."""
+    return [
+        replace(place, is_planned=True, problem="has not reported its location")
+        for place in places
+        if LOCATION not in place.labels
+    ]
 
 
-def _place(node: KubeNode) -> Place:
-    known = {_LOCATION: node.labels[_REGION]} if _REGION in node.labels else {}
-    return Place(labels={_HOST: node.name, **known, **node.labels}, taints=node.taints)
-
-
-def _autoscaled(api: KubernetesApi, ended: Collection[str]) -> list[Place]:
-    """Nodes that the cluster autoscaler would make."""
+def _autoscaled(api: KubernetesApi, ended: Collection[str | None]) -> list[Place]:
+    """Nodes that the cluster autoscaler would create."""
     options = [
         word.removeprefix("--nodes=").split(":")
         for deployment in api.items(_AUTOSCALER)

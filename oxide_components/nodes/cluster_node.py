@@ -1,15 +1,18 @@
 """A node that exists, in the hands of a change, a removal or an autoscaled pool: cordoned, drained, and put back if Oxide took it out."""
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import record
+from oxide_components.errors import listed
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.drain import can_move_pods, drain, lone_pods
+from oxide_components.kubernetes.drain import drain, pod_name
 from oxide_components.kubernetes.objects import BY_OXIDE, KubeNode
+from oxide_components.kubernetes.places import Placement
+from oxide_components.kubernetes.scheduling import Pod
 from oxide_components.talos.cluster_access import ClusterAccess
 
 DRAIN_TIMEOUT = 600
@@ -52,43 +55,39 @@ class ClusterNode:
         if node is not None and not node.is_cordoned:
             self.api.set_unschedulable(self.name, True)
 
-    def drain(
-        self,
-        *,
-        unavailable: Collection[str] = (),
-        place_will_come: bool = False,
-        comes_back: bool = False,
-    ) -> bool:
+    def drain(self, found: Placement | None = None, *, comes_back: bool = False) -> bool:
         """
-        Move the pods of the cordoned node, and tell whether they are gone: if no other node takes them they stay, with a warning.
+        Evict the pods of the cordoned node, and return whether all are gone.
 
-        The node leaves the load balancers of Services first: the cloud controller keeps a cordoned node as a target, and health checks
-        need seconds to notice a reboot. A node that keeps its pods stays a target, because it may be the only one.
+        The node leaves the load balancers of Services first: the cloud controller keeps a cordoned
+        node as a target, and health checks need seconds to notice a reboot.
 
         Args:
-            unavailable: Names of nodes that take no pods although they look as if they did.
-            place_will_come: Whether the cluster gets another node for pods that find no place, so that they go in any case.
+            found: Where its pods can go. Without it all are evicted: a new node will take them.
             comes_back: Whether the node only restarts, see `kubernetes.drain`.
         """
         api, name, urn = self.api, self.name, self.urn
-        node = api.node(name)
-        if node is None:
+        found = found or Placement()
+        nodes = {node.name: node for node in api.list_nodes()}
+        if name not in nodes:
             return True
-        if not place_will_come and not can_move_pods(api, node, {name, *unavailable}, urn):
-            log_warning(
-                urn, f"{name} is not drained: no other Ready node takes its pods; they stop with it"
-            )
-            return False
-        if NOT_A_LOAD_BALANCER_TARGET not in node.labels:
+        targets = {n for n in nodes if NOT_A_LOAD_BALANCER_TARGET not in nodes[n].labels}
+        if staying := found.staying:
+            pods = f"no other node accepts {listed(staying)}"
+            log_warning(urn, f"{name} is not drained completely: {pods}; these pods stop with it")
+        elif name in targets and any(nodes[other].is_ready for other in targets - {name}):
             self._exclude_from_services(BY_OXIDE)
-        if comes_back and (alone := lone_pods(api, name)):
-            log_warning(
-                urn, f"{', '.join(alone)} will end with the restart: no controller makes them anew"
-            )
+        if comes_back and found.lone_pods:
+            alone = ", ".join(found.lone_pods)
+            log_warning(urn, f"{alone} will end with the restart: no controller makes them anew")
+
+        def stays(pod: Pod) -> bool:
+            return pod_name(pod) in staying
+
         # Pods that stay still serve.
         with back_on_failure(urn, name, self._include_in_services):
-            drain(api, name, self.cluster.drain_timeout, urn, comes_back=comes_back)
-        return True
+            drain(api, name, self.cluster.drain_timeout, urn, comes_back=comes_back, stays=stays)
+        return not staying
 
     def put_back(self) -> None:
         """Undo what Oxide has done to the Node object, in this run or in one that was cut off."""

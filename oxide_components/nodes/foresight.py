@@ -10,7 +10,8 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.api import LOOK
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.places import LeftBehind, LeftBehindError, Place, left_behind
+from oxide_components.kubernetes.places import Change, LeftBehindError, Placement, placement
+from oxide_components.kubernetes.scheduling import Place
 from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.talosctl import Talosctl
 
@@ -20,15 +21,32 @@ from .reaching import fresh_kubeconfig
 def foresee(
     recorded: ClusterAccess,
     leaving: Collection[str],
+    *,
     coming: Iterable[PlannedNode] = (),
+    staying: Iterable[PlannedNode] = (),
     ended_pools: Iterable[str] = (),
+    after_repairs: bool = False,
 ) -> None:
-    """Tell what some nodes and autoscaled pools would leave behind once others have come; refuse if pods would certainly find no node."""
+    """
+    Report what removing some nodes and autoscaled pools does to their pods, or refuse it.
+
+    Args:
+        coming: Nodes that are created or restarted first.
+        staying: Nodes that should exist already, and remain.
+        after_repairs: Whether the run first makes all other nodes healthy, so that their current
+            condition is no reason to refuse.
+    """
     urn, cluster = recorded.urn, recorded.cluster_name
-    places = [
-        Place.planned(one.location if is_known(one.location) else "", one.pool) for one in coming
-    ]
-    groups = [naming.node_group(cluster, pool) for pool in ended_pools]
+    change = Change(
+        coming=[
+            Place.planned(one.location if is_known(one.location) else "", one.pool)
+            for one in coming
+            # A control plane would have a taint that keeps pods away.
+            if one.role == naming.ROLE_WORKER
+        ],
+        staying=[*staying],
+        ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
+    )
     end = time.monotonic() + LOOK
     reason = "no control plane is recorded"
     for node in recorded.control_planes:
@@ -37,20 +55,27 @@ def foresee(
         try:
             with Talosctl(recorded.talosconfig) as talosctl:
                 kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, LOOK_UP_TIMEOUT)
-            found = left_behind(KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT), leaving, places, groups)
+            found = placement(KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT), leaving, change)
         except OxideError as error:
             reason = str(error)
         else:
-            _tell(urn, found)
+            _tell(urn, found, after_repairs=after_repairs)
             return
     log_info(urn, f"the run finds out whether their pods find a place: {reason}")
 
 
-def _tell(urn: str | None, found: LeftBehind) -> None:
-    if found.pods and found.is_certain:
-        raise LeftBehindError(found.refusal())
-    if found.pods:
-        log_warning(urn, found.refusal())
+def _tell(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
+    if reason := found.never_reason() or found.not_now_reason():
+        # The workers that take over may not exist yet.
+        if found.erased or not after_repairs:
+            raise LeftBehindError(reason)
+        log_warning(urn, reason)
+    elif found.staying:
+        log_warning(
+            urn,
+            f"No other node accepts {listed(found.staying)} yet: these pods stop with their nodes, "
+            "without a drain and regardless of PDBs",
+        )
     if found.claims:
         log_warning(urn, f"No node will reach the volumes of claims {listed(found.claims)}")
     if found.lone_pods:

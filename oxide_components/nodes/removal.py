@@ -14,7 +14,7 @@ from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.places import refuse_left_behind
+from oxide_components.kubernetes.places import Change, refuse_left_behind, wait_for_removal
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
@@ -44,9 +44,19 @@ def leaving_order(nodes: Iterable[PlannedNode]) -> list[PlannedNode]:
 
 
 def let_leave(
-    removed: Sequence[PlannedNode], cluster: DrainInputs, *, recorded: Sequence[Endpoint]
+    removed: Sequence[PlannedNode],
+    cluster: DrainInputs,
+    *,
+    recorded: Sequence[Endpoint],
+    staying: Sequence[PlannedNode] = (),
 ) -> None:
-    """Let nodes leave; the error names each that did not, and why. `recorded` are the control planes of the last run."""
+    """
+    Let nodes leave; the error names each that did not, and why.
+
+    Args:
+        recorded: The control planes of the last run.
+        staying: Nodes that should exist already, and remain.
+    """
     if not (names := [node.name for node in removed]):
         return
     departures.block_deletion(cluster.run, names)
@@ -57,9 +67,10 @@ def let_leave(
     if refusal:
         raise ProtectedError(refusal)
     with cluster.locked() as talosctl:
-        nodes = _ready_to_leave(talosctl, removed, cluster, recorded)
+        change = Change(leaving=names, staying=staying)
+        nodes = _ready_to_leave(talosctl, removed, cluster, recorded, change)
         _cordon_all(nodes, cluster.urn)
-        failures = _leave_in_turn(nodes)
+        failures = _leave_in_turn(nodes, change)
     if failures:
         head = f"{len(failures)} of {len(removed)} nodes did not leave; no server was deleted:"
         fix = (
@@ -75,8 +86,9 @@ def _ready_to_leave(
     removed: Sequence[PlannedNode],
     cluster: DrainInputs,
     recorded: Sequence[Endpoint],
+    change: Change,
 ) -> list["RemovedNode"]:
-    """The nodes in their order, if the control planes that stay answer, keep a quorum, and no selector or volume binds a pod to them."""
+    """The nodes in their order, if the control planes that stay answer, keep a quorum, and their pods can move."""
     removed, project = leaving_order(removed), Project.of(cluster.run, cluster.cluster_name)
     names = [node.name for node in removed]
     # A control plane that is yet to be created can carry nothing.
@@ -105,7 +117,7 @@ def _ready_to_leave(
                 f"{', '.join(control_planes)} cannot leave, etcd would lose its quorum: {'; '.join(reasons)}. Nothing was touched. "
                 "Repair or replace that control plane first (docs/troubleshooting.md), then run `pulumi up` again"
             )
-    refuse_left_behind(api, names)
+    refuse_left_behind(api, names, change, cluster.urn)
     return [RemovedNode(api, cluster, node, talosctl, reachable) for node in removed]
 
 
@@ -121,9 +133,8 @@ def _cordon_all(nodes: Sequence["RemovedNode"], urn: str | None) -> None:
             node.cordon()
 
 
-def _leave_in_turn(nodes: Sequence["RemovedNode"]) -> list[str]:
+def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
     """Let every node leave that can, and return why the others did not. After a control plane that did not, no other is tried."""
-    names = [node.name for node in nodes]
     failures: list[str] = []
     stop = ""
 
@@ -135,7 +146,7 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"]) -> list[str]:
             failures.append(f"{node.name}: not tried, because {why}")
             return False
         try:
-            node.leave(names)
+            node.leave(change)
         except OxideError as error:
             failures.append(f"{node.name}: {error}{node.left_cordoned()}")
             return False
@@ -168,7 +179,7 @@ class RemovedNode(ClusterNode):
         self._address = planned.private_address
         """That of a worker is not planned: its Node object tells it."""
 
-    def leave(self, removed: Sequence[str]) -> None:
+    def leave(self, change: Change) -> None:
         """Drain the node, take a control plane out of the load balancer and of etcd, wipe the disk, delete the Node object."""
         node = self.api.node(self.name)
         if node is None and not (self.is_control_plane and (self._member() or self.answers())):
@@ -177,19 +188,21 @@ class RemovedNode(ClusterNode):
             log_progress(self.urn, f"{self.name} is no part of the cluster any more")
         else:
             self._address = self._address or (node.internal_address if node else "")
-            self._take_down(removed, is_registered=node is not None)
+            self._take_down(change, is_registered=node is not None)
         self.api.delete_node(self.name)
         log_progress(self.urn, f"{self.name} has left")
 
-    def _take_down(self, removed: Sequence[str], *, is_registered: bool) -> None:
+    def _take_down(self, change: Change, *, is_registered: bool) -> None:
         reported = self.api.last_report(self.name) if self._address else None
         lives = bool(self._address) and self._lives()
         # If the kubelet has reported while the Talos API was silent, the node has pods to move, too.
         has_pods = is_registered and (
             lives or self.api.last_report(self.name) not in (None, reported)
         )
-        # A budget that keeps a pod ends the removal with an error. Where no other node takes pods at all, they end with the node.
-        is_drained = has_pods and self.drain(unavailable=removed)
+        # Other nodes may have failed since the first check, and a PVC may have been created.
+        found = wait_for_removal(self.api, [self.name], change, self.urn)
+        # A PDB that keeps a pod ends the removal with an error.
+        is_drained = has_pods and self.drain(found)
         if self.is_control_plane:
             self.set_balancer_target(on=False)
             self._leave_etcd(by_itself=lives)

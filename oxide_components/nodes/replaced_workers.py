@@ -42,7 +42,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             departures.allow_deletion(news.run, names)
             return olds.pool != news.pool
         if names:
-            foresee(olds, names)
+            foresee(olds, names, after_repairs=True)
         return True
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:

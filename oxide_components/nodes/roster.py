@@ -156,7 +156,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         try:
             if names := _readmitted(olds, news):
                 _readmit(names, news)
-            let_leave(now, news, recorded=olds.control_planes)
+            let_leave(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
         except UntouchedError:
             # No node has begun to leave, so that setting the old number back needs no cluster that answers.
             raise
@@ -195,6 +195,11 @@ def _new(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
     return [node for node in news.planned if is_known(node.name) and node.name not in recorded]
 
 
+def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+    wanted = news.names
+    return [node for node in olds.planned if node.name in wanted]
+
+
 def _announce(olds: RosterProps, news: RosterProps) -> None:
     now, superseded = who_leaves(olds, news)
     for node in leaving_order(now):
@@ -207,7 +212,16 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
     leaving = {node.name for node in [*now, *superseded]}
     ended = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
     if leaving or ended:
-        foresee(olds, leaving, _new(olds, news), ended)
+        readmitted = [node for node in olds.departing if node.name in news.names]
+        foresee(
+            olds,
+            leaving,
+            coming=[*_new(olds, news), *readmitted],
+            staying=_staying(olds, news),
+            ended_pools=ended,
+            # Workers that an earlier run has superseded leave after the new ones are healthy.
+            after_repairs=not ended and leaving.isdisjoint(olds.names),
+        )
 
 
 def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:

@@ -7,7 +7,6 @@ current config, the old ones are drained one after another, it makes others for 
 
 import threading
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Annotated
 
@@ -26,7 +25,14 @@ from oxide_components.hetzner.deletions import protection_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.drain import pods_to_move
-from oxide_components.kubernetes.places import refuse_left_behind
+from oxide_components.kubernetes.places import (
+    Change,
+    LeftBehindError,
+    Placement,
+    placement,
+    refuse_left_behind,
+    wait_for_removal,
+)
 from oxide_components.nodes.cluster_node import ClusterNode, back_on_failure
 
 from . import autoscaler_groups
@@ -107,19 +113,22 @@ class AutoscaledNode(ClusterNode):
         is_full = f". Pool {pool.pool} has autoscale.max nodes and gets no other one first: a higher max makes room"
         with self.out_of_service():
             self._keep("true")
-            self.empty(place_will_come=True, hint="" if has_room else is_full)
+            self.empty(hint="" if has_room else is_full)
             if has_room:
                 wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
                 # The scheduler learns of a cordon late, and may have put a pod there once more.
-                self.empty(place_will_come=True)
+                self.empty()
+            # A PVC may have been created since the first check.
+            if reason := placement(api, [self.name]).erased_reason():
+                raise LeftBehindError(reason)
         self.remove()
         if not has_room:
             wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
 
-    def empty(self, *, place_will_come: bool, hint: str = "") -> None:
+    def empty(self, found: Placement | None = None, *, hint: str = "") -> None:
         """Drain it. The error names the node, because the resource is that of its pool."""
         try:
-            self.drain(place_will_come=place_will_come)
+            self.drain(found)
         except OxideError as error:
             raise OxideError(f"{self.name}: {error}{hint}") from None
 
@@ -160,12 +169,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         for server in found:
             log_info(news.urn, f"{waits}{server.name} is drained and deleted")
         if found and not news.held:
-            # A cluster that does not answer fails no preview; the run looks again.
-            with suppress(OxideError):
-                api = KubernetesApi(olds.kubeconfig, LOOK_UP_TIMEOUT)
-                names = [AutoscaledNode(api, news, server).name for server in found]
-                if reason := homeless_reason(api, names, news.pool, news.expected):
-                    log_warning(news.urn, reason)
+            _foresee(olds.kubeconfig, found, news)
         log_facts(news.urn, outdated=[server.name for server in found])
         return (
             (bool(found) and not news.held)
@@ -222,8 +226,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             return [AutoscaledNode(api, props, server) for server in props.servers()]
 
         _refuse_protected(props.servers())
-        refuse_left_behind(api, [node.name for node in nodes()], ended_groups=[props.id])
         with _one_removal:
+            change = Change(ended_groups=[props.id])
+            refuse_left_behind(api, [node.name for node in nodes()], change, props.urn)
             before = autoscaler_groups.command(api)
 
             def undo() -> None:
@@ -237,8 +242,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                 last = nodes()
                 for node in last:
                     node.cordon()
+                change = replace(change, leaving=[node.name for node in last])
                 for node in last:
-                    node.empty(place_will_come=False)
+                    node.empty(wait_for_removal(api, [node.name], change, props.urn))
                     node.remove()
 
 
@@ -255,6 +261,22 @@ def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
         props.talosconfig,
         props.drain_timeout,
     )
+
+
+def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: AutoscaledPoolProps) -> None:
+    """In a preview, refuse to erase local volumes and warn of pods that new nodes do not fit."""
+    try:
+        api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+        names = [AutoscaledNode(api, props, server).name for server in outdated]
+        erased = placement(api, names).erased_reason()
+        homeless = homeless_reason(api, names, props.pool, props.expected)
+    except OxideError:
+        # A cluster that does not answer fails no preview; the run checks again.
+        return
+    if erased:
+        raise LeftBehindError(erased)
+    if homeless:
+        log_warning(props.urn, homeless)
 
 
 def _refuse_protected(servers: Iterable[BoundServer]) -> None:

@@ -7,10 +7,12 @@ from contextlib import contextmanager, suppress
 
 from oxide_components import go_yaml
 from oxide_components.engine.progress import comes_true, log_progress, log_warning
+from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.kubernetes.places import Answer, placement
 from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos import etcd
@@ -56,21 +58,26 @@ class ChangingNode(ClusterNode):
 
     def wait_for_others(self, *, goes_down: bool, waits: bool = True) -> None:
         """Wait until the others are healthy enough for this node to be touched, or to restart if it `goes_down`. A new worker runs nothing yet."""
-        name, props, most = self.name, self.props, self.props.max_unavailable
-        timeout = GATE_TIMEOUT if waits else 0
+        name, props = self.name, self.props
+        timeout = self._gate_timeout if waits else 0
         if props.is_control_plane:
             self.gate.before_control_plane(name, goes_down=goes_down, timeout=timeout)
         elif not self.is_new:
-            if waits and most > 1:
-                # Of several at a time, one may have to wait for another's whole turn.
-                timeout += STEP_TIMEOUT + props.drain_timeout + 2 * props.node_timeout
-            self.gate.before_worker(name, props.pool, most, goes_down=goes_down, timeout=timeout)
+            self.gate.before_worker(name, props.pool, props.max_unavailable, timeout)
+
+    @property
+    def _gate_timeout(self) -> float:
+        props = self.props
+        if props.is_control_plane or props.max_unavailable == 1:
+            return GATE_TIMEOUT
+        # Of several at a time, one may have to wait for another's whole turn.
+        return GATE_TIMEOUT + STEP_TIMEOUT + props.drain_timeout + 2 * props.node_timeout
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
         """Drain the node, too, and take it off the API's load balancer, for a restart inside. Afterwards the caller has to `finish` it."""
         with super().out_of_service():
-            self.drain(unavailable=self.props.skip_nodes, comes_back=True)
+            self.drain(self.gate.before_drain(self.name, self._gate_timeout), comes_back=True)
             # Much may have happened while pods were moving.
             self.wait_for_others(goes_down=True)
             self.leave_load_balancer()
@@ -84,10 +91,12 @@ class ChangingNode(ClusterNode):
                 if self._may_go_down():
                     return super().cordon()
             self.wait_for_others(goes_down=True)
+            self.gate.before_drain(self.name, self._gate_timeout)
 
     def _may_go_down(self) -> bool:
         with suppress(OxideError):
             self.wait_for_others(goes_down=True, waits=False)
+            self.gate.before_drain(self.name, timeout=0)
             return True
         return False
 
@@ -241,3 +250,33 @@ class ChangingNode(ClusterNode):
     def say(self, text: str) -> None:
         """Show what is going on beside the resource."""
         log_progress(self.urn, text)
+
+
+def foresee_restart(node: NodeInputs) -> None:
+    """
+    In a preview, report pods that cannot move off a node that is to restart.
+
+    The run may repair or uncordon the nodes that they wait for before this node's turn. The
+    restart is refused only if it does neither: these nodes are skipped, or a user cordoned them.
+    """
+    run = node.run.cluster(node.cluster_name)
+    if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
+        return
+    try:
+        api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
+        found = placement(api, [node.node_name], comes_back=True)
+        if not (reason := found.not_now_reason()):
+            return
+        others = {other.name: other for other in api.list_nodes()}
+    except OxideError:
+        # The gate checks again before the node is cordoned.
+        run.is_api_silent = True
+        return
+    lasting = {*node.skip_nodes}
+    lasting |= {name for name, one in others.items() if one.is_cordoned and not one.is_marked}
+    pods = found.pods(Answer.NOT_NOW)
+    if any(pod.blocked_by.keys() <= lasting for pod in pods):
+        raise OxideError(f"{node.node_name} cannot restart. {reason}")
+    taken_out = {name for name, one in others.items() if one.is_taken_out}
+    if any(taken_out.isdisjoint(pod.blocked_by) for pod in pods):
+        log_warning(node.urn, f"The restart of {node.node_name} will wait. {reason}")

@@ -19,9 +19,9 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.naming import POOL_NODE_LABEL
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.drain import places_for_pods_of
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason, ready_condition
+from oxide_components.kubernetes.places import Placement, placement
 from oxide_components.nodes.waiting import revive_kubelet, wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
@@ -94,33 +94,36 @@ class Gate:
 
         wait_for(f"the other control planes before {name}", self._urn, timeout, reason, revive)
 
-    def before_worker(
-        self,
-        name: str,
-        pool: str,
-        most: int,
-        *,
-        goes_down: bool = True,
-        timeout: float = GATE_TIMEOUT,
-    ) -> None:
-        """Wait until fewer than `most` other workers of the pool are out of service. If the node `goes_down`, its pods need a place."""
+    def before_worker(self, name: str, pool: str, most: int, timeout: float = GATE_TIMEOUT) -> None:
+        """Wait until fewer than `most` other workers of the pool are out of service."""
 
         def reason() -> str | None:
-            nodes = self._api.list_nodes()
             out = [
                 node
-                for node in nodes
+                for node in self._api.list_nodes()
                 if node.labels.get(POOL_NODE_LABEL) == pool
                 and node.name not in (name, *self._skipped)
                 and (node.is_taken_out or not node.is_ready)
             ]
             if len(out) < most:
-                return self._no_place_reason(name, nodes) if goes_down else None
+                return None
             names = ", ".join(node.name for node in out)
             why = f"{names} of pool {pool} not in service (at most {most} at a time)"
             return why + _uncordon_hint(out)
 
         wait_for(f"the other workers before {name}", self._urn, timeout, reason)
+
+    def before_drain(self, name: str, timeout: float = GATE_TIMEOUT) -> Placement:
+        """Wait until no pod of a node that is to restart depends on another node that is out."""
+        found = Placement()
+
+        def reason() -> str | None:
+            nonlocal found
+            found = placement(self._api, [name], comes_back=True)
+            return found.not_now_reason()
+
+        wait_for(f"a node for the pods of {name}", self._urn, timeout, reason)
+        return found
 
     def after(
         self, name: str, timeout: float, boot_id: str | None = None, *, is_new: bool = False
@@ -207,18 +210,6 @@ class Gate:
             # Once: a kubelet that does not register now has another reason.
             self._missing[name] = math.inf
         return None
-
-    def _no_place_reason(self, name: str, nodes: Sequence[KubeNode]) -> str | None:
-        """Why the pods of a node have no place until others are back that Oxide has taken out; None where that is not so."""
-        mine = next((node for node in nodes if node.name == name), None)
-        leaving = {name, *self._skipped}
-        if mine is None or places_for_pods_of(nodes, mine, leaving):
-            return None
-        back = places_for_pods_of([node.back for node in nodes if node.is_taken_out], mine, leaving)
-        if not back:
-            return None
-        names = ", ".join(node.name for node in back)
-        return f"no other node takes its pods until {names} is back{_uncordon_hint(back)}"
 
     def _not_serving_reason(self, name: str) -> str | None:
         if (node := self._control_planes.get(name)) is None:

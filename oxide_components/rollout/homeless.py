@@ -8,7 +8,8 @@ from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.drain import pod_name
-from oxide_components.kubernetes.places import Place, left_behind
+from oxide_components.kubernetes.places import Answer, Change, placement
+from oxide_components.kubernetes.scheduling import Place
 from oxide_components.nodes.waiting import wait_for
 
 _LOOKS: Final = 5
@@ -28,14 +29,16 @@ def homeless_reason(
 ) -> str | None:
     """Why the nodes with these names cannot be replaced by `expected` ones; None if their pods will find a place, or a preview cannot tell."""
     if expected is None or not is_known(expected):
-        return None
+        return placement(api, leaving).erased_reason()
     new = Place(labels=expected.labels, taints=expected.taints)
-    found = left_behind(api, leaving, [new], taints_count=True)
-    if not found.pods:
-        return None
+    found = placement(api, leaving, Change(coming=[new]))
+    if found.erased or not (pods := found.pods(Answer.NEVER)):
+        return found.erased_reason() or found.not_now_reason()
+    nodes = listed(sorted({one.node for one in pods}))
     return (
-        f"{listed(found.pods)}: no node has that once {listed(sorted(found.nodes))} is replaced, because new nodes of pool {pool} are "
-        f"different. Set the old value back, or change what the pods need. {found.let_wait}"
+        f"{listed([*map(str, pods)])}: no node has that once {nodes} is replaced, because new nodes "
+        f"of pool {pool} are different. Set the old value back, or change what the pods need. "
+        f"{found.let_wait(pods)}"
     )
 
 

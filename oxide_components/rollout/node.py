@@ -23,7 +23,7 @@ from oxide_components.talos.talosctl import Talosctl
 
 from . import server_type
 from .announcement import Effect, announce
-from .changing_node import ChangingNode
+from .changing_node import ChangingNode, foresee_restart
 from .inputs import ChangeInputs, NodeInputs, failure, node_inputs
 from .server_type import TypeChange
 from .talos_upgrade import System, TalosUpgrade
@@ -105,6 +105,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         if news.is_skipped:
             what, effect = f"skipped (rollout.skipNodes); {what}", Effect.WAITING
         announce(news.urn, what, effect)
+        if effect == Effect.REBOOTED:
+            foresee_restart(news)
         return effect != Effect.WAITING
 
     def create(self, props: NodeProps) -> NodeProps:

@@ -32,7 +32,7 @@ from oxide_components.talos.volume_changes import fixed_changes, waits_for_boot
 
 from . import taints
 from .announcement import Effect, announce
-from .changing_node import ChangingNode
+from .changing_node import ChangingNode, foresee_restart
 from .inputs import ChangeInputs, NodeInputs, failure, node_inputs
 
 SETTLE = 2.0
@@ -120,6 +120,8 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
             needs_reboot = bool(olds.pending or _keys_for_reboot(keys, news))
             effect = Effect.REBOOTED if needs_reboot else Effect.SERVING
             announce(news.urn, what or "resumes: it does not run with its config yet", effect)
+            if _keys_for_reboot(keys, news):
+                foresee_restart(news)
         if any(key.startswith(_OF_MANIFESTS) for key in keys):
             # Until `talosctl upgrade-k8s` compares them.
             text = "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist"

@@ -41,6 +41,8 @@ class FakeCluster(KubernetesApi):
         self.blocked: set[str] = set()
         self.databases: set[str] = set()
         """Nodes with a pod whose volume is in their location."""
+        self.local_volumes: set[str] = set()
+        """Nodes with a bound local volume that no pod uses."""
         self.leave_refused = False
         self.api_down = False
         self.reporting: set[str] = set()
@@ -346,7 +348,8 @@ class FakeCluster(KubernetesApi):
             self.lists += 1
             return [self._shown(name) for name in self.nodes]
         if path.endswith("/persistentvolumes"):
-            return [self._volume(name) for name in sorted(self.databases)]
+            local = map(_local_volume, sorted(self.local_volumes))
+            return [*map(self._volume, sorted(self.databases)), *local]
         owners = [{"kind": "ReplicaSet", "uid": "1", "controller": True}]
         pod = {
             "metadata": {
@@ -435,6 +438,18 @@ def _table(rows: list[list[str]]) -> str:
         "".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
         for row in rows
     )
+
+
+def _local_volume(node: str) -> dict[str, Any]:
+    demand = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
+    return {
+        "spec": {
+            "local": {"path": "/var/mnt/data"},
+            "claimRef": {"namespace": "default", "name": f"local-{node}"},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [demand]}]}},
+        },
+        "status": {"phase": "Bound"},
+    }
 
 
 def _static_pod(component: str) -> dict[str, Any]:

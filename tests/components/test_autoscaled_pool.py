@@ -434,3 +434,29 @@ def test_no_server_goes_while_the_cluster_does_not_answer(pool: Pool) -> None:
     with pytest.raises(OxideError, match="timed out"):
         ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert len(pool.servers) == 3
+
+
+def test_no_node_is_deleted_with_a_local_volume(pool: Pool) -> None:
+    pool.cluster.local_volumes = {"demo-worker-2"}
+    life_cycle, props = ByText(AutoscaledPoolLifeCycle()), pool.props()
+    erased = "default/local-demo-worker-2 would be erased"
+
+    for change in (life_cycle.diff, life_cycle.update):
+        with pytest.raises(OxideError, match=erased):
+            change("demo", props, props)
+    with pytest.raises(OxideError, match=erased):
+        life_cycle.delete("demo", props)
+    assert pool.cluster.done == []
+
+
+def test_a_pool_is_not_removed_while_the_fixed_workers_are_down(pool: Pool) -> None:
+    cluster = pool.cluster
+    del pool.servers[2]
+    for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
+        cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
+    cluster.kill("demo-worker-3")
+    cluster.blocked = {"demo-worker-1"}
+
+    with pytest.raises(OxideError, match="demo-worker-3 is not Ready"):
+        ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+    assert cluster.done == []

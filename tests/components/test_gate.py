@@ -1,6 +1,7 @@
 """Gates: what keeps a node from being touched, and what a node is waited for afterwards."""
 
 from collections.abc import Collection
+from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any
 
@@ -15,7 +16,7 @@ from oxide_components.rollout.node_config import NodeConfigLifeCycle
 from oxide_components.talos.node_api import TalosNode
 from tests.by_text import ByText
 
-from .living import LABELS, Living, config, update
+from .living import LABELS, NEEDS_REBOOT, Living, config, update
 
 
 def _gate(living: Living, skipped: Collection[str] = ()) -> Gate:
@@ -149,40 +150,66 @@ def test_as_many_workers_of_a_pool_may_be_out_as_the_setting_allows(
 def test_the_last_place_for_pods_stays_whatever_the_setting_allows(living: Living) -> None:
     _taint_control_planes(living)
     _mark_cordoned(living, "demo-worker-2", "demo-worker-3")
+    living.cluster.blocked = {"demo-worker-1"}
     back = lambda: living.cluster.set_unschedulable("demo-worker-3", False)  # noqa: E731
     living.cluster.clock.after(400, back)
 
-    with pytest.raises(
-        OxideError,
-        match=r"no other node takes its pods until demo-worker-2, demo-worker-3 is back; .*kubectl uncordon demo-worker-2 demo-worker-3`",
-    ):
-        _gate(living).before_worker("demo-worker-1", "worker", 3)
-    _gate(living).before_worker("demo-worker-1", "worker", 3, timeout=600)
+    with pytest.raises(OxideError, match=r"`kubectl uncordon demo-worker-2 demo-worker-3`"):
+        _gate(living).before_drain("demo-worker-1")
+    _gate(living).before_drain("demo-worker-1", timeout=600)
     assert living.cluster.clock.now >= 400
 
 
-def test_a_skipped_worker_is_no_place_for_pods(living: Living) -> None:
+@pytest.mark.parametrize(
+    ("problem", "is_refused_in_preview"),
+    [("cordoned by a user", True), ("dead and skipped", True), ("dead", False)],
+)
+def test_the_only_working_worker_is_not_restarted_with_its_pods(
+    living: Living, problem: str, is_refused_in_preview: bool
+) -> None:
+    cluster, name = living.cluster, "demo-worker-1"
     _taint_control_planes(living)
-    _mark_cordoned(living, "demo-worker-2")
+    del cluster.nodes["demo-worker-3"]
+    cluster.blocked = {name}
+    cluster.nodes["demo-worker-2"]["metadata"]["labels"]["oxide/pool"] = "other"
+    if problem == "cordoned by a user":
+        cluster.nodes["demo-worker-2"]["spec"]["unschedulable"] = True
+    else:
+        cluster.kill("demo-worker-2")
+    skipped = ["demo-worker-2"] if "skipped" in problem else []
+    changes = {**config(name, **NEEDS_REBOOT), "skip_nodes": skipped}
+    reason = "No other node can run pod default/pod-on-demo-worker-1 of demo-worker-1 now"
+    life_cycle = ByText(NodeConfigLifeCycle())
 
-    with pytest.raises(OxideError, match="until demo-worker-2 is back"):
-        _gate(living, skipped=["demo-worker-3"]).before_worker("demo-worker-1", "worker", 3)
+    with pytest.raises(OxideError, match=reason) if is_refused_in_preview else nullcontext():
+        life_cycle.diff(name, living.props(name), living.props(name, **changes))
+        assert reason in living.said[-1]
+    with pytest.raises(OxideError, match=reason):
+        update(living, name, **changes)
+    assert cluster.done == []
+
+    # As after the `kubectl drain` that the message advises.
+    cluster.blocked = set()
+    update(living, name, **changes)
+    assert f"reboot {name}" in cluster.done
 
 
 def test_a_change_without_a_restart_needs_no_place_for_pods(living: Living) -> None:
     _taint_control_planes(living)
     _mark_cordoned(living, "demo-worker-2", "demo-worker-3")
+    living.cluster.blocked = {"demo-worker-1"}
+    update(living, "demo-worker-1", max_unavailable=3, **config("demo-worker-1", **LABELS))
 
-    _gate(living).before_worker("demo-worker-1", "worker", 3, goes_down=False)
-    assert living.cluster.clock.now == 0
+    assert "apply demo-worker-1 no-reboot" in living.cluster.done
 
 
 def test_a_worker_that_nobody_could_ever_replace_need_not_wait(living: Living) -> None:
     _taint_control_planes(living)
+    living.cluster.blocked = {"demo-worker-1"}
     for name in ("demo-worker-2", "demo-worker-3"):
         del living.cluster.nodes[name]
 
-    _gate(living).before_worker("demo-worker-1", "worker", 1)
+    assert _gate(living).before_drain("demo-worker-1").staying == ["default/pod-on-demo-worker-1"]
     assert living.cluster.clock.now == 0
 
 

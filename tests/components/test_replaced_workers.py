@@ -7,6 +7,7 @@ import pytest
 from pulumi.output import Unknown
 
 from oxide_components.errors import OxideError
+from oxide_components.nodes import foresight
 from oxide_components.nodes.replaced_workers import ReplacedWorkersLifeCycle
 from tests.by_text import ByText
 
@@ -96,18 +97,39 @@ def test_a_pool_does_not_go_while_one_of_its_servers_is_protected(cluster: Leavi
     assert cluster.done == cluster.cordoned() == []
 
 
-def test_no_worker_is_touched_while_a_volume_could_not_follow(cluster: LeavingCluster) -> None:
+def test_no_worker_is_touched_while_a_volume_could_not_follow(
+    cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     cluster.databases = {"demo-worker-1"}
     for name in ("demo-cp-1", "demo-worker-3"):
         cluster.nodes[name]["metadata"]["labels"]["csi.hetzner.cloud/location"] = "nbg1"
     provider, pool = ByText(ReplacedWorkersLifeCycle()), _props(1, 2)["nodes"]
 
-    with pytest.raises(OxideError, match=r"claim data-demo-worker-1 needs"):
-        provider.diff("demo", _props(), _props(1, 2))
+    said: list[str] = []
+    monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: said.append(text))
+
+    # The workers that take over may not exist yet.
+    provider.diff("demo", _props(), _props(1, 2))
+    assert "claim data-demo-worker-1 needs" in said[0]
 
     with pytest.raises(OxideError, match=r"claim data-demo-worker-1 needs .*Nothing was touched"):
         provider.update("demo", _props(), _props(1, 2))
     with pytest.raises(OxideError, match="claim data-demo-worker-1 needs"):
         provider.delete("demo", {**_props(), "pool": pool})
 
+    assert cluster.done == cluster.cordoned() == []
+
+
+def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: LeavingCluster) -> None:
+    cluster.local_volumes = {"demo-worker-1"}
+    provider, erased = (
+        ByText(ReplacedWorkersLifeCycle()),
+        "default/local-demo-worker-1 would be erased",
+    )
+
+    for change in (provider.diff, provider.update):
+        with pytest.raises(OxideError, match=erased):
+            change("demo", _props(), _props(1, 2))
+    with pytest.raises(OxideError, match=erased):
+        provider.delete("demo", {**_props(), "pool": _props(1, 2)["nodes"]})
     assert cluster.done == cluster.cordoned() == []

@@ -9,6 +9,7 @@ import pytest
 
 from oxide_components.errors import OxideError
 from oxide_components.hetzner.project import Project
+from oxide_components.kubernetes import places
 from oxide_components.kubernetes.places import LeftBehindError
 from oxide_components.nodes import foresight, roster
 from oxide_components.nodes.roster import RosterLifeCycle
@@ -85,22 +86,58 @@ def test_a_pool_that_moves_away_from_its_volumes_is_refused_in_the_preview(
         )
 
 
-@pytest.mark.parametrize("is_dead", [False, True])
-def test_a_preview_only_warns_where_a_dead_node_may_be_the_place(
-    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, is_dead: bool
+@pytest.mark.parametrize("problem", ["is not Ready", "is cordoned", "is not in the cluster"])
+def test_the_only_working_worker_is_not_removed(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, problem: str
 ) -> None:
-    """It may be back before the run."""
+    monkeypatch.setattr(places, "PLACE_TIMEOUT", 0.0)
+    for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
+        cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
+    cluster.blocked = {"demo-worker-2"}
+    match problem:
+        case "is not Ready":
+            cluster.kill("demo-worker-1")
+        case "is cordoned":
+            cluster.nodes["demo-worker-1"]["spec"]["unschedulable"] = True
+        case _:
+            del cluster.nodes["demo-worker-1"]
+    reason = f"of demo-worker-2 now: demo-worker-1 {problem}"
+
+    with pytest.raises(LeftBehindError, match=reason):
+        ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 1))
+    with pytest.raises(LeftBehindError, match=f"{reason}.*Nothing was touched"):
+        update_roster(roster_props(3, 3), roster_props(3, 1))
+    assert cluster.done == []
+    assert "demo-worker-2" not in cluster.cordoned()
+
+
+def test_a_node_is_not_wiped_if_the_last_other_worker_fails_during_the_removal(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(places, "PLACE_TIMEOUT", 0.0)
+    for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
+        cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
+    cluster.blocked = {"demo-worker-2"}
+    cluster.during["reset"] = lambda: cluster.kill("demo-worker-1")
+
+    with pytest.raises(OxideError, match="demo-worker-2: No other node can run"):
+        update_roster(roster_props(3, 3), roster_props(3, 1))
+    assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
+
+
+def test_the_preview_says_that_the_last_workers_are_not_drained(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     said: list[str] = []
     monkeypatch.setattr(foresight, "log_warning", lambda _urn, text: said.append(text))
-    cluster.databases = {"demo-worker-3"}
-    for name in set(cluster.nodes) - {"demo-worker-3"}:
-        cluster.nodes[name]["metadata"]["labels"]["csi.hetzner.cloud/location"] = "nbg1"
-    if is_dead:
-        cluster.kill("demo-worker-2")
+    for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
+        cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
+    cluster.blocked = {"demo-worker-2"}
 
-    with nullcontext() if is_dead else pytest.raises(LeftBehindError):
-        ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 2))
-    assert ["No node would take pod" in text for text in said] == [True] * is_dead
+    assert ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 0)).changes
+    (text,) = said
+    assert "default/pod-on-demo-worker-2" in text
+    assert "without a drain" in text
 
 
 def test_a_cluster_that_does_not_answer_fails_no_preview(

@@ -596,6 +596,8 @@ def test_who_waits_for_another_lets_that_one_pass(living: Living) -> None:
         cluster.nodes[f"demo-cp-{index}"]["spec"]["taints"] = [taint]
     for name in ("demo-worker-2", "demo-worker-3"):
         cluster.set_unschedulable(name, True)
+    cluster.databases = {"demo-worker-1"}
+    cluster.evict = lambda *_: cluster.databases.clear()
     passed: list[bool] = []
 
     def another_turn() -> None:

@@ -111,7 +111,10 @@ class Engine:
             if checked.failures:
                 run.failures[goal.name] = "; ".join(f.reason for f in checked.failures)
             elif old is not None:
-                life_cycle.diff(old.id, dict(old.outputs), checked.inputs)
+                try:
+                    life_cycle.diff(old.id, dict(old.outputs), checked.inputs)
+                except OxideError as error:
+                    run.failures[goal.name] = str(error)
         run.refused = bool(run.failures)
 
     # Creations and updates

@@ -62,6 +62,7 @@ class Life:
         concerned = self._concerned(wish)
         started = len(self.world.touched)
         held = self._protected() - set(wish.nodes())
+        has_no_place = self._has_no_place(wish)
         self._bring_on(trouble)
         run = self._run(wish, trouble, replace)
         self._end_trouble()
@@ -73,7 +74,7 @@ class Life:
         harmed = held & {name for name, _ in self.world.touched[started:]}
         assert not harmed, f"protected at Hetzner, and touched: {harmed}"
         assert not (held and run.ok), f"protected at Hetzner, and yet left: {held}"
-        assert run.refused == (len(jump) > 2) or held, (
+        assert run.refused == (len(jump) > 2) or held or has_no_place, (
             f"a jump of the control planes was not refused: {jump}" if jump else run.failures
         )
         if run.refused:
@@ -84,6 +85,12 @@ class Life:
         if run.ok:
             self._note_success()
         return run
+
+    def _has_no_place(self, wish: Wish) -> bool:
+        """Whether no untainted node that stays accepts pods, so that a removal may be refused."""
+        staying = [node for name, node in self.world.nodes.items() if name in wish.nodes()]
+        ready = filter(self.world.node_is_ready, staying)
+        return all(node.cordoned or node.taints for node in ready)
 
     def _protected(self) -> set[str]:
         return {server.name for server in self.world.servers.values() if server.protected}
@@ -132,6 +139,11 @@ class Life:
                 # The error of the failed leave says so.
                 node.cordoned = False
                 node.annotations.pop("oxide/cordoned", None)
+        if self._has_no_place(self.wish):
+            # The refusal to remove a node says so.
+            for name in self.cordoned_by_hand:
+                self.world.nodes[name].cordoned = False
+            self.cordoned_by_hand.clear()
         self._replace_lost(self.wish)
         if not self.world.founded and self._on_roster is not None:
             # Nobody can leave a cluster that never came up; its error says to set the old numbers back first.
@@ -205,6 +217,8 @@ class Life:
             return False
         nodes = wish.nodes()
         if self._protected() - (nodes.keys() - set(replace)):
+            return False
+        if self.world.nodes.keys() - nodes.keys() and self._has_no_place(wish):
             return False
         changes = {n for n in self._concerned(wish) | set(replace) if n in nodes} - wish.skip
         pools = {pool_of(name) for name in changes}

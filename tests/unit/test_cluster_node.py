@@ -9,6 +9,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import CORDONED, KubeNode
+from oxide_components.kubernetes.places import Answer, Placement, Verdict
 from oxide_components.nodes import cluster_node
 from oxide_components.nodes.cluster_node import ClusterNode, DrainInputs, back_on_failure
 
@@ -116,22 +117,27 @@ def test_a_node_that_does_not_exist_is_no_error(api: _Api) -> None:
     _in_hand(api, "gone").put_back()
 
 
-@pytest.mark.parametrize("unavailable", [["two"], []])
-def test_without_another_place_pods_stay_with_a_warning(
-    api: _Api, monkeypatch: pytest.MonkeyPatch, unavailable: list[str]
+def test_pods_that_no_other_node_accepts_stay_with_a_warning(
+    api: _Api, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     said: list[str] = []
     monkeypatch.setattr(cluster_node, "log_warning", lambda _urn, text: said.append(text))
-    if not unavailable:
-        api.nodes["two"]["spec"]["unschedulable"] = True
     api.pods = [{"metadata": {"name": "web", "namespace": "default"}}]
-    _in_hand(api, "one").drain(unavailable=unavailable)
+    verdict = Verdict(pod="default/web", node="one", answer=Answer.NEVER, stays=True)
 
+    assert not _in_hand(api, "one").drain(Placement(verdicts=[verdict]))
     assert api.evicted == []
-    assert api.nodes["one"]["metadata"]["labels"] == {}, "it may be the only target"
+    assert api.nodes["one"]["metadata"]["labels"] == {}, "its pods still serve"
     assert said == [
-        "one is not drained: no other Ready node takes its pods; they stop with it",
+        "one is not drained completely: no other node accepts default/web; these pods stop with it"
     ]
+
+
+def test_the_only_target_of_load_balancers_stays_one(api: _Api) -> None:
+    api.nodes["two"]["metadata"]["labels"][NOT_A_LOAD_BALANCER_TARGET] = ""
+    _in_hand(api, "one").drain()
+
+    assert api.nodes["one"]["metadata"]["labels"] == {}
 
 
 def test_pods_that_cannot_leave_are_named(api: _Api) -> None:

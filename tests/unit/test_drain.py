@@ -8,9 +8,7 @@ from oxide_components.engine import progress
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.drain import (
-    REFUGE_TIMEOUT,
     VOLUME_TIMEOUT,
-    can_move_pods,
     drain,
     is_evictable,
 )
@@ -185,15 +183,13 @@ def test_a_pod_that_a_budget_holds_is_named_with_its_budget() -> None:
     )
 
 
-def test_ctrl_c_ends_a_drain_and_the_waits_before_and_after_it(
+def test_ctrl_c_ends_a_drain_and_the_wait_after_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(progress, "is_interrupted", lambda: True)
     api = FakeApi(_pod("slow"), held={"slow": "budget"})
     with pytest.raises(OxideError, match=r"the drain: interrupted while waiting: .*slow"):
         _drain(api)
-    with pytest.raises(OxideError, match="interrupted"):
-        _refuge(Nodes([LEAVER, AWAY]))
     api = FakeApi()
     monkeypatch.setattr(api, "volumes_of", lambda _pods: {"pv-1"})
     api.attached = [{"pv-1"}] * 2
@@ -262,98 +258,8 @@ def test_pods_that_end_slowly_are_waited_for_where_the_kubelet_lives() -> None:
         _drain(api, timeout=600)
 
 
-_SHUTDOWN = "node.cloudprovider.kubernetes.io/shutdown"
-_GPU = [{"key": "gpu", "value": "yes", "effect": "NoSchedule"}]
-_CONTROL_PLANE = [{"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}]
+def test_pods_that_are_to_stay_are_not_evicted() -> None:
+    api = FakeApi(_pod("one"), _pod("two"))
+    drain(api, "demo-worker-1", 60, None, stays=lambda pod: pod["metadata"]["name"] == "two")
 
-
-def _settling(key: str) -> list[dict[str, str]]:
-    return [{"key": key, "effect": "NoSchedule"}, {"key": key, "effect": "NoExecute"}]
-
-
-class Nodes(KubernetesApi):
-    """An API that shows other nodes from look to look; the last for good."""
-
-    def __init__(self, *looks: list[dict[str, Any]] | None) -> None:
-        self.looks = list(looks)
-
-    def items(self, path: str) -> list[dict[str, Any]]:
-        assert path == "/api/v1/nodes"
-        look = self.looks.pop(0) if len(self.looks) > 1 else self.looks[0]
-        if look is None:
-            raise ApiUnavailableError("timed out")
-        return look
-
-
-LEAVER = _node("demo-worker-1", unschedulable=True)
-LEAVING = {"demo-worker-1", "demo-worker-3"}
-AWAY, BACK = _node("demo-worker-2", ready=False), _node("demo-worker-2")
-
-
-def _refuge(nodes: Nodes, removed: dict[str, Any] = LEAVER) -> bool:
-    return can_move_pods(nodes, KubeNode(removed), LEAVING, None)
-
-
-@pytest.mark.parametrize(
-    ("other", "refuge"),
-    [
-        (BACK, True),
-        (AWAY, False),
-        (_node("demo-worker-2", unschedulable=True), False),
-        (_node("demo-worker-3"), False),
-        (_node("demo-gpu-1", taints=_GPU), False),
-        (_node("demo-cp-1", taints=_CONTROL_PLANE), False),
-        (_node("demo-cp-1"), True),
-        (_node("demo-worker-2", taints=_settling("node.kubernetes.io/not-ready")), True),
-        (_node("demo-worker-2", taints=_settling("node.cilium.io/agent-not-ready")), True),
-        (_node("demo-worker-2", taints=_settling(_SHUTDOWN)), True),
-        (_node("demo-worker-2", taints=_settling("node.kubernetes.io/out-of-service")), False),
-        (_node("demo-worker-2", taints=_settling("node.kubernetes.io/disk-pressure")), True),
-    ],
-    ids=[
-        *("worker", "not-ready", "cordoned", "leaves-too", "tainted", "control-plane", "open"),
-        *("just-back", "network-comes", "just-started", "out-of-service", "pressure"),
-    ],
-)
-def test_pods_find_refuge_only_on_a_node_that_takes_and_keeps_them(
-    other: dict[str, Any], refuge: bool
-) -> None:
-    assert _refuge(Nodes([LEAVER, other])) is refuge
-
-
-def test_a_tainted_node_is_a_refuge_for_pods_of_a_node_with_the_same_taint() -> None:
-    removed = _node("demo-worker-1", taints=_GPU)
-
-    assert _refuge(Nodes([removed, _node("demo-gpu-1", taints=_GPU)]), removed)
-
-
-def test_a_place_that_is_about_to_be_ready_is_waited_for(clock: Clock, said: list[str]) -> None:
-    assert _refuge(Nodes([LEAVER, AWAY], None, [LEAVER, AWAY], [LEAVER, BACK]))
-    assert clock.now == 3
-    assert set(said) == {
-        "demo-worker-2 not Ready or under pressure; waiting for a place for its pods"
-    }
-
-
-def test_a_place_under_pressure_is_given_time_to_recover(clock: Clock) -> None:
-    pressed = _node("demo-worker-2", taints=_settling("node.kubernetes.io/disk-pressure"))
-
-    assert _refuge(Nodes([LEAVER, pressed], [LEAVER, pressed], [LEAVER, BACK]))
-    assert clock.now == 2
-
-
-def test_a_place_that_stays_away_is_not_waited_for_for_ever(clock: Clock) -> None:
-    assert not _refuge(Nodes([LEAVER, AWAY]))
-    assert clock.now == REFUGE_TIMEOUT
-
-
-def test_where_no_node_can_take_the_pods_nobody_waits(clock: Clock, said: list[str]) -> None:
-    nodes = Nodes([LEAVER, _node("demo-cp-1", taints=_CONTROL_PLANE, ready=False)])
-
-    assert not _refuge(nodes)
-    assert (clock.now, said) == (0, [])
-
-
-def test_an_api_that_stays_silent_is_no_reason_to_leave_pods_where_they_are() -> None:
-    with pytest.raises(ApiUnavailableError):
-        _refuge(Nodes(None))
+    assert [name.rpartition("/")[2] for name in api.evicted] == ["one"]

@@ -7,10 +7,11 @@ import pytest
 
 from oxide_components.errors import UntouchedError
 from oxide_components.facts.naming import NODE_GROUP_LABEL
+from oxide_components.facts.nodes import PlannedNode
 from oxide_components.kubernetes import places
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.kubernetes.places import LeftBehind, LeftBehindError, Place, left_behind
+from oxide_components.kubernetes.places import Answer, Change, LeftBehindError, Placement, placement
+from oxide_components.kubernetes.scheduling import Place
 
 LOCATION, REGION = "csi.hetzner.cloud/location", "topology.kubernetes.io/region"
 ZONE = "topology.kubernetes.io/zone"
@@ -71,8 +72,13 @@ class Api(KubernetesApi):
         return self.answers[path]
 
 
-def _left(api: Api, *coming: Place) -> LeftBehind:
-    return left_behind(api, [OLD], coming)  # type: ignore[arg-type]
+def _left(api: Api, *coming: Place) -> Placement:
+    return placement(api, [OLD], Change(coming=coming))
+
+
+def _answer(api: Api, change: Change | None = None, *, comes_back: bool = False) -> Answer:
+    (verdict,) = placement(api, [OLD], change, comes_back=comes_back).verdicts
+    return verdict.answer
 
 
 @pytest.mark.parametrize(
@@ -90,20 +96,79 @@ def _left(api: Api, *coming: Place) -> LeftBehind:
 def test_a_volume_binds_its_pod_to_a_location(others: list[Any], needs: str | None) -> None:
     found = _left(Api([_pod(claim="data")], others))
 
-    assert bool(found.pods) is bool(needs)
-    if needs:
-        assert found.pods[0].startswith(f"pod shop/db-0 ({needs}")
-        assert f"`kubectl drain {OLD} --ignore-daemonsets" in found.refusal()
+    reason = found.never_reason()
+
+    assert bool(reason) is bool(needs)
+    if reason:
+        assert f"pod shop/db-0 ({needs}" in reason
+        assert f"`kubectl drain {OLD} --ignore-daemonsets" in reason
 
 
-@pytest.mark.parametrize("is_marked", [True, False])
-def test_a_node_that_oxide_has_cordoned_takes_pods_again(is_marked: bool) -> None:
-    """One that a person has cordoned may never do so."""
-    changing = _node("demo-worker-1", "nbg1")
-    changing["spec"]["unschedulable"] = True
-    changing["metadata"]["annotations"] = {CORDONED: ""} if is_marked else {}
+def _other(*taints: str, ready: str = "True", **spec: Any) -> dict[str, Any]:
+    node = _node("demo-worker-1", "nbg1", *taints, **{"oxide/pool": "worker"})
+    node["spec"].update(spec)
+    node["status"]["conditions"][0]["status"] = ready
+    return node
 
-    assert bool(_left(Api([_pod(claim="data")], [changing])).pods) is not is_marked
+
+@pytest.mark.parametrize("comes_back", [False, True], ids=["removal", "restart"])
+@pytest.mark.parametrize(
+    ("other", "answer", "problem"),
+    [
+        (_other(), Answer.YES, ""),
+        (_other(ready="Unknown"), Answer.NOT_NOW, "is not Ready. Repair or replace"),
+        (_other(unschedulable=True), Answer.NOT_NOW, "Run `kubectl uncordon demo-worker-1`"),
+        (_other("node.cilium.io/agent-not-ready"), Answer.NOT_NOW, "taint node.cilium.io/"),
+        (_other("node.kubernetes.io/disk-pressure"), Answer.NOT_NOW, "disk-pressure"),
+        (_other("node.cloudprovider.kubernetes.io/shutdown"), Answer.NOT_NOW, "shutdown"),
+        (_other("gpu"), Answer.NEVER, ""),
+        (_other("gpu", ready="Unknown"), Answer.NEVER, ""),
+    ],
+)
+def test_broken_nodes_are_not_the_same_as_no_nodes(
+    other: dict[str, Any], answer: Answer, problem: str, comes_back: bool
+) -> None:
+    api = Api([_pod()], [_node("demo-cp-1", "nbg1", "cp"), other])
+    found = placement(api, [OLD], comes_back=comes_back)
+
+    assert [one.answer for one in found.verdicts] == [answer]
+    assert problem in (found.not_now_reason() or "")
+    assert found.staying == ["shop/db-0"] * (answer is Answer.NEVER)
+
+
+def test_a_pod_moves_to_a_node_whose_taint_it_tolerates() -> None:
+    pod = _pod(tolerations=[{"key": "gpu", "operator": "Exists"}])
+
+    assert _answer(Api([pod], [_other("gpu")])) is Answer.YES
+
+
+def test_a_node_that_is_removed_too_accepts_no_pods() -> None:
+    assert _answer(Api([_pod()], [_other()]), Change(leaving=["demo-worker-1"])) is Answer.NEVER
+
+
+def test_a_worker_without_a_node_object_is_broken_and_not_absent() -> None:
+    missing = PlannedNode(name="demo-worker-1", role="worker", pool="worker", index=1)
+    found = placement(Api([_pod()], []), [OLD], Change(staying=[missing]))
+
+    assert "demo-worker-1 is not in the cluster" in str(found.not_now_reason())
+
+
+def test_the_last_workers_can_be_removed_unless_only_tainted_workers_remain() -> None:
+    """Control planes become schedulable only in a cluster without fixed workers."""
+    control_plane = _node("demo-cp-1", "nbg1", "cp", **{"oxide/pool": "cp"})
+
+    assert _left(Api([_pod()], [control_plane])).never_reason() is None
+    reason = _left(Api([_pod()], [control_plane, _other("gpu")])).never_reason()
+    assert "pod shop/db-0 (it needs a node without taints" in str(reason)
+
+
+def test_a_broken_node_can_restart_while_the_others_are_broken_too() -> None:
+    api = Api([_pod()], [_other(ready="Unknown")])
+    api.answers["/api/v1/nodes"][0]["status"]["conditions"][0]["status"] = "False"
+    restart = placement(api, [OLD], comes_back=True)
+
+    assert (restart.not_now_reason(), restart.staying) == (None, ["shop/db-0"])
+    assert _answer(api) is Answer.NOT_NOW
 
 
 def _affinity(terms: list[Any]) -> dict[str, Any]:
@@ -137,16 +202,16 @@ def test_selectors_bind_pods_as_the_scheduler_reads_them(
 ) -> None:
     other = _node("demo-worker-1", pool="web")
 
-    assert bool(_left(Api([_pod(**spec)], [other])).pods) is is_bound
+    assert bool(_left(Api([_pod(**spec)], [other])).pods(Answer.NEVER)) is is_bound
 
 
 def test_one_node_has_to_have_all_that_binds_a_pod() -> None:
     pod = _pod(claim="data", nodeSelector={"pool": "web"})
     near, far = _node("demo-worker-1", "nbg1"), _node("demo-web-1", pool="web")
-    assert _left(Api([pod], [near, far])).pods
+    assert _left(Api([pod], [near, far])).pods(Answer.NEVER)
 
     near["metadata"]["labels"]["pool"] = "web"
-    assert not _left(Api([pod], [near, far])).pods
+    assert not _left(Api([pod], [near, far])).pods(Answer.NEVER)
 
 
 def test_a_node_on_which_the_storage_driver_has_yet_to_start_is_a_place() -> None:
@@ -154,7 +219,7 @@ def test_a_node_on_which_the_storage_driver_has_yet_to_start_is_a_place() -> Non
     new = _node("demo-worker-1", "nbg1")
     del new["metadata"]["labels"][LOCATION]
 
-    assert not _left(Api([_pod(claim="data")], [new])).pods
+    assert not _left(Api([_pod(claim="data")], [new])).pods(Answer.NEVER)
 
 
 def test_a_node_whose_autoscaled_pool_leaves_as_well_is_no_place() -> None:
@@ -162,8 +227,8 @@ def test_a_node_whose_autoscaled_pool_leaves_as_well_is_no_place() -> None:
     api: Any = Api([_pod(claim="data")], [_node(f"{group}-7", "nbg1", **{NODE_GROUP_LABEL: group})])
     api.answers[f"/api/v1/pods?fieldSelector=spec.nodeName%3D{group}-7"] = []
 
-    assert not left_behind(api, [OLD]).pods
-    assert left_behind(api, [OLD], ended_groups=[group]).pods
+    assert not placement(api, [OLD]).pods(Answer.NEVER)
+    assert placement(api, [OLD], Change(ended_groups=[group])).pods(Answer.NEVER)
 
 
 @pytest.mark.parametrize(("location", "has_place"), [("nbg1", True), ("fsn1", False), ("", True)])
@@ -171,15 +236,15 @@ def test_nodes_to_come_count_by_their_location(location: str, has_place: bool) -
     zone = _affinity(_terms("nbg1-dc3", key=ZONE))
     api = Api([_pod(claim="data", nodeSelector={"disk": "fast"}, **zone)], [_node("demo-worker-1")])
 
-    assert bool(_left(api, Place.planned(location, "db")).pods) is not has_place
+    assert bool(_left(api, Place.planned(location, "db")).pods(Answer.NEVER)) is not has_place
 
 
 def test_an_empty_autoscaled_pool_is_a_place() -> None:
     api = Api([_pod(claim="data")], [_node("demo-worker-1")])
     api.groups = ["--nodes=0:3:cx33:nbg1:demo-burst-1a2b"]
 
-    assert _left(api).pods == []
-    assert left_behind(api, [OLD], ended_groups=["demo-burst-1a2b"]).pods  # type: ignore[arg-type]
+    assert _left(api).pods(Answer.NEVER) == []
+    assert placement(api, [OLD], Change(ended_groups=["demo-burst-1a2b"])).pods(Answer.NEVER)
 
 
 def test_the_advised_drain_works_beside_a_pod_without_a_controller() -> None:
@@ -188,7 +253,7 @@ def test_the_advised_drain_works_beside_a_pod_without_a_controller() -> None:
 
     assert (
         _left(Api([_pod(claim="data"), lone], [_node("demo-worker-1")]))
-        .refusal()
+        .never_reason()
         .endswith(" --force`")
     )
 
@@ -202,7 +267,11 @@ def test_claims_that_nothing_uses_and_pods_without_a_controller_are_told_and_ref
     volumes = [_volume("data"), _volume("other", "fsn1"), _volume("old", phase="Released")]
     found = _left(Api([lone, gone], [_node("demo-worker-1")], volumes))
 
-    assert (found.pods, found.claims, found.lone_pods) == ([], ["shop/data"], ["pod shop/debug"])
+    assert (found.verdicts, found.claims, found.lone_pods) == (
+        [],
+        ["shop/data"],
+        ["pod shop/debug"],
+    )
 
 
 @pytest.fixture
@@ -227,7 +296,7 @@ def test_a_new_node_gets_time_to_tell_its_location(clock: list[float]) -> None:
         return list(look(path))
 
     api.items = items
-    places.refuse_left_behind(api, [OLD])
+    places.refuse_left_behind(api, [OLD], Change(), None)
     assert 20 < clock[0] < 30
 
 
@@ -235,18 +304,78 @@ def test_a_dead_node_is_no_place_and_gets_time_to_come_back(clock: list[float]) 
     dead = _node("demo-db-2", "nbg1")
     dead["status"]["conditions"][0]["status"] = "Unknown"
     api: Any = Api([_pod(claim="data")], [_node("demo-worker-1"), dead])
-    assert not _left(api).is_certain
+    assert _answer(api) is Answer.NOT_NOW
     with pytest.raises(LeftBehindError):
-        places.refuse_left_behind(api, [OLD])
+        places.refuse_left_behind(api, [OLD], Change(), None)
     assert clock[0] == places.PLACE_TIMEOUT
 
 
 def test_where_all_locations_are_known_the_refusal_comes_at_once(clock: list[float]) -> None:
     api: Any = Api([_pod(claim="data")], [_node("demo-worker-1")])
     with pytest.raises(LeftBehindError, match=r"No node would take pod shop/db-0 .*Nothing was"):
-        places.refuse_left_behind(api, [OLD])
+        places.refuse_left_behind(api, [OLD], Change(), None)
     assert clock == [0]
 
     api.silent = 10**6
     with pytest.raises(UntouchedError, match="does not tell where"):
-        places.refuse_left_behind(api, [OLD])
+        places.refuse_left_behind(api, [OLD], Change(), None)
+
+
+def _local(claim: str, key: str = "kubernetes.io/hostname", *values: str, **spec: Any) -> Any:
+    volume = _volume(claim)
+    terms = _terms(*(values or [OLD]), key=key)
+    volume["spec"] |= {"nodeAffinity": {"required": {"nodeSelectorTerms": terms}}, **spec}
+    return volume
+
+
+@pytest.mark.parametrize("pods", [[_pod(claim="data")], []], ids=["in-use", "unused"])
+@pytest.mark.parametrize(
+    "volume",
+    [
+        _local("data", local={"path": "/var/mnt/a"}, persistentVolumeReclaimPolicy="Retain"),
+        _local("data", hostPath={"path": "/var/mnt/a"}),
+        _local("data", "topology.topolvm.io/node", csi={"driver": "topolvm.io"}),
+        _local("data", "pool", "db", local={"path": "/var/mnt/a"}),
+    ],
+    ids=["retain", "local-path", "csi", "by-label"],
+)
+def test_a_local_volume_blocks_the_removal_until_its_pvc_is_deleted(
+    volume: dict[str, Any], pods: list[Any]
+) -> None:
+    api = Api(pods, [_other()], [volume])
+    api.groups = ["--nodes=0:3:cx33:nbg1:demo-burst-1a2b"]
+    reason = str(_left(api, Place.planned("nbg1", "db")).never_reason())
+
+    assert f"PVC shop/data would be erased: it is on the local disk of {OLD}" in reason
+    assert "`kubectl -n shop delete pvc data`" in reason
+    assert not placement(api, [OLD], comes_back=True).erased
+    assert _left(Api([], [_other()], [{**volume, "status": {"phase": "Released"}}])).erased == {}
+
+
+def test_a_local_volume_blocks_the_removal_of_a_server_whose_node_object_is_deleted() -> None:
+    api = Api([], [_other()], [_local("data", local={})])
+    del api.answers["/api/v1/nodes"][0]
+
+    assert _left(api).erased == {("shop", "data"): OLD}
+
+
+def test_a_host_path_volume_without_affinity_is_where_its_pod_runs() -> None:
+    volume = _local("data", hostPath={}, nodeAffinity=None)
+
+    assert _left(Api([_pod(claim="data")], [_other()], [volume])).erased
+    assert not _left(Api([], [_other()], [volume])).erased
+
+
+def test_volumes_that_are_elsewhere_replicated_or_ephemeral_block_nothing() -> None:
+    volumes = [
+        _volume("at-hetzner"),
+        _local("elsewhere", "kubernetes.io/hostname", "demo-worker-1", local={}),
+        _local("replicated", "linbit.com/hostname", OLD, "demo-worker-1"),
+        _local("db-0-scratch", local={}),
+    ]
+    other = _other()
+    other["metadata"]["labels"]["linbit.com/hostname"] = "demo-worker-1"
+    pod = _pod()
+    pod["spec"]["volumes"] = [{"name": "scratch", "ephemeral": {}}]
+
+    assert _left(Api([pod], [other], volumes)).never_reason() is None

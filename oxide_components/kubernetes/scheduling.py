@@ -1,0 +1,163 @@
+"""The scheduler's rules for whether a pod fits a node: taints, selectors and volume affinity."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+from oxide_components.facts.naming import POOL_NODE_LABEL
+
+from .objects import NETWORK_NOT_READY, KubeNode
+
+LOCATION: Final = "csi.hetzner.cloud/location"
+"""Label by which Hetzner's CSI driver binds a volume to nodes. The driver sets it when it starts."""
+_REGION: Final = "topology.kubernetes.io/region"
+"""The cloud controller's label with the location, which comes earlier."""
+_ZONE: Final = "topology.kubernetes.io/zone"
+"""The cloud controller's label with the location and a number, such as fsn1-dc14."""
+HOST: Final = "kubernetes.io/hostname"
+
+CORDON: Final = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
+"""Taint of every cordoned node."""
+
+_BLOCKING: Final = frozenset({"NoSchedule", "NoExecute"})
+_TEMPORARY: Final = frozenset(
+    {
+        CORDON["key"],
+        "node.kubernetes.io/not-ready",
+        "node.kubernetes.io/unreachable",
+        "node.kubernetes.io/network-unavailable",
+        "node.kubernetes.io/out-of-service",
+        "node.kubernetes.io/disk-pressure",
+        "node.kubernetes.io/memory-pressure",
+        "node.kubernetes.io/pid-pressure",
+        "node.cloudprovider.kubernetes.io/uninitialized",
+        "node.cloudprovider.kubernetes.io/shutdown",
+        NETWORK_NOT_READY,
+    }
+)
+"""Taints that describe the condition of a node, not which pods belong on it."""
+
+Pod = Mapping[str, Any]
+Taint = Mapping[str, Any]
+Terms = Sequence[Mapping[str, Any]]
+"""Terms of a node selector, of which one has to match."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Place:
+    """A node that pods could move to."""
+
+    labels: Mapping[str, str]
+    taints: Collection[Taint] = ()
+    is_planned: bool = False
+    """Whether the node does not exist yet. It may get more labels, so unknown labels match."""
+    problem: str = ""
+    """Why it accepts no pods now, as the rest of a sentence that begins with its name."""
+
+    @classmethod
+    def of(cls, node: KubeNode) -> Self:
+        """An existing node in its current condition."""
+        known = {LOCATION: node.labels[_REGION]} if _REGION in node.labels else {}
+        problem = "is not Ready" if not node.is_ready else "is cordoned" if node.is_cordoned else ""
+        labels = {HOST: node.name, **known, **node.labels}
+        return cls(labels=labels, taints=node.taints, problem=problem)
+
+    @classmethod
+    def planned(cls, location: str, pool: str = "", name: str = "") -> Self:
+        """A node that does not exist yet. Empty arguments are unknown."""
+        where = dict.fromkeys((LOCATION, _REGION, _ZONE), location)
+        labels = {key: value for key, value in {**where, POOL_NODE_LABEL: pool}.items() if value}
+        return cls(labels={HOST: name, **labels}, is_planned=True)
+
+    @property
+    def name(self) -> str:
+        return self.labels.get(HOST, "")
+
+    def is_tolerated_by(self, pod: Pod) -> bool:
+        """Whether the pod tolerates all permanent taints of the node."""
+        return all(key in _TEMPORARY for key in self._untolerated(pod))
+
+    def problem_for(self, pod: Pod) -> str:
+        """Why the node does not accept a pod now that otherwise fits; empty if it does."""
+        return self.problem or next((f"has the taint {key}" for key in self._untolerated(pod)), "")
+
+    def suits(self, terms: Terms) -> bool:
+        """Whether the node's labels match one of the terms."""
+        return any((all_ := demands(term)) and all(map(self._meets, all_)) for term in terms)
+
+    def _untolerated(self, pod: Pod) -> list[str]:
+        blocking = [taint for taint in self.taints if taint.get("effect") in _BLOCKING]
+        return [taint["key"] for taint in blocking if not tolerations_of(pod, taint)]
+
+    def _meets(self, demand: Mapping[str, Any]) -> bool:
+        key, values = demand["key"], demand.get("values") or []
+        value = self.labels.get(key)
+        if self.is_planned:
+            if value is None:
+                return True
+            if key == _ZONE:
+                values = [zone.partition("-")[0] for zone in values]
+        match demand["operator"]:
+            case "In":
+                return value in values
+            case "NotIn":
+                return value not in values
+            case "Exists":
+                return value is not None
+            case "DoesNotExist":
+                return value is None
+        # Gt and Lt compare numbers. No label that Oxide or Hetzner sets has one.
+        return True
+
+
+def tolerations_of(pod: Pod, taint: Taint) -> list[Mapping[str, Any]]:
+    """The pod's tolerations that match a taint."""
+    return [
+        toleration
+        for toleration in pod.get("spec", {}).get("tolerations") or []
+        if toleration.get("key") in (None, "", taint["key"])
+        and toleration.get("effect") in (None, "", taint["effect"])
+        and (
+            toleration.get("operator") == "Exists"
+            or (toleration.get("value") or "") == (taint.get("value") or "")
+        )
+    ]
+
+
+def demands(term: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """The requirements of one term, which all have to match."""
+    # The name of the node is the only supported field.
+    fields = [{**one, "key": HOST} for one in term.get("matchFields") or ()]
+    return [*(term.get("matchExpressions") or ()), *fields]
+
+
+def selector_terms(pod: Pod) -> Terms:
+    """A pod's node selector combined with its required node affinity."""
+    spec = pod.get("spec", {})
+    selector = [
+        {"key": key, "operator": "In", "values": [value]}
+        for key, value in (spec.get("nodeSelector") or {}).items()
+    ]
+    affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
+    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}
+    terms = required.get("nodeSelectorTerms") or ([{}] if selector else [])
+    return [{"matchExpressions": [*selector, *demands(term)]} for term in terms]
+
+
+def volume_terms(volume: Mapping[str, Any]) -> Terms:
+    """The node affinity of a PersistentVolume; empty if all nodes reach it."""
+    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
+    return required.get("nodeSelectorTerms") or ()
+
+
+def terms_text(terms: Terms) -> str:
+    """Terms as they appear in a message."""
+    return " or ".join(
+        " ".join(
+            f"{one['key']}={'|'.join(one['values'])}"
+            if one["operator"] == "In"
+            else " ".join([one["key"], one["operator"], *(one.get("values") or ())])
+            for one in demands(term)
+        )
+        for term in terms
+    )
