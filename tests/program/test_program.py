@@ -64,7 +64,7 @@ def _leave_no_traces(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr("signal.signal", lambda *_: None)
     # Nobody's real account is asked, nor Hetzner about a planted token.
     monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
-    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda: None)
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     yield
     # The SDK keeps one configuration for the process, and other tests read it.
     pulumi.runtime.set_all_config({})
