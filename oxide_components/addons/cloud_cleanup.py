@@ -1,11 +1,11 @@
 """What the cluster's own controllers have made at Hetzner: a destroy removes it, because Pulumi does not know of it."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from ipaddress import IPv4Network, ip_address
 
 from hcloud.load_balancers import BoundLoadBalancer
-from hcloud.networks import Network
+from hcloud.networks import Network, NetworkRoute
 from hcloud.servers import BoundServer
 from hcloud.volumes import BoundVolume
 
@@ -58,10 +58,24 @@ class ClusterNetwork(Properties):
     def has(self, thing: BoundServer | BoundLoadBalancer) -> bool:
         """Whether it has an address in these subnets, which belong to the cluster alone in a shared network, too."""
         return any(
-            link.network.id == int(self.network_id)
-            and any(ip_address(link.ip) in IPv4Network(subnet) for subnet in self.subnets)
+            link.network.id == int(self.network_id) and self.has_address(link.ip)
             for link in thing.private_net
         )
+
+    def has_address(self, address: str) -> bool:
+        """Whether an IP address is in one of the cluster's subnets."""
+        return any(ip_address(address) in IPv4Network(subnet) for subnet in self.subnets)
+
+    def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
+        """
+        Whether the cluster's cloud controller has created a load balancer for a Service.
+
+        Its labels do not name a cluster. In a shared network, Hetzner can give the load balancer of
+        a different cluster an address in these subnets, so its targets have to agree too.
+        """
+        targets = {one.server.id for one in balancer.targets or () if one.server}
+        is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
+        return SERVICE_LABEL in balancer.labels and is_ours
 
     def in_the_way(self, things: Sequence[Thing]) -> list[str]:
         """What to do about servers and load balancers in the network that this stack does not delete."""
@@ -91,6 +105,8 @@ class CloudCleanupProps(ClusterNetwork):
 
     pod_cidr: str
     """Range of pod addresses, to which routes may lead."""
+    route_prefix_length: int | None = None
+    """Size of the routes to nodes; 0 without native routing. None if an older release made the record."""
     delete_volumes: bool
     """Delete volumes, too."""
     encrypted_volumes: bool = False
@@ -103,8 +119,9 @@ class Leftovers:
     def __init__(self, project: Project, props: CloudCleanupProps) -> None:
         self._project, self._props, self._urn = project, props, props.urn
         self._network = project.network(int(props.network_id))
-        # They carry nothing but the id of their Service, so that only their address tells whose they are.
-        self._balancers = list(filter(props.has, project.all("load balancer", SERVICE_LABEL)))
+        others = {one.id for one in project.all("server") if not project.owns(one)}
+        balancers = project.all("load balancer", SERVICE_LABEL)
+        self._balancers = [one for one in balancers if props.is_of_service(one, others)]
         self._volumes = project.volumes(int(props.network_id))
         self._kept = [one for one in self._volumes if not props.delete_volumes or is_protected(one)]
 
@@ -157,9 +174,18 @@ class Leftovers:
         log_info(self._urn, f"deleted {name}")
 
     def _clear_routes(self) -> list[str]:
-        pods, failures = IPv4Network(self._props.pod_cidr), []
-        routes = (self._network and self._network.routes) or ()
-        routes = [one for one in routes if IPv4Network(one.destination).subnet_of(pods)]
+        """Delete the routes that the cloud controller has created for native routing."""
+        props, failures = self._props, []
+        routes = [
+            one
+            for one in (self._network and self._network.routes) or ()
+            if IPv4Network(one.destination).subnet_of(IPv4Network(props.pod_cidr))
+            and props.has_address(one.gateway)
+        ]
+        if props.route_prefix_length is None and routes and not self._project.owns(self._network):
+            self._tell_kept_routes(routes)
+        size = props.route_prefix_length or None
+        routes = [one for one in routes if IPv4Network(one.destination).prefixlen == size]
         for route in routes:
             try:
                 self._network.delete_route(route).wait_until_finished()
@@ -168,6 +194,18 @@ class Leftovers:
         if routes and not failures:
             log_info(self._urn, f"deleted {len(routes)} routes to pods")
         return failures
+
+    def _tell_kept_routes(self, routes: Sequence[NetworkRoute]) -> None:
+        commands = (
+            f"hcloud network remove-route --destination {one.destination} --gateway {one.gateway} "
+            f"{self._props.network_id}"
+            for one in routes
+        )
+        log_warning(
+            self._urn,
+            "routes into podCidr are kept, because the state does not record whether the cluster "
+            f"used native routing. If it did, delete them: `{' && '.join(commands)}`",
+        )
 
     def _delete_volume(self, volume: BoundVolume) -> None:
         log_progress(self._urn, f"waiting for volume {volume.name} to be detached")

@@ -13,7 +13,6 @@ from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
-from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.hetzner.api import Kind, Thing
 from oxide_components.hetzner.deletions import is_protected, protection, used_by_others
 from oxide_components.hetzner.ownership import belongs
@@ -75,13 +74,12 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     project.uid = props.run.cluster(cluster).uid = next(filter(None, uids), project.uid)
     nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
     foreign: list[Thing] = [("server", one) for one in inside if one not in nodes]
+    others = {one.id for one in servers if not project.owns(one)}
     foreign += [
         ("load balancer", one)
         for one in project.all("load balancer")
         # Those of Services go before the subnets.
-        if is_inside(one)
-        and not project.owns(one)
-        and not (SERVICE_LABEL in one.labels and props.has(one))
+        if is_inside(one) and not project.owns(one) and not props.is_of_service(one, others)
     ]
     found = props.in_the_way(foreign)
     # Those that are being made, or whose creation failed half-way, are in no network.

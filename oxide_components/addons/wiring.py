@@ -49,11 +49,13 @@ def cloud_cleanup(
 
     It is there without add-ons as well: they may have been switched off, or be the user's own.
     """
+    has_routes = config.cilium.routing_mode == "native"
     return CloudCleanup(
         scope.name("cloud-cleanup"),
         CloudCleanupProps(
             **vars(_network(config, network_id)),
             pod_cidr=str(config.pod_cidr),
+            route_prefix_length=config.network.node_cidr_mask_size if has_routes else 0,
             delete_volumes=config.delete_volumes,
             encrypted_volumes=ENCRYPTION in guarded_addons(config),
         ),

@@ -18,6 +18,7 @@ PROPS: dict[str, Any] = {
     "network_id": "7",
     "subnets": ["10.0.0.0/24", "10.0.1.0/24"],
     "pod_cidr": "10.0.16.0/20",
+    "route_prefix_length": 25,
     "delete_volumes": False,
     "urn": "urn",
 }
@@ -85,6 +86,7 @@ class Cloud:
     def balancer(self, name: str, network: int, address: str) -> Any:
         public = SimpleNamespace(ipv4=SimpleNamespace(ip="192.0.2.31"))
         found = self.thing(name, id=31, private_net=[_in(network, address)], public_net=public)
+        found.labels, found.targets = {"hcloud-ccm/service-uid": name}, []
         begin = found.delete
 
         def finish() -> None:
@@ -122,7 +124,7 @@ class Cloud:
             self.deleted.append(route.destination)
             return SimpleNamespace(wait_until_finished=lambda: None)
 
-        routes = [SimpleNamespace(destination=one) for one in self.routes]
+        routes = [SimpleNamespace(destination=one, gateway="10.0.1.2") for one in self.routes]
         return SimpleNamespace(routes=routes, delete_route=delete_route)
 
 

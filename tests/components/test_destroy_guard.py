@@ -30,7 +30,7 @@ _ids = itertools.count(1)
 
 def thing(name: str, *, protected: bool = False, **fields: Any) -> Any:
     """An object of the cluster. Firewalls and placement groups know no protection at Hetzner."""
-    made = {"id": next(_ids), "name": name, "labels": {"cluster": "demo"}, **fields}
+    made = {"id": next(_ids), "name": name, "labels": {"cluster": "demo"}, "targets": [], **fields}
     if not fields.keys() & {"applied_to", "servers"}:
         made["protection"] = {"delete": protected}
     return SimpleNamespace(**made)
