@@ -6,14 +6,13 @@ import re
 import shlex
 import tempfile
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from oxide_components import go_yaml
 from oxide_components.talos.talosctl import write_private
 
-from .stack import PulumiCli, PulumiError, exported, resources_of
+from .stack import PulumiCli, exported, resources_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """Outputs of the stack, and the variables by which kubectl and talosctl find their files."""
@@ -69,14 +68,12 @@ def _identity(pulumi: PulumiCli, outputs: Mapping[str, Any]) -> str:
 
 
 def _backend(pulumi: PulumiCli) -> str:
-    """A digest of the backend's address, which may hold a password. Empty if Pulumi does not tell."""
-    with suppress(PulumiError):
-        url = json.loads(pulumi.read("whoami", "--json"))["url"]
-        scheme, path = url[:7], url[7:]
-        # Pulumi takes such a path from where the command runs.
-        is_relative = scheme == "file://" and path[:1] not in "/~"
-        return _digest(str(Path.cwd() / path) if is_relative else url)
-    return ""
+    """Return a digest of the backend's URL, which can contain a password."""
+    url = pulumi.backend()
+    scheme, path = url[:7], url[7:]
+    # Pulumi resolves such a path in the working directory.
+    is_relative = scheme == "file://" and path[:1] not in "/~"
+    return _digest(str(Path.cwd() / path) if is_relative else url)
 
 
 def _is_ambiguous(stack: Path, kubeconfig: str, backend: str) -> bool:

@@ -36,9 +36,17 @@ class PulumiCli:
         return subprocess.run([self._executable, *args, *self._stack], check=False).returncode
 
     def read(self, *args: str, text: str = "") -> str:
-        """Output of a command that must not ask anything, and gets this text through its standard input."""
+        """Run a command on the stack without prompts, with `text` as its input. Return its output."""
+        return self._output(args, self._stack, text)
+
+    def backend(self) -> str:
+        """Return the URL of the backend that stores the state."""
+        # This command rejects --stack.
+        return str(json.loads(self._output(("whoami", "--json"), ()))["url"])
+
+    def _output(self, args: Sequence[str], options: Sequence[str], text: str = "") -> str:
         done = subprocess.run(
-            [self._executable, "--non-interactive", *args, *self._stack],
+            [self._executable, "--non-interactive", *args, *options],
             check=False,
             input=text,
             capture_output=True,

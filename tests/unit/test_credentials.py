@@ -1,6 +1,7 @@
 """`oxide access`: no cluster's credentials take the place of another one's, whatever their stacks are called."""
 
 import json
+import os
 import shlex
 from pathlib import Path
 from typing import Any
@@ -14,15 +15,24 @@ KNOWN_PATH = ".oxide/organization/oxide/dev"
 """What scripts know, below the home directory."""
 
 
-class Stack(PulumiCli):
-    """What Pulumi tells of a stack."""
+PULUMI = """#!/bin/sh
+# Prints the file that is named after the command. Like Pulumi, `whoami` rejects --stack.
+case "$*" in *whoami*--stack*) echo "error: unknown flag: --stack" >&2; exit 255 ;; esac
+exec cat "$HOME/$2 $3"
+"""
+
+
+class Stack:
+    """A stack with one cluster, as Pulumi's command line shows it."""
 
     def __init__(self, backend: str, cluster: str, uid: str | None = "", name: str = "dev") -> None:
-        self.cluster, self.backend, self.name = None, backend, name
+        self.cluster: str | None = None
+        self.backend, self.name = backend, name
         self.text = f"certificate-authority-data: {cluster}\n"
         self.uid = cluster if uid == "" else uid
 
-    def read(self, *args: str, text: str = "") -> str:
+    def select(self) -> None:
+        """Make the fake command answer for this stack."""
         identity = {"cluster_name": self.cluster or "prod", "uid": self.uid}
         resources = [{"type": "oxide:index:ClusterIdentity", "outputs": identity}]
         answers: dict[str, Any] = {
@@ -34,22 +44,25 @@ class Stack(PulumiCli):
             "stack export": {"deployment": {"resources": resources}},
             "whoami --json": {"url": self.backend},
         }
-        if args[1] == "--show-name":
-            return f"organization/oxide/{self.name}\n"
-        return json.dumps(answers[" ".join(args[:2])])
+        for command, answer in answers.items():
+            (Path.home() / command).write_text(json.dumps(answer))
+        (Path.home() / "stack --show-name").write_text(f"organization/oxide/{self.name}\n")
 
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    (tmp_path / "pulumi").write_text(PULUMI)
+    (tmp_path / "pulumi").chmod(0o755)
     return tmp_path
 
 
-def opened(stack: Stack) -> Path:
+def opened(stack: Stack, option: str | None = None) -> Path:
     """The kubeconfig of a terminal that has evaluated what the command prints."""
-    variables = dict(
-        line.removeprefix("export ").split("=", 1) for line in access(stack).split("\n")
-    )
+    stack.select()
+    printed = access(PulumiCli(option, stack.cluster))
+    variables = dict(line.removeprefix("export ").split("=", 1) for line in printed.split("\n"))
     files = [Path(*shlex.split(variables[one])) for one in ("KUBECONFIG", "TALOSCONFIG")]
     assert [file.read_text() for file in files] == [stack.text] * 2
     assert {file.stat().st_mode & 0o777 for file in files} == {0o600}
@@ -61,15 +74,18 @@ def known(home: Path) -> str:
     return (home / KNOWN_PATH / "kubeconfig").read_text()
 
 
-def test_clones_with_backends_of_their_own_have_credentials_of_their_own(home: Path) -> None:
+@pytest.mark.parametrize("option", [None, "dev"], ids=["selected stack", "with --stack"])
+def test_clones_with_their_own_backends_have_their_own_credentials(
+    home: Path, option: str | None
+) -> None:
     one, other = Stack("file:///one", "a"), Stack("file:///other", "b")
-    terminal = opened(one)
+    terminal = opened(one, option)
     assert known(home) == one.text
-    opened(other)
+    opened(other, option)
 
     assert terminal.read_text() == one.text
     for stack in (one, other):
-        opened(stack)
+        opened(stack, option)
         # Which of the two a script means cannot be known.
         assert "use the path that `oxide access` prints" in known(home)
 
