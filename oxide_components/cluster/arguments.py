@@ -1,6 +1,7 @@
 """What the components of a cluster are told: its configuration in their words."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pulumi
 
@@ -14,14 +15,21 @@ from oxide_components.kubernetes.helm_release import NAMESPACE
 from oxide_components.nodes.cluster_args import ClusterArgs
 from oxide_components.nodes.control_plane import ControlPlane, ControlPlaneArgs
 from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.workers import PlannedPool
+from oxide_components.nodes.workers import PlannedPool, worker_facts
 from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.rollout.node import WantedSystem
 from oxide_components.rollout.stored_snapshot import snapshot_file
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.exposure import NO_LOAD_BALANCER
-from oxide_components.talos.machine_config import etcd_backup_patch, facts_of
+from oxide_components.settings.node_profiles import NodeProfile, Patch, node_profiles
+from oxide_components.talos.config_validation import packed_profiles
+from oxide_components.talos.machine_config import (
+    NodeFacts,
+    etcd_backup_patch,
+    facts_of,
+    with_own_patch,
+)
 
 from .foundation import Foundation
 from .identity import ClusterIdentity, ClusterIdentityArgs
@@ -47,7 +55,31 @@ def identity(config: ClusterConfig) -> ClusterIdentityArgs:
         "secrets_file": config.backup.secrets_file,
         "fixed_addresses": _fixed_addresses(config),
         "gateway_api": download if config.cilium.gateway_api else "",
+        "node_profiles": packed_profiles(_profiles(config)),
     }
+
+
+def _profiles(config: ClusterConfig) -> list[NodeProfile]:
+    """The node profiles with Oxide's own patches, as the first node of each pool gets them."""
+    cluster, network = facts_of(config, ""), config.network
+    control_planes, *workers = node_profiles(config)
+    own = [Patch(text=text) for text in _backup_patches(config)]
+    control_planes = replace(control_planes, patches=[*own, *control_planes.patches])
+    name = naming.server_name(config.cluster_name, control_planes.pool, 1)
+    node = NodeFacts(name=name, pool=control_planes.pool, public=network.public_control_planes)
+    profiles = [with_own_patch(control_planes, cluster, node)]
+    pools = {pool.name: pool for pool in config.pools}
+    for profile in workers:
+        name = naming.server_name(config.cluster_name, profile.pool, 1)
+        node = worker_facts(
+            pools[profile.pool], name if profile.has_servers else "", network.public_workers
+        )
+        profiles.append(with_own_patch(profile, cluster, node))
+    return profiles
+
+
+def _backup_patches(config: ClusterConfig) -> list[str]:
+    return [etcd_backup_patch(NAMESPACE)] if config.backup.schedule else []
 
 
 def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
@@ -134,10 +166,7 @@ def control_plane(
         rdns=config.network.rdns,
         load_balancer=base.balancer.access if base.balancer else None,
         client_configuration=base.secrets.client_configuration,
-        config_patches=[
-            *([etcd_backup_patch(NAMESPACE)] if config.backup.schedule else []),
-            *config.patches_of(),
-        ],
+        config_patches=[*_backup_patches(config), *config.patches_of()],
         workers=[worker for pool in pools for worker in pool.nodes],
         autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
         drain_timeout=config.rollout.drain_timeout,

@@ -11,7 +11,7 @@ import pulumi
 from oxide_components.addons.gateway_api import unavailable_reason
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
-from oxide_components.engine.properties import Properties, load, record
+from oxide_components.engine.properties import load, record
 from oxide_components.engine.resource import Resource
 from oxide_components.facts.addressing import Ranges
 from oxide_components.facts.versions import (
@@ -28,6 +28,11 @@ from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.image_builder import remove_snapshots
 from oxide_components.settings.upgrade_steps import deadline, newer_versions
 from oxide_components.settings.version_skew import UNTESTED, skew_problems
+from oxide_components.talos.config_validation import (
+    ValidatedProps,
+    config_refusals,
+    with_validation_state,
+)
 from oxide_components.talos.talosctl import client_problem
 
 from .admin_address import detect_admin_cidrs
@@ -71,10 +76,12 @@ class ClusterIdentityArgs(Ranges):
     """Private addresses of control planes and of the API's load balancer, by their names. Default: none."""
     gateway_api: NotRequired[str]
     """Where the definitions of the Gateway API are downloaded from. Default: none are."""
+    node_profiles: NotRequired[str]
+    """Patches and firewall rules to validate before anything is created or changed. Default: none."""
 
 
 @record
-class IdentityProps(Properties):
+class IdentityProps(ValidatedProps):
     """`ClusterIdentityArgs` as they are recorded, and what is found out at creation."""
 
     cluster_name: str = _fixed("clusterName")
@@ -89,7 +96,6 @@ class IdentityProps(Properties):
     access: str = _fixed("network.publicNodes (control planes)", default="public")
     worker_access: str = _fixed("network.publicNodes (workers)", default="public")
     network_id: int = _fixed("network.id", default=0)
-    talos_version: str = ""
     kubernetes_version: str = ""
     cilium_version: str = ""
     untested_versions: bool = False
@@ -97,7 +103,6 @@ class IdentityProps(Properties):
     secrets_file: str | None = None
     fixed_addresses: Mapping[str, str] | None = None
     gateway_api: str | None = None
-    contract: str = ""
     admin_cidrs: Sequence[str] | None = None
     uid: str | None = None
 
@@ -126,16 +131,17 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             new or old or default
             for new, old, default in zip(news.versions, recorded, at_creation, strict=True)
         )
-        return replace(
+        filled = replace(
             news,
             talos_version=talos,
             cilium_version=cilium,
             kubernetes_version=kubernetes,
             contract=(olds and olds.contract) or contract_of(talos),
         )
+        return with_validation_state(olds, filled)
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
-        """Refuse a changed identity, versions that do not fit together, and a taken name."""
+        """Refuse a changed identity, incompatible versions, a taken name and invalid configs."""
         if olds and olds.uid:
             news.run.cluster(news.cluster_name).uid = olds.uid
         reasons = [_change_refusal(olds, news)] if olds else []
@@ -147,6 +153,8 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             # Now, and not when the servers are there and paid for.
             if not any(reasons):
                 reasons.append(client_problem(news.talos_version))
+        if not any(reasons):
+            reasons += config_refusals(olds, news)
         if olds is None:
             reasons.append(taken_refusal(news.run, news.cluster_name))
         reasons += [*_conflicts(olds, news), _missing_download(olds, news)]

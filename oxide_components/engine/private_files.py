@@ -15,7 +15,7 @@ SCRATCH_PREFIX: Final = ".oxide-"
 _MARK: Final = ".oxide-scratch"
 """Tells a scratch directory that has been locked from a new one, and from one of the user's."""
 
-_DESCRIPTOR: Final = re.compile(r"(?:^|=)/proc/self/fd/([0-9]+)$")
+_DESCRIPTOR: Final = re.compile(r"(?:^|[=@])/proc/self/fd/([0-9]+)$")
 
 
 @contextmanager

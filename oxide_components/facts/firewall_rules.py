@@ -118,10 +118,9 @@ def is_wide(cidrs: Iterable[str]) -> bool:
     networks = [ip_network(cidr) for cidr in cidrs]
     v4 = collapse_addresses(n for n in networks if isinstance(n, IPv4Network))
     v6 = collapse_addresses(n for n in networks if isinstance(n, IPv6Network))
-    public = [n for n in (*v4, *v6) if not is_private(str(n))]
-    return any(
-        sum(n.num_addresses for n in public if n.version == version) >= size
-        for version, size in _WIDE.items()
+    return (
+        sum(n.num_addresses for n in v4 if not is_private(str(n))) >= _WIDE[4]
+        or sum(n.num_addresses for n in v6 if not is_private(str(n))) >= _WIDE[6]
     )
 
 

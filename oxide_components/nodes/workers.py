@@ -58,18 +58,25 @@ class WorkerPoolArgs(TypedDict):
     """A higher number replaces the servers of the pool with new ones. Default: 1."""
 
 
-def worker_configuration(
-    join: JoinArgs, pool: WorkerPoolConfig, server_name: pulumi.Input[str], parent: pulumi.Resource
-) -> pulumi.Output[str]:
-    """Machine config of a worker (secret). An empty name is for all servers of an autoscaled pool."""
-    node = NodeFacts(
+def worker_facts(
+    pool: WorkerPoolConfig, server_name: pulumi.Input[str], public: pulumi.Input[bool]
+) -> NodeFacts:
+    """What the machine config of one worker has of its pool. It may hold outputs."""
+    return NodeFacts(
         name=later(server_name),
         pool=pool.name,
-        public=later(join.get("public", True)),
+        public=later(public),
         labels=pool.labels,
         annotations=pool.annotations,
         taints=[vars(taint) for taint in pool.taints],
     )
+
+
+def worker_configuration(
+    join: JoinArgs, pool: WorkerPoolConfig, server_name: pulumi.Input[str], parent: pulumi.Resource
+) -> pulumi.Output[str]:
+    """Machine config of a worker (secret). An empty name is for all servers of an autoscaled pool."""
+    node = worker_facts(pool, server_name, join.get("public", True))
     return machine_configuration("worker", join, node, pool.config_patches, parent)
 
 

@@ -35,7 +35,7 @@ class NodeProfile:
 
     pool: str
     has_servers: bool = False
-    """False for an autoscaled pool, which may have none."""
+    """Whether nodes certainly run with it. An autoscaled pool may have none."""
     patches: Sequence[Patch] = ()
     """In the order in which Talos applies them."""
     control_subnet: str

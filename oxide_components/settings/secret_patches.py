@@ -66,7 +66,7 @@ class SecretPatch(str):
 
 def talos_reason(message: str, patches: Sequence[str]) -> str:
     """What can be shown of Talos' message about a machine config with these patches."""
-    places = list(_places(message, patches)) or [(patch, None) for patch in patches]
+    places = list(_places(message, patches)) or [(patch, 0) for patch in patches]
     secret = [
         f"{patch.entry} line {line}" if line and patch.has_lines else patch.entry
         for patch, line in places
@@ -74,8 +74,13 @@ def talos_reason(message: str, patches: Sequence[str]) -> str:
     ]
     if not secret:
         return without_values(message, go_yaml.values(*patches))
-    reason = next(text for pattern, text in _TALOS_REASONS.items() if re.search(pattern, message))
-    return f"{' or '.join(list(dict.fromkeys(secret))[:5])} (a secret, not shown) {reason}"
+    entries = " or ".join(list(dict.fromkeys(secret))[:5])
+    return f"{entries} (a secret, not shown) {fixed_reason(message)}"
+
+
+def fixed_reason(message: str) -> str:
+    """The kind of error that Talos reports, in words that contain nothing of the config."""
+    return next(text for pattern, text in _TALOS_REASONS.items() if re.search(pattern, message))
 
 
 def _places(message: str, patches: Sequence[str]) -> Iterator[tuple[str, int]]:

@@ -6,7 +6,7 @@ JSON patches are no option, because Talos generates several documents since 1.12
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NotRequired
 
 import pulumi
@@ -18,6 +18,7 @@ from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET, POOL_NODE_LABEL, api_hostname
 from oxide_components.facts.ports import KUBEPRISM_PORT, KUBERNETES_API_PORT
+from oxide_components.settings.node_profiles import NodeProfile, Patch
 from oxide_components.settings.schema import Settings
 
 Document = dict[str, Any]
@@ -146,6 +147,14 @@ def worker_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
 def to_patch(documents: Sequence[Document]) -> str:
     """One strategic merge patch of all documents; the same documents give the same text."""
     return go_yaml.dump_all(documents, sort_keys=True)
+
+
+def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts) -> NodeProfile:
+    """The profile with the documents of one of its nodes before its other patches."""
+    documents = worker_documents if profile.is_worker else control_plane_documents
+    # The version is only the installer's tag. A fixed one keeps the profile the same in upgrades.
+    text = to_patch(documents({**cluster, "talos_version": "v1.0.0"}, node))
+    return replace(profile, patches=(Patch(text=text), *profile.patches))
 
 
 def _machine(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:

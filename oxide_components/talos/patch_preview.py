@@ -1,4 +1,8 @@
-"""Patches of a new cluster, read by Talos in the first preview: the machine configs themselves need secrets that it does not know."""
+"""
+Lets the Talos provider read the patches of a new cluster in the first preview.
+
+`config_validation` asks talosctl, which can be newer than the provider and know more keys.
+"""
 
 import base64
 from collections.abc import Collection, Sequence
@@ -30,7 +34,7 @@ def preview_patches(
             machine_type=machine_type,
             cluster_name="preview",
             cluster_endpoint="https://preview:6443",
-            machine_secrets=_throwaway_secrets(),
+            machine_secrets=throwaway_secrets(),
             # Pulumi calls no function with outputs of a resource that is yet to be made, known or not.
             config_contract=str(await config_contract.future()),
             kubernetes_version=str(await kubernetes_version.future()),
@@ -43,7 +47,7 @@ def preview_patches(
         _: pulumi.Output[str | None] = pulumi.Output.from_input(read(machine_type, texts))
 
 
-def _throwaway_secrets() -> MachineSecrets:
+def throwaway_secrets() -> MachineSecrets:
     """Secrets with which nothing is ever made. Talos signs with the authority, so that is a whole one."""
     # Few previews need it.
     from cryptography import x509

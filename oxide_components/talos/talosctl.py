@@ -82,11 +82,19 @@ class Talosctl:
         return found[0]
 
     def generate(self, *args: str) -> str:
-        """What `talosctl gen` prints, which asks no node. A refusal is a TalosError without any value of a file that it was given."""
-        what = f"talosctl gen {args[0]}"
-        code, output, errors = _run(what, [self._executable, "gen", *args], 30)
+        """What `talosctl gen` prints: see `offline`."""
+        return self.offline("gen", *args)
+
+    def offline(self, *args: str) -> str:
+        """
+        The output of a command that contacts no node.
+
+        The text of its TalosError has no value of an input file, but the error's `output` may.
+        """
+        what = " ".join(["talosctl", *(arg for arg in args[:2] if not arg.startswith("-"))])
+        code, output, errors = _run(what, [self._executable, *args], 30)
         if code != 0:
-            raise TalosError(f"{what}: {without_values(errors)}")
+            raise TalosError(f"{what}: {without_values(errors)}", errors)
         return output
 
     def run(

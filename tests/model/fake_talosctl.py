@@ -41,6 +41,11 @@ class FakeTalosctl:
         """Version of the command itself."""
         return "v1.14.8"
 
+    def offline(self, *args: str) -> str:
+        """Generate or validate a config. The model's settings have no invalid patches."""
+        assert args[0] in ("gen", "validate"), args
+        return ""
+
     def run(
         self,
         *args: str,

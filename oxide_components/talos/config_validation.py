@@ -1,0 +1,299 @@
+"""
+Validates one finished machine config per node profile with talosctl, before any server gets it.
+
+The config is generated from the real patches and throwaway secrets, so that the first preview has
+one too. Only new and changed profiles are validated: a preview without changes starts no talosctl.
+"""
+
+import json
+import re
+from bisect import bisect_left
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import asdict, replace
+from functools import cache
+from typing import Any, Final, TypeVar
+
+from oxide_components import go_yaml
+from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.progress import log_warning
+from oxide_components.engine.properties import Properties, Secret, is_known, load, record
+from oxide_components.errors import WARNING, Level, Problem, listed, without_values
+from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION
+from oxide_components.settings.node_profiles import NodeProfile, Patch
+from oxide_components.settings.profile_checks import profile_problems
+from oxide_components.settings.secret_patches import fixed_reason
+
+from .patch_preview import throwaway_secrets
+from .talosctl import Talosctl, TalosError, client_problem
+
+_FOR_CONTROL_PLANES: Final = "give this patch to control planes only (talos.patches.controlPlanes)"
+
+_FIXES: Final = {
+    "etcd config is only allowed on control plane machines": _FOR_CONTROL_PLANES,
+    "Kubernetes Talos API Access can only be enabled on control plane machines": _FOR_CONTROL_PLANES,
+    ".machine.network.nameservers is already set in v1alpha1 config": (
+        "list the name servers in a ResolverConfig document instead; nodes without public IP "
+        "addresses always have one"
+    ),
+    ".machine.features.hostDNS is already set in v1alpha1 config": (
+        "patch machine.features.hostDNS instead, which Oxide sets"
+    ),
+}
+"""Constant parts of Talos' messages about common mistakes, and the fix for each."""
+
+_NOISE: Final = re.compile(r"WARNING: .*|generating PKI.*|.*\b\d+ errors? occurred:|\|.*|")
+"""Lines of talosctl that name no error. Those with a bar repeat an expression of the config."""
+
+_DECODING: Final = re.compile(r"error (decoding|parsing)|failed to (generate|load)")
+_POSITION: Final = re.compile(r"error parsing config JSON patch: | \(line \d+\)|line \d+: ")
+
+
+@record
+class ValidatedProps(Properties):
+    """Properties of a resource that validates machine configs in its check."""
+
+    node_profiles: Secret = ""
+    """See `packed_profiles`. Empty in the state of an earlier release."""
+    talos_version: str = ""
+    contract: str = ""
+    awaits_talosctl: bool | None = None
+    """Whether the profiles are still to be validated, because no suitable talosctl was found."""
+
+
+_P = TypeVar("_P", bound=ValidatedProps)
+
+
+def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
+    """The profiles as the value of `node_profiles`."""
+    return pack(json.dumps([asdict(profile) for profile in profiles]))
+
+
+def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
+    """The inputs with `awaits_talosctl` set, so that a later run catches up on the validation."""
+    if _is_due(olds, news) and client_problem(news.talos_version):
+        return replace(news, awaits_talosctl=True)
+    return news
+
+
+def config_refusals(
+    olds: ValidatedProps | None,
+    news: ValidatedProps,
+    namespace: str = "oxide",
+    *,
+    warn: bool = False,
+) -> list[str]:
+    """
+    Messages about the profiles' new problems. Problems that are in the state already are warnings.
+
+    `warn` also logs the warnings of Oxide's own checks, for callers without settings that do so.
+    """
+    if not _is_due(olds, news):
+        return []
+    refused, warnings = _own_problems(olds, news)
+    warnings = warnings if warn else []
+    if news.awaits_talosctl:
+        reason = client_problem(news.talos_version)
+        log_warning(news.urn, f"the machine configs were not validated: {reason}")
+    else:
+        for problem in _talos_problems(olds, news):
+            (warnings if problem.level == WARNING else refused).append(problem)
+    for text in dict.fromkeys(problem.text(namespace) for problem in warnings):
+        log_warning(news.urn, text)
+    return list(dict.fromkeys(problem.text(namespace) for problem in refused))
+
+
+def _is_due(olds: ValidatedProps | None, news: ValidatedProps) -> bool:
+    if not all(
+        one and is_known(one) for one in (news.node_profiles, news.talos_version, news.contract)
+    ):
+        return False
+    return (
+        olds is None
+        or bool(olds.awaits_talosctl)
+        or olds.node_profiles != news.node_profiles
+        or _minor(olds.talos_version) != _minor(news.talos_version)
+    )
+
+
+def _minor(version: str) -> list[str]:
+    return version.split(".")[:2]
+
+
+def _profiles(props: ValidatedProps | None) -> list[NodeProfile]:
+    if props is None or not props.node_profiles:
+        return []
+    return [load(NodeProfile, one) for one in json.loads(unpack(props.node_profiles))]
+
+
+def _own_problems(
+    olds: ValidatedProps | None, news: ValidatedProps
+) -> tuple[list[Problem], list[Problem]]:
+    """The problems that Oxide's own checks reject, and those that they only warn of."""
+
+    def problems(props: ValidatedProps) -> Iterator[tuple[tuple[str, ...], Problem]]:
+        for profile in _profiles(props):
+            # Problems are compared with their values, which the message of a secret leaves out.
+            plain = replace(
+                profile, patches=[replace(one, is_secret=False) for one in profile.patches]
+            )
+            keys = map(identity, profile_problems(plain, props.talos_version))
+            yield from zip(keys, profile_problems(profile, props.talos_version), strict=True)
+
+    def identity(problem: Problem) -> tuple[str, ...]:
+        # An entry moves when another one is inserted before it.
+        return re.sub(r"\[\d+\]", "", problem.setting), problem.value, problem.reason
+
+    found = list(problems(news))
+    # An earlier release recorded no profiles, so the cluster may have any of these.
+    before = [] if olds is None else problems(olds) if olds.node_profiles else found
+    known = {key for key, one in before if one.level != WARNING}
+    refused = [one for key, one in found if one.level != WARNING and key not in known]
+    return refused, [one for _, one in found if one not in refused]
+
+
+def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[Problem]:
+    """What talosctl rejects, with one problem for all pools that have the same error."""
+    validated = _validated(olds, news)
+    changed = [
+        one
+        for one in _profiles(news)
+        if one.pool not in validated or validated[one.pool].patches != one.patches
+    ]
+    if not changed:
+        return []
+    with Talosctl("") as talosctl, ThreadPoolExecutor(4) as threads:
+        validator = _Validator(talosctl, news.contract)
+        results = zip(changed, threads.map(validator.rejections, changed), strict=True)
+        rejected = [(profile, rejections) for profile, rejections in results if rejections]
+        if not rejected:
+            return []
+        client = talosctl.client_version()
+        is_same_minor = _minor(client) == _minor(news.talos_version)
+        pools: dict[tuple[str, str, Level], list[NodeProfile]] = {}
+        for profile, rejections in rejected:
+            tolerated: Collection[str] = ()
+            if profile.pool in validated:
+                tolerated = validator.errors(validated[profile.pool])
+            elif olds and not olds.node_profiles and not (profile.has_servers and is_same_minor):
+                # An earlier release may have accepted them, unless nodes would have to run with
+                # a config that their own version of Talos rejects.
+                tolerated = rejections
+            for error, patch in rejections.items():
+                level: Level = WARNING if error in tolerated else "refused"
+                key = patch.setting, _shown(error, patch, profile.patches), level
+                pools.setdefault(key, []).append(profile)
+    note = f" (checked by talosctl {client}; if it is valid, use talosctl {news.talos_version})"
+    return [
+        Problem(
+            setting or "talos",
+            f"Talos refuses the machine config of {_nodes(profiles)}:",
+            reason,
+            _fix(setting, reason) + ("" if is_same_minor else note),
+            level=level,
+        )
+        for (setting, reason, level), profiles in pools.items()
+    ]
+
+
+def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, NodeProfile]:
+    """The recorded profiles by pool, if they were validated for the same minor of Talos."""
+    if not olds or olds.awaits_talosctl or _minor(olds.talos_version) != _minor(news.talos_version):
+        return {}
+    return {profile.pool: profile for profile in _profiles(olds)}
+
+
+def _fix(setting: str, reason: str) -> str:
+    if not setting:
+        return "no patch causes this: check the labels, annotations and taints, and talosctl"
+    return _FIXES.get(reason, "correct the patch")
+
+
+def _nodes(profiles: Sequence[NodeProfile]) -> str:
+    pools = list(dict.fromkeys(one.pool for one in profiles if one.is_worker))
+    names = [] if all(one.is_worker for one in profiles) else ["the control planes"]
+    if pools:
+        names.append(f"pool{'s' * (len(pools) > 1)} {listed(pools)}")
+    return " and ".join(names)
+
+
+def _shown(error: str, patch: Patch, patches: Sequence[Patch]) -> str:
+    """Talos' error without any value of the user's patches."""
+    if constant := next((text for text in _FIXES if text in error), None):
+        return constant
+    values = go_yaml.values(*(one.text for one in patches if one.setting))
+    if not patch.is_secret:
+        return without_values(error, values)[:400]
+    words = set(re.findall(r"\w+", " ".join(go_yaml.values(patch.text))))
+    if re.fullmatch(r"[A-Za-z .,()]+", error) and words.isdisjoint(re.findall(r"\w+", error)):
+        return error
+    return f"the patch (a secret, not shown) {fixed_reason(error)}"
+
+
+class _Validator:
+    """Generates machine configs with talosctl, and validates them."""
+
+    def __init__(self, talosctl: Talosctl, contract: str) -> None:
+        self._talosctl, self._contract = talosctl, contract
+        self._secrets = json.dumps(_as_secrets_file(throwaway_secrets()))
+
+    def rejections(self, profile: NodeProfile) -> dict[str, Patch]:
+        """Each error of a profile's config, with the patch that introduces it."""
+
+        @cache
+        def errors_up_to(index: int) -> list[str]:
+            return self.errors(replace(profile, patches=profile.patches[: index + 1]))
+
+        def origin(error: str) -> Patch:
+            first = bisect_left(range(last), True, key=lambda index: error in errors_up_to(index))
+            return profile.patches[first]
+
+        last = len(profile.patches) - 1
+        return {error: origin(error) for error in errors_up_to(last)}
+
+    def errors(self, profile: NodeProfile) -> list[str]:
+        """Talos' errors about a profile's config. They may quote secrets."""
+        role = "worker" if profile.is_worker else "control-plane"
+        with ExitStack() as files:
+
+            def file(text: str) -> str:
+                return str(files.enter_context(self._talosctl.file(text)))
+
+            try:
+                config = self._talosctl.offline(
+                    *("gen", "config", "preview", "https://preview:6443", "--output=-"),
+                    f"--output-types={role.replace('-', '')}",
+                    f"--talos-version={self._contract}",
+                    # It only sets image tags, which talosctl does not validate.
+                    f"--kubernetes-version={DEFAULT_KUBERNETES_VERSION}",
+                    f"--with-secrets={file(self._secrets)}",
+                    "--with-docs=false",
+                    "--with-examples=false",
+                    *(f"--config-patch-{role}=@{file(patch.text)}" for patch in profile.patches),
+                )
+                self._talosctl.offline("validate", "--mode=cloud", f"--config={file(config)}")
+            except TalosError as error:
+                if not error.output:
+                    raise
+                return _parsed(error.output) or ["talosctl gives no reason"]
+        return []
+
+
+def _parsed(output: str) -> list[str]:
+    """The errors that talosctl has printed."""
+    if decoding := _DECODING.search(output):
+        # A single error, which may list unknown keys as YAML. Its line numbers are not the patch's.
+        return [_POSITION.sub("", output[decoding.start() :]).strip()]
+    lines = (line.strip().removeprefix("* ") for line in output.splitlines())
+    return [line.removeprefix("v1alpha1.Config: ") for line in lines if not _NOISE.fullmatch(line)]
+
+
+def _as_secrets_file(value: Any) -> Any:
+    """Machine secrets of the Talos provider, with the keys of talosctl's secrets.yaml."""
+    if not isinstance(value, Mapping):
+        return value
+    return {
+        "crt" if key == "cert" else key.replace("_", ""): _as_secrets_file(entry)
+        for key, entry in value.items()
+    }

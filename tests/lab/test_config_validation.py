@@ -1,0 +1,251 @@
+"""The validation of machine configs in the checks of resources, with the real talosctl."""
+
+import os
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from lab import paths
+from oxide_components.cluster import arguments
+from oxide_components.cluster.identity import ClusterIdentity
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.talos import config_validation, talosctl
+from tests.components.engine import Engine, FailedError
+from tests.recipes import blocks, settings_of
+from tests.unit.stack_values import pool, raw
+from tests.unit.test_node_profiles import (
+    TAINT,
+    TAINTS,
+    WEB,
+    document,
+    exempt,
+    inbound,
+    outbound,
+    patches,
+)
+
+ETCD = {"cluster": {"etcd": {"extraArgs": {"listen-metrics-urls": "http://0.0.0.0:2381"}}}}
+API_ACCESS = {"machine": {"features": {"kubernetesTalosAPIAccess": {"enabled": True}}}}
+NAME_SERVERS = {"machine": {"network": {"nameservers": ["192.0.2.53"]}}}
+LABEL = {"machine": {"nodeLabels": {"example.com/a": "b"}}}
+SYSCTL = {"machine": {"sysctls": {"vm.swappiness": "10"}}}
+PRIVATE_WORKERS = {"network.publicNodes": "controlPlanes", "network.natGateway": "10.0.2.2"}
+AUTOSCALED = {
+    "workers": 0,
+    "workerPools": [{"name": "burst", "autoscale": {"max": 2}}],
+    "addons.cloudController": True,
+}
+
+
+class Stack:
+    """The identity of one cluster through several runs."""
+
+    def __init__(self, calls: Path) -> None:
+        self.engine, self._calls = Engine(ClusterIdentity), calls
+        self.warnings: list[str] = []
+
+    def up(self, settings: dict[str, Any], secret_keys: tuple[str, ...] = ()) -> list[str]:
+        """Run with these settings; returns the first word of each call of talosctl."""
+        self._calls.write_text("")
+        self.warnings.clear()
+        self.engine.up(self.inputs(settings, secret_keys))
+        return self._calls.read_text().split()
+
+    def rejection(self, settings: dict[str, Any], secret_keys: tuple[str, ...] = ()) -> str:
+        with pytest.raises(FailedError) as raised:
+            self.up(settings, secret_keys)
+        return str(raised.value)
+
+    def created_by_earlier_release(self, settings: dict[str, Any]) -> None:
+        inputs = {**self.inputs(settings), "node_profiles": ""}
+        self.engine.up(inputs)
+
+    @staticmethod
+    def inputs(settings: dict[str, Any], secret_keys: tuple[str, ...] = ()) -> dict[str, Any]:
+        values = raw({"adminCidrs": ["203.0.113.7/32"], **settings})
+        with pytest.MonkeyPatch.context() as patch:
+            # As for a running cluster, whose settings only warn of what it may have already.
+            patch.setattr(
+                "oxide_components.settings.report.Report.problems", lambda *_, **__: ([], [])
+            )
+            return dict(arguments.identity(ClusterConfig.parse(values, secret_keys=secret_keys)))
+
+
+@pytest.fixture
+def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    calls, wrapper = tmp_path / "calls", tmp_path / "talosctl"
+    wrapper.write_text(f'#!/bin/sh\necho "$1" >>"{calls}"\nexec "{paths.BIN}/talosctl" "$@"\n')
+    wrapper.chmod(0o700)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    made = Stack(calls)
+    monkeypatch.setattr(
+        config_validation, "log_warning", lambda _, text: made.warnings.append(text)
+    )
+    talosctl.client_problem.cache_clear()
+    yield made
+    talosctl.client_problem.cache_clear()
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        (
+            patches(LABEL, ETCD, SYSCTL) | {"workerPools": [pool()]},
+            "oxide:talos.patches.all[1]: Talos refuses the machine config of pools worker, extra: "
+            "etcd config is only allowed on control plane machines; "
+            "give this patch to control planes only (talos.patches.controlPlanes)",
+        ),
+        (patches(ETCD) | AUTOSCALED, "of pool burst: etcd config"),
+        (
+            {"workerPools": [pool(configPatches=[API_ACCESS])]},
+            "oxide:workerPools[0].configPatches[0]: Talos refuses the machine config of pool extra",
+        ),
+        (patches(NAME_SERVERS) | PRIVATE_WORKERS, "in a ResolverConfig document instead"),
+        (
+            patches(document("ResolverConfig", hostDNS={"enabled": True})),
+            "of the control planes and pool worker: .machine.features.hostDNS is already set",
+        ),
+        (patches({"machine": {"kublet": {}}}), "unknown keys found: machine.kublet"),
+        (
+            patches({"machine": {"kubelet": {"extraConfig": {"port": 1}}}}, place="workers"),
+            'of pool worker: kubelet configuration field "port" can',
+        ),
+        (
+            {"workerPools": [pool(taints=[TAINT], configPatches=[TAINTS])]},
+            "a:NoSchedule is in the list already",
+        ),
+    ],
+)
+def test_a_new_cluster_is_rejected_with_the_patch_and_the_fix(
+    stack: Stack, settings: dict[str, Any], message: str
+) -> None:
+    rejection = stack.rejection(settings)
+
+    assert message in rejection
+    assert rejection.count("oxide:") == 1
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        patches(ETCD, API_ACCESS, place="controlPlanes"),
+        patches(ETCD) | {"workers": 0},
+        patches(NAME_SERVERS),
+        patches(document("ResolverConfig", nameservers=[{"address": "192.0.2.53"}]))
+        | PRIVATE_WORKERS,
+        patches({"machine": {"features": {"hostDNS": {"resolveMemberNames": True}}}}),
+        AUTOSCALED,
+    ],
+)
+def test_the_suggested_fixes_pass(stack: Stack, settings: dict[str, Any]) -> None:
+    assert "validate" in stack.up(settings)
+    assert stack.warnings == []
+
+
+def test_every_recipe_passes(stack: Stack) -> None:
+    recipes = [settings_of(*recipe.values) for recipe in blocks("yaml")]
+    with_patches = [values for values in recipes if "patches" in values.get("talos", "")]
+
+    assert with_patches
+    for values in with_patches:
+        Engine(ClusterIdentity).up(
+            {**arguments.identity(ClusterConfig.parse(values)), "detect_admin_cidrs": False}
+        )
+    assert stack.warnings == []
+
+
+def test_only_new_and_changed_configs_are_validated(stack: Stack) -> None:
+    settings = {"talosVersion": "v1.13.13", "workerPools": [pool()]}
+    assert stack.up(settings).count("validate") == 3
+
+    assert stack.up(settings) == []
+    assert stack.up(settings | {"workers": 7, "workerServerType": "cx43"}) == []
+    settings["workerPools"] = [pool(configPatches=[LABEL])]
+    assert stack.up(settings) == ["gen", "validate"]
+    assert stack.up(settings | {"talosVersion": "v1.14.8"}).count("validate") == 3
+
+
+@pytest.mark.parametrize("secret_keys", [(), ("talos",)], ids=["plain", "secret"])
+@pytest.mark.parametrize(
+    "patch",
+    [
+        {
+            "machine": {
+                "logging": {"destinations": [{"endpoint": "hunter://a", "format": "hunter"}]}
+            }
+        },
+        {"machine": {"nodeAnnotations": {"a": "b"}, "nodeLabels": {"a": "hunter two"}}},
+        document(
+            "UserVolumeConfig", name="a", provisioning={"diskSelector": {"match": "hunter ==="}}
+        ),
+        {"cluster": {"discovery": {"registries": {"service": {"endpoint": "a b://hunter@c"}}}}},
+        "machine: {registries: {config: {a: {auth: {password: one, hunter}}}}}",
+        {"machine": {"kubelet": {"disableManifestsDirectory": "hunter"}}},
+    ],
+)
+def test_no_value_of_a_patch_is_shown(
+    stack: Stack, patch: Any, secret_keys: tuple[str, ...]
+) -> None:
+    rejection = stack.rejection(patches(patch), secret_keys)
+
+    assert "talos.patches.all[0]" in rejection
+    assert "hunter" not in rejection
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        patches(ETCD) | AUTOSCALED,
+        patches(exempt(namespaces=["kube-system"])),
+        outbound(*WEB, "udp 123"),
+        inbound("udp", "any"),
+    ],
+)
+def test_a_running_cluster_keeps_a_mistake_and_gets_no_new_one(
+    stack: Stack, settings: dict[str, Any]
+) -> None:
+    stack.created_by_earlier_release(settings)
+    stack.up(settings)
+    stack.up(settings | patches(LABEL, place="workers"))
+
+    stack.up({})
+    assert "oxide:" in stack.rejection(settings)
+
+
+def test_a_stack_of_an_earlier_release_is_warned_of_what_it_may_have(stack: Stack) -> None:
+    stack.created_by_earlier_release({})
+
+    # No fixed worker can be running with this patch, but an empty autoscaled pool can have it.
+    assert "pool worker" in stack.rejection(patches(ETCD))
+    stack.up(patches(ETCD) | AUTOSCALED)
+    assert ["pool burst: etcd config" in text for text in stack.warnings] == [True]
+
+
+def test_a_rejection_by_a_newer_talosctl_names_both_versions(stack: Stack) -> None:
+    rejection = stack.rejection(patches(ETCD) | {"talosVersion": "v1.13.13"})
+
+    assert "checked by talosctl v1.14" in rejection
+    assert "use talosctl v1.13.13" in rejection
+
+
+@pytest.mark.parametrize(
+    "script", [None, "#!/bin/sh\necho Talos v1.13.0\n"], ids=["missing", "older"]
+)
+def test_without_a_suitable_talosctl_a_later_run_catches_up(
+    stack: Stack, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, script: str | None
+) -> None:
+    stack.up({})
+    (tmp_path / "other").mkdir()
+    if script:
+        Path(shutil.copy(tmp_path / "talosctl", tmp_path / "other")).write_text(script)
+    monkeypatch.setenv("PATH", os.fspath(tmp_path / "other"))
+    talosctl.client_problem.cache_clear()
+
+    stack.up(patches(ETCD))
+    assert ["were not validated: talosctl" in text for text in stack.warnings] == [True]
+
+    monkeypatch.setenv("PATH", os.fspath(tmp_path))
+    talosctl.client_problem.cache_clear()
+    assert "etcd config is only allowed" in stack.rejection(patches(ETCD))
