@@ -21,8 +21,7 @@ from .engine.resource import Resource
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
 from .hetzner import talos_image
-from .kubernetes import api_gate
-from .nodes import bootstrap, replaced_workers, roster
+from .nodes import api_gate, bootstrap, replaced_workers, roster
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (

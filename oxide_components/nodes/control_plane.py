@@ -17,12 +17,12 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.load_balancer import LoadBalancerAccess
 from oxide_components.hetzner.server import ServerPool
-from oxide_components.kubernetes.api_gate import ApiGate, ApiGateProps
 from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
 from oxide_components.settings.rules import parity_problems
 from oxide_components.talos.machine_config import NodeFacts, api_certificate_patch
 from oxide_components.talos.provider_functions import ClientConfiguration, talosconfig
 
+from .api_gate import ApiGate, ApiGateProps
 from .bootstrap import Bootstrap
 from .bootstrap_refusals import BootstrapNode, BootstrapProps, Way
 from .cluster_args import ClusterArgs, declare_node, machine_configuration

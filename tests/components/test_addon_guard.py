@@ -8,7 +8,7 @@ import pytest
 from oxide_components.kubernetes import addon_guard
 from oxide_components.kubernetes.addon_guard import switch_off_refusals
 from oxide_components.kubernetes.api import ApiUnavailableError
-from oxide_components.kubernetes.api_gate import ApiGateLifeCycle
+from oxide_components.nodes.api_gate import ApiGateLifeCycle
 from tests.by_text import ByText
 
 VOLUME = {

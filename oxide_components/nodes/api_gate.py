@@ -6,10 +6,9 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import wait_until
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
-
-from .addon_guard import CLOUD_CONTROLLER, switch_off_refusals
-from .api import ATTACHMENTS, KubernetesApi
-from .talos_manifests import INVENTORY
+from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, switch_off_refusals
+from oxide_components.kubernetes.api import ATTACHMENTS, KubernetesApi
+from oxide_components.kubernetes.talos_manifests import INVENTORY
 
 API_TIMEOUT = 900.0
 """Seconds that the Kubernetes API may take to serve after the bootstrap: control planes pull its images first."""
