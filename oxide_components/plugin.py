@@ -21,7 +21,7 @@ from .engine.resource import Resource
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
 from .hetzner import talos_image
-from .nodes import api_gate, bootstrap, replaced_workers, roster
+from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
@@ -30,6 +30,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     bootstrap.Bootstrap,
     cloud_cleanup.CloudCleanup,
     cloud_nodes.CloudNodes,
+    config_check.ConfigCheck,
     destroy_guard.DestroyGuard,
     gateway_api.GatewayApi,
     identity.ClusterIdentity,

@@ -114,6 +114,7 @@ class Cluster(pulumi.ComponentResource):
             scope.options(depends_on=[identity]),
             protect=protect,
             after=[cleanup],
+            is_validated=True,
         )
         pools = [
             WorkerPool(

@@ -15,10 +15,16 @@ from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.ownership import labelled
+from oxide_components.nodes.config_check import after_config_check
 from oxide_components.nodes.join import JoinArgs, separate_fields
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.nodes.roster import Roster, RosterProps
-from oxide_components.nodes.workers import PlannedPool, WorkerPoolArgs, declare_workers
+from oxide_components.nodes.workers import (
+    PlannedPool,
+    WorkerPoolArgs,
+    declare_workers,
+    worker_facts,
+)
 from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.rollout.node import WantedSystem
 from oxide_components.rollout.order import nodes_as_wanted
@@ -49,11 +55,16 @@ class WorkerPool(pulumi.ComponentResource):
         plan = args if isinstance(args, PlannedPool) else _planned(name, args)
         # The pools of `Cluster` get no credentials, because it looks after all of its nodes together.
         is_beside_cluster = "talosconfig" in plan.join
-        if is_beside_cluster:
+        # `Cluster` validates the machine configs of its own pools.
+        needs_check = not isinstance(args, PlannedPool) and plan.pool.size > 0
+        if is_beside_cluster or needs_check:
             opts = with_own_provider(name, opts)
         uid = plan.join.get("uid")
         own = pulumi.ResourceOptions.merge(opts, None if uid is None else labelled(lambda: uid))
         super().__init__(naming.TYPE_WORKER_POOL, name, {}, own)
+        if needs_check:
+            node = worker_facts(plan.pool, plan.nodes[0].name, plan.join.get("public", True))
+            opts = after_config_check(self, opts, plan.join, node, plan.pool.config_patches)
         if is_beside_cluster:
             self.nodes = self._declare_beside_cluster(name, plan, opts)
         else:

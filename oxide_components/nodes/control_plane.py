@@ -27,6 +27,7 @@ from .bootstrap import Bootstrap
 from .bootstrap_refusals import BootstrapNode, BootstrapProps, Way
 from .cluster_args import ClusterArgs, declare_node, machine_configuration
 from .cluster_node import DRAIN_TIMEOUT
+from .config_check import after_config_check
 from .node_info import NodeInfo, RosterNode
 from .roster import Roster, RosterProps
 
@@ -121,8 +122,13 @@ class ControlPlane(pulumi.ComponentResource):
         *,
         protect: bool = False,
         after: Sequence[pulumi.Resource] = (),
+        is_validated: bool = False,
     ) -> None:
-        """`after` is what has to be there before the first server of the cluster, and stays until the last one is gone."""
+        """
+        Args:
+            after: What has to be there before the first server, and stays until the last one is gone.
+            is_validated: Whether the caller has validated the machine configs, as `Cluster` does.
+        """
         with_run_error(refuse_wrong)(name, args)
         opts = with_own_provider(name, opts)
         super().__init__(naming.TYPE_CONTROL_PLANE, name, {}, opts)
@@ -138,6 +144,10 @@ class ControlPlane(pulumi.ComponentResource):
             )
             for index in range(1, len(addresses) + 1)
         ]
+        if not is_validated:
+            first_node = NodeFacts(name=planned[0].name, pool=planned[0].pool, public=public)
+            own = args.get("config_patches", ())
+            opts = after_config_check(self, opts, cluster, first_node, own)
         servers = ServerPool(
             name=name,
             parent=self,

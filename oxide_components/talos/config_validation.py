@@ -25,8 +25,8 @@ from oxide_components.settings.node_profiles import NodeProfile, Patch
 from oxide_components.settings.profile_checks import profile_problems
 from oxide_components.settings.secret_patches import fixed_reason
 
-from .patch_preview import throwaway_secrets
 from .talosctl import Talosctl, TalosError, client_problem
+from .throwaway_secrets import throwaway_secrets
 
 _FOR_CONTROL_PLANES: Final = "give this patch to control planes only (talos.patches.controlPlanes)"
 

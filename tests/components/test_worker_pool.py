@@ -31,14 +31,18 @@ def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) 
     recorder = _pool(join, 11)
 
     assert recorder.children_of("db") == sorted(
-        [(GROUP, "db-group-1"), (GROUP, "db-group-2")]
+        [
+            (GROUP, "db-group-1"),
+            (GROUP, "db-group-2"),
+            ("oxide:index:ConfigCheck", "db-config-check"),
+        ]
         + [(SERVER, f"db-{index}") for index in range(1, 12)]
     )
     groups = {r.inputs["name"]: r for r in recorder.of_type(GROUP)}
     assert set(groups) == {"demo-db-1", "demo-db-2"}
     first, eleventh = recorder.named("db-1", SERVER), recorder.named("db-11", SERVER)
-    assert first.dependencies == ["db-group-1"]
-    assert eleventh.dependencies == ["db-group-2"]
+    assert first.dependencies == ["db-config-check", "db-group-1"]
+    assert eleventh.dependencies == ["db-config-check", "db-group-2"]
 
 
 def test_an_empty_pool_makes_nothing(join: JoinArgs) -> None:

@@ -1,0 +1,103 @@
+"""Validates the machine configs of a component that is used without `Cluster`."""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+import pulumi
+
+from oxide_components.engine.component import apply_all
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import dump, is_known, later, load, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.hetzner.project import Project
+from oxide_components.settings.node_profiles import NodeProfile, named_patches
+from oxide_components.talos.config_validation import (
+    ValidatedProps,
+    config_refusals,
+    packed_profiles,
+    with_validation_state,
+)
+from oxide_components.talos.machine_config import ClusterFacts, NodeFacts, with_own_patch
+
+if TYPE_CHECKING:
+    # It imports the SDKs of providers, without which the plugin starts faster.
+    from .cluster_args import ClusterArgs
+
+
+@record
+class ConfigCheckProps(ValidatedProps):
+    """The node profile of one component."""
+
+    component: str = ""
+    """Type and name of the component, with which messages begin."""
+    cluster_name: str = ""
+    node_name: str = ""
+    """The component's first node."""
+
+
+class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
+    """Rejects new problems in its check. The state keeps its inputs, so it is never updated."""
+
+    def filled(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> ConfigCheckProps:
+        return with_validation_state(olds, news)
+
+    def check(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> Iterable[str]:
+        if olds is None and _may_have_server(news):
+            # An earlier release has created it, and recorded no profiles.
+            olds = ConfigCheckProps()
+        return config_refusals(olds, news, news.component, warn=True)
+
+
+def _may_have_server(props: ConfigCheckProps) -> bool:
+    if not is_known(props.node_name):
+        return False
+    with suppress(OxideError):
+        project = Project.for_preview(props.run, props.cluster_name)
+        return bool(project.with_server([props.node_name]))
+    return True
+
+
+class ConfigCheck(Resource[ConfigCheckProps], life_cycle=ConfigCheckLifeCycle):
+    """Exists once Talos has accepted the machine config of a component's nodes."""
+
+
+def after_config_check(
+    component: pulumi.ComponentResource,
+    opts: pulumi.ResourceOptions | None,
+    cluster: "ClusterArgs",
+    node: NodeFacts,
+    patches: Sequence[pulumi.Input[str]],
+) -> pulumi.ResourceOptions:
+    """Declare the check of a component, and return `opts` extended to wait for it."""
+    facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
+    argument = "cluster" if node.pool == CONTROL_PLANE_POOL else "join"
+
+    def profiles(known: Any, of_node: Any, of_all: Sequence[str], own: Sequence[str]) -> str:
+        profile = NodeProfile(
+            pool=node.pool,
+            patches=[
+                *named_patches(f"{argument}.config_patches", of_all or (), secret=True),
+                *named_patches("config_patches", own, secret=True),
+            ],
+            control_subnet=known["control_subnet_cidr"],
+            worker_subnet=known["worker_subnet_cidr"],
+        )
+        return packed_profiles([with_own_patch(profile, known, load(NodeFacts, of_node))])
+
+    name = component.pulumi_resource_name
+    given = facts, dump(node), cluster.get("config_patches", []), list(patches)
+    properties = ConfigCheckProps(
+        component=f"{type(component).__name__} {name}",
+        cluster_name=cluster["name"],
+        node_name=node.name,
+        node_profiles=later(apply_all(profiles, *given)),
+        talos_version=later(cluster["talos_version"]),
+        contract=later(cluster["config_contract"]),
+    )
+    check = ConfigCheck(
+        f"{name}-config-check", properties, pulumi.ResourceOptions(parent=component)
+    )
+    return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=[check]))
