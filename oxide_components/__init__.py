@@ -1,11 +1,7 @@
 """Pulumi components that create and operate Talos Linux Kubernetes clusters on Hetzner Cloud."""
 
-import gc
 from importlib import util
 from typing import TYPE_CHECKING, Any
-
-# Each run of Pulumi starts several processes that mostly read modules. By default, Python looks for garbage meanwhile, a tenth of the time.
-gc.set_threshold(200_000)
 
 if TYPE_CHECKING:
     from .exports import *  # noqa: F403  # the list stands there

@@ -1,5 +1,12 @@
 """The provider plugin `oxide`: runs the life cycles of Oxide's own resources. The engine starts it in every run."""
 
+# ruff: noqa: E402  the imports have to follow the setting of the garbage collector
+
+import gc
+
+# The plugin mostly imports modules. By default, Python spends a tenth of that time on collections.
+gc.set_threshold(200_000)
+
 import argparse
 import asyncio
 import json

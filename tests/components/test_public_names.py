@@ -1,5 +1,6 @@
 """What `oxide_components` exports: everything that a caller needs to write the arguments of what it exports."""
 
+import subprocess
 import sys
 import typing
 from collections.abc import Iterator
@@ -35,6 +36,12 @@ def test_the_types_of_exported_arguments_are_exported(name: str) -> None:
     needed = {kind.__name__ for hint in hints.values() for kind in _own(hint)}
 
     assert needed <= {*oxide_components.__all__}
+
+
+def test_the_import_leaves_the_garbage_collector_alone() -> None:
+    program = "import gc; gc.set_threshold(123); from oxide_components import *; print(gc.get_threshold()[0])"
+
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "123\n"
 
 
 def test_no_exported_name_is_a_module_of_the_package() -> None:
