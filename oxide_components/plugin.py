@@ -17,7 +17,6 @@ from typing import Any, Final
 
 import grpc
 from pulumi.provider import Provider
-from pulumi.runtime._grpc_settings import _GRPC_CHANNEL_OPTIONS
 from pulumi.runtime.proto import provider_pb2_grpc
 
 from .addons import cloud_cleanup, cloud_nodes, destroy_guard, gateway_api, random_secrets
@@ -58,6 +57,12 @@ LIFE_CYCLES: Final[Mapping[str, LifeCycle[Any]]] = {
 """Life cycles by the type of their resources."""
 
 VERSION: Final = "0.4.0"
+
+_GRPC_OPTIONS: Final = (
+    ("grpc.max_receive_message_length", 400 * 1024 * 1024),
+    ("grpc.server_max_unrequested_time_in_server", 30 * 60),
+)
+"""The limits of Pulumi's own servers: bytes per message, and seconds that a call may be queued."""
 
 
 class Components(Provider):
@@ -100,7 +105,7 @@ def main(life_cycles: Mapping[str, LifeCycle[Any]] = LIFE_CYCLES) -> None:
 
 
 async def _serve(engine: str, life_cycles: Mapping[str, LifeCycle[Any]]) -> None:
-    server = grpc.aio.server(options=_GRPC_CHANNEL_OPTIONS)
+    server = grpc.aio.server(options=_GRPC_OPTIONS)
     servicer = Servicer(life_cycles, Components(), engine)
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
