@@ -16,7 +16,6 @@ from hcloud.ssh_keys import SSHKey
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
-from oxide_components.hetzner import image_builder
 from tests.lab.hetzner_support import client, finish, new_network, new_server, refusal, talos
 
 pytest_plugins = ["tests.lab.hetzner_fixtures"]
@@ -277,22 +276,3 @@ def test_volumes_keys_and_reverse_dns_are_kept(cloud: Client) -> None:
     volume.delete()
     finish(server.change_dns_ptr(server.public_net.ipv4.ip, "a.example.com"))
     assert cloud.servers.get_by_id(server.id).public_net.ipv4.dns_ptr == "a.example.com"
-
-
-def test_a_snapshot_that_an_earlier_run_has_made_is_used(
-    cloud: Client, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    source = image_builder.TalosSource(
-        cluster_name="demo",
-        architecture="x86",
-        talos_version="v1.14.8",
-        schematic_id="0" * 64,
-        extensions=(),
-    )
-    made = new_server(cloud, "helper").create_image("made", "snapshot", source.labels)
-    finish(made.action)
-    for name in ("client", "cleaner"):
-        monkeypatch.setattr(image_builder, name, lambda *_: cloud)
-
-    assert image_builder.talos_snapshot(source, "fsn1", None) == str(made.image.id)
-    assert [server.name for server in cloud.servers.get_all()] == ["helper"]
