@@ -33,6 +33,7 @@ from oxide_components.hetzner.pending_creates import (
 from oxide_components.settings.account import Account
 
 from .accounts import Accounts, token_fix, token_source
+from .leftovers import remove_leftovers
 from .stack import (
     PulumiCli,
     PulumiError,
@@ -78,6 +79,7 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
         pulumi.read("cancel", "--yes")
     # In plain text, because tokens and the kubeconfig are read from it; an import encrypts it again.
     deployment = exported(pulumi, "--show-secrets")
+    remove_leftovers(deployment)
     accounts = Accounts(pulumi, deployment)
     is_renewed = accounts.renew_tokens()
     begun, current = dict[str, str](), deployment
@@ -94,6 +96,8 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     code = pulumi.show("refresh", *yes, *unseen, "--clear-pending-creates")
     # Its preview refuses what must not begin, such as new control planes for an etcd that has lost its quorum.
     code = code or pulumi.show("up", *yes)
+    # These runs have left kubeconfig files, too.
+    remove_leftovers(deployment, quietly=True)
     if code == 0:
         for _, view in _views(pulumi):
             for line in unrecorded_warnings(view):

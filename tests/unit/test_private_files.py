@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from oxide_components.commands.leftovers import remove_leftovers
 from oxide_components.engine.private_files import private_file, remove_abandoned, scratch_directory
 from oxide_components.talos.talosctl import Talosctl
 
@@ -94,3 +95,24 @@ def test_a_scratch_directory_is_deleted_once_its_process_is_dead(temporary: Path
         pass
 
     assert list(temporary.iterdir()) == [own]
+
+
+def test_recover_deletes_what_killed_runs_of_this_stack_have_left(
+    temporary: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    (kept := tmp_path / "kept").mkdir()
+    (kept / "prod.db").write_text("a finished snapshot")
+    for name, authority in (("oxide-abcd1234", "b3duIENB"), ("oxide-efgh5678", "b3RoZXIgQ0E=")):
+        (temporary / name).mkdir()
+        (temporary / name / "talosconfig").write_text(f"contexts:\n  a:\n    ca: {authority}\n")
+    for name in ("kubeconfig1234567890", "kubeconfig"):
+        (temporary / name).write_text("certificate-authority-data: b3duIENB")
+    with killed_in(SNAPSHOT), killed_in(SNAPSHOT.replace("directory()", f"directory('{kept}')")):
+        pass
+    inputs = {"etcd_snapshot_directory": "kept", "talosconfig": "ca: b3duIENB"}
+
+    remove_leftovers({"deployment": {"resources": [{"inputs": inputs}]}})
+
+    assert {one.name for one in temporary.iterdir()} == {"oxide-efgh5678", "kubeconfig"}
+    assert [one.name for one in kept.iterdir()] == ["prod.db"]
