@@ -1,5 +1,6 @@
 """What the cluster's own controllers have made at Hetzner: a destroy removes it, because Pulumi does not know of it."""
 
+import shlex
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from ipaddress import IPv4Network, ip_address
@@ -86,7 +87,7 @@ class ClusterNetwork(Properties):
         ]
         found = [
             f"{kind} {one.name}: not the cluster's, and yet in its network, which cannot be deleted before that is out. Take "
-            f"it out (`hcloud {noun(kind)} detach-from-network {one.name} --network {self.network_id}`)"
+            f"it out (`hcloud {noun(kind)} detach-from-network {shlex.quote(one.name)} --network {self.network_id}`)"
             for kind, one in things
             if kind != "server" or one.name not in joined
         ]

@@ -1,5 +1,6 @@
 """Servers and load balancers of others that have a name, or an address in the cluster's network, which a run is to give out."""
 
+import shlex
 from collections.abc import Iterator, Mapping
 
 from oxide_components.engine.run import Run
@@ -43,7 +44,7 @@ def conflicts(
         balancer = api_load_balancer_name(cluster_name)
         found += [
             f"{kind} {one.name} has a name that the cluster needs, and is not the cluster's. Give it a different one "
-            f"(`hcloud {noun(kind)} update {one.name} --name my-{one.name}`), or choose another clusterName"
+            f"(`hcloud {noun(kind)} update {shlex.quote(one.name)} --name my-{shlex.quote(one.name)}`), or choose another clusterName"
             for kind, one in others
             if one.name in wanted and (kind == "load balancer") == (one.name == balancer)
         ]
@@ -68,5 +69,5 @@ def _taken_addresses(
                 if heir and heir != one.name and link.network.id in networks:
                     yield (
                         f"{kind} {one.name} has {address} in the cluster's network, which {heir} is to get. Take it out (`hcloud {noun(kind)} "
-                        f"detach-from-network {one.name} --network {link.network.id}`); it may come back with a different address"
+                        f"detach-from-network {shlex.quote(one.name)} --network {link.network.id}`); it may come back with a different address"
                     )
