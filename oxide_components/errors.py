@@ -93,6 +93,8 @@ class Problem:
     level: Level = "refused"
     remove: str = ""
     """Setting to remove first, because Pulumi sets nothing below a single value."""
+    namespace: str = ""
+    """Prefix of the key, where it is not that of the cluster's settings."""
 
     def as_argument(self, *, in_python: bool = True) -> Self:
         """The same about the argument of a program, which no command sets."""
@@ -107,7 +109,7 @@ class Problem:
         if not command.isprintable() or without_credentials(command) != command:
             command = ""
         setting = without_credentials(self.setting)
-        line = f"{namespace}:{setting}: {self.value} {self.reason}; {self.fix}{command}"
+        line = f"{self.namespace or namespace}:{setting}: {self.value} {self.reason}; {self.fix}{command}"
         return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line)
 
 

@@ -31,9 +31,9 @@ class CiliumReleaseArgs(TypedDict):
     """Chart version, for example 1.19.6."""
     values: pulumi.Input[Mapping[str, Any]]
     """Values of the chart, as `cilium_values` makes them."""
-    chart: NotRequired[str]
+    chart: NotRequired[pulumi.Input[str]]
     """Chart name, path or oci:// address. Default: cilium."""
-    repository: NotRequired[str | None]
+    repository: NotRequired[pulumi.Input[str] | None]
     """Chart repository. Default: none, for a path or an oci:// address."""
     timeout: NotRequired[int]
     """Seconds that Helm may wait for Cilium's pods. Default: 900."""
@@ -114,7 +114,7 @@ def declare_cilium(
         manifest = config.cilium.gateway_api_manifest
         definitions = GatewayApiProps(
             version=later(computed(gateway_api_of, version)),
-            manifest=manifest,
+            manifest=manifest and later(config.stored("cilium", manifest)),
             digest=digest(manifest),
             kubeconfig=later(kubeconfig),
         )
@@ -150,8 +150,8 @@ def declare_cilium(
     args = CiliumReleaseArgs(
         version=version,
         values=values,
-        chart=config.cilium.chart,
-        repository=config.cilium.address,
+        chart=config.stored("cilium", config.cilium.chart),
+        repository=config.cilium.address and config.stored("cilium", config.cilium.address),
         timeout=config.cilium.timeout,
         kubeconfig=kubeconfig,
         take_ownership=bool(config.backup.restore_from),

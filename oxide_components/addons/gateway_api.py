@@ -3,6 +3,7 @@
 import hashlib
 import http
 import os
+import re
 import tempfile
 import urllib.request
 from collections.abc import Iterable, Mapping
@@ -16,7 +17,7 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_progress, log_warning, wait_until
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, redacted, without_credentials
 from oxide_components.facts.versions import parse
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.definitions import DEFINITIONS, missing_reason
@@ -139,9 +140,9 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
         found = [document for text in texts for document in go_yaml.load_all(text) if document]
         found = [one for one in found if one["kind"] == "CustomResourceDefinition"]
     except (go_yaml.YAMLError, TypeError, KeyError):
-        raise OxideError(f"{manifest} is not a file of Kubernetes objects") from None
+        raise OxideError(f"{_shown(manifest)} is not a file of Kubernetes objects") from None
     if not found:
-        raise OxideError(f"{manifest} holds no CustomResourceDefinition")
+        raise OxideError(f"{_shown(manifest)} holds no CustomResourceDefinition")
     return found
 
 
@@ -165,24 +166,30 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
     with suppress(OSError):
         if hashlib.sha256(found := kept.read_bytes()).hexdigest() == checksum:
             return found
-    log_progress(urn, f"fetching {address}")
+    log_progress(urn, f"fetching {_shown(address)}")
     try:
         # The configuration admits http and https only.
         with urllib.request.urlopen(address, timeout=60) as answer:  # noqa: S310
             text: bytes = answer.read()
     except (OSError, http.client.HTTPException) as error:
-        reason = getattr(error, "reason", None) or error
+        reason = redacted(str(getattr(error, "reason", None) or error), [address])
         raise OxideError(
-            f"{address} cannot be had: {reason}; give cilium.gatewayApiManifest a file with the definitions"
+            f"{_shown(address)} cannot be had: {reason}; give cilium.gatewayApiManifest a file with the definitions"
         ) from None
     if hashlib.sha256(text).hexdigest() != checksum:
         raise OxideError(
-            f"{address} is not the file that was pinned: its SHA-256 differs; "
+            f"{_shown(address)} is not the file that was pinned: its SHA-256 differs; "
             "give cilium.gatewayApiManifest a file that you trust"
         )
     with suppress(OSError):
         kept.write_bytes(text)
     return text
+
+
+def _shown(source: str | None) -> str:
+    """A path, or the host and the file name of an address: the rest may contain a token."""
+    text = without_credentials(source or _OFFICIAL)
+    return re.sub(r"(://[^/]*/)[^?#]+(/[^/]*)", r"\1...\2", text)
 
 
 def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | None) -> bool:

@@ -155,8 +155,8 @@ class Addons:
             # Releases have the names of the official charts, whatever chart is in their place.
             name=type(addon).chart,
             version=addon.version,
-            chart=addon.chart,
-            repository=addon.address,
+            chart=self._config.stored("addons", addon.chart),
+            repository=addon.address and self._config.stored("addons", addon.address),
             values=pulumi.Output.all(values, own).apply(lambda both: merge(*both)),
             kubeconfig=self._kubeconfig,
             opts=opts,

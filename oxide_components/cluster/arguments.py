@@ -54,7 +54,7 @@ def identity(config: ClusterConfig) -> ClusterIdentityArgs:
         "detect_admin_cidrs": config.admin_cidrs is None,
         "secrets_file": config.backup.secrets_file,
         "fixed_addresses": _fixed_addresses(config),
-        "gateway_api": download if config.cilium.gateway_api else "",
+        "gateway_api": config.stored("cilium", download) if config.cilium.gateway_api else "",
         "node_profiles": packed_profiles(_profiles(config)),
     }
 

@@ -74,7 +74,7 @@ class ClusterIdentityArgs(Ranges):
     """File that the cluster's secrets come from. Default: None, they are made."""
     fixed_addresses: NotRequired[Mapping[str, str]]
     """Private addresses of control planes and of the API's load balancer, by their names. Default: none."""
-    gateway_api: NotRequired[str]
+    gateway_api: NotRequired[pulumi.Input[str]]
     """Where the definitions of the Gateway API are downloaded from. Default: none are."""
     node_profiles: NotRequired[str]
     """Patches and firewall rules to validate before anything is created or changed. Default: none."""

@@ -18,7 +18,7 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.orphans import end_orphans
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, without_credentials
 from oxide_components.settings.helm_values import weaknesses
 
 from .api import LOOK_UP_TIMEOUT, MERGE_PATCH, KubernetesApi
@@ -186,8 +186,8 @@ def helm_release(
     *,
     name: str,
     version: pulumi.Input[str],
-    chart: str,
-    repository: str | None,
+    chart: pulumi.Input[str],
+    repository: pulumi.Input[str] | None,
     values: pulumi.Input[Mapping[str, Any]],
     kubeconfig: pulumi.Input[str] | None,
     opts: pulumi.ResourceOptions,
@@ -242,9 +242,9 @@ def helm_release(
         logical_name,
         name=name,
         namespace=NAMESPACE,
-        chart=chart,
+        chart=_stored(chart),
         version=version,
-        repository_opts={"repo": repository} if repository else None,
+        repository_opts={"repo": _stored(repository)} if repository else None,
         values=pulumi.Output.from_input(values).apply(checked),
         timeout=timeout,
         # A failed first install stays recorded, and the next `up` repairs it.
@@ -254,6 +254,13 @@ def helm_release(
         take_ownership=take_ownership or None,
         opts=pulumi.ResourceOptions.merge(opts, own),
     )
+
+
+def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:
+    """An address with credentials is encrypted in the state, however it was given."""
+    if isinstance(address, str) and without_credentials(address) != address:
+        return pulumi.Output.secret(address)
+    return address
 
 
 def _refuse_new_weaknesses(

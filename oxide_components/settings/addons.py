@@ -62,7 +62,7 @@ def _source_problems(path: str, chart: Chart) -> Iterator[Problem]:
         fix = f"use a chart name with {path}.repository, a path such as ./charts/{type(chart).chart}, or oci://..."
         yield Problem(f"{path}.chart", show(name), "is not a chart reference", fix)
     elif "/" in name and repository:
-        reason = f"is set although {path}.chart {name} names the chart's source already"
+        reason = f"is set although {path}.chart names the chart's source already"
         fix = f"remove {path}.repository, or set {path}.chart to the chart's name"
         yield Problem(f"{path}.repository", show(repository), reason, fix)
     elif repository and not _REPOSITORY.fullmatch(repository):

@@ -122,6 +122,9 @@ def _address_problems(url: str, backup: BackupSettings) -> Iterator[Problem]:
         fix = f"download it and give its path, or write {IN_STORAGE}BUCKET/KEY"
         shown = show(url.partition("?")[0])
         yield Problem(_RESTORE, shown, "is not in the storage of backup.bucket", fix)
+    elif re.search("[:@]", folder.partition("/")[0]):
+        fix = f"write {IN_STORAGE}BUCKET/KEY, and set the keys in backup.bucket"
+        yield Problem(_RESTORE, show(url), "has credentials in it", fix)
     elif backup.bucket is None:
         fix = "set backup.bucket, whose endpoint and keys it is fetched with"
         yield Problem(_RESTORE, show(url), "is in a storage that the stack does not know", fix)

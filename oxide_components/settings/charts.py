@@ -128,6 +128,10 @@ class CiliumSettings(CiliumModes, Chart):
     """File with the Gateway API's definitions, or its address followed by `#sha256=` and its checksum, where the official ones cannot be reached."""
 
 
+OFFICIAL: Final = frozenset({_HCLOUD_CHARTS, MetricsServer.official, CiliumSettings.official})
+"""The official Helm repositories."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Addons(Part):
     """What the cluster has besides Cilium. None means off."""

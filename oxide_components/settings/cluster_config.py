@@ -1,27 +1,40 @@
 """A stack's configuration: read once, checked completely, then plain frozen values."""
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
-from oxide_components import go_yaml
-from oxide_components.errors import WARNING, ConfigError, Problem
+from oxide_components.errors import (
+    SECRET_TEXT,
+    WARNING,
+    ConfigError,
+    Problem,
+    listed,
+    set_command,
+    without_credentials,
+)
 from oxide_components.facts.firewall_rules import normalise
 from oxide_components.facts.hetzner_limits import ZONES
 
 from .account import Account, account_of
 from .catalogue import Hetzner
 from .catalogue_checks import cost
+from .charts import OFFICIAL
 from .declaration import SECRET, from_program
+from .groups import server_names
 from .hetzner_client import ERRORS, way_out
+from .misplaced_keys import Misplaced, misplaced_keys
 from .reader import Reader
 from .rules import problems, with_defaults
 from .schema import SETTINGS_BY_KEY, Settings
-from .unread import UNREAD
+from .stack_file import StackFile
+from .unread import UNREAD, known
 
 if TYPE_CHECKING:
     import pulumi
+
+_TOKEN: Final = "hcloud:token"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,10 +52,18 @@ class ClusterConfig(Settings):
     prices: Mapping[str, float] = field(default_factory=dict)
     """Hetzner's list prices a month by server type and location, such as `cx33 fsn1`."""
 
+    def stored(self, key: str, address: str) -> "pulumi.Input[str]":
+        """An address in the setting `key`, for the state: a secret if it may contain credentials."""
+        from pulumi import Output
+
+        is_secret = key in self.secret_keys and "://" in address and address not in OFFICIAL
+        is_secret |= without_credentials(address) != address
+        return Output.secret(address) if is_secret else address
+
     @classmethod
     def load(cls, source: "pulumi.Config", account: Account | None = None) -> Self:
         """Reads the running Pulumi program's configuration. Raises ConfigError with every problem at once, misspelt keys included."""
-        from pulumi import get_stack
+        from pulumi import get_project, get_root_directory, get_stack
 
         foreign_keys = _runtime_keys("oxide")[0] & SETTINGS_BY_KEY.keys()
         if foreign_keys and source.name != "oxide":
@@ -54,10 +75,16 @@ class ClusterConfig(Settings):
         keys, secret_keys = _runtime_keys(source.name)
         keys |= SETTINGS_BY_KEY.keys()
         values = {key: value for key in sorted(keys) if (value := source.get(key)) is not None}
+        file = StackFile.read(Path(get_root_directory() or ""), get_stack(), source.name)
+        misplaced = misplaced_keys(source.name, get_stack(), *_runtime_config(), file)
         return cls.parse(
             values,
             secret_keys=secret_keys,
-            texts=_texts(source.name, get_stack()),
+            texts=file.texts,
+            file=file,
+            # A program that names a namespace may read other ones, too.
+            misplaced=list(misplaced) if source.name == get_project() else (),
+            others=_plain_token(),
             stack=get_stack(),
             namespace=source.name,
             hetzner=_hetzner(account),
@@ -83,6 +110,7 @@ class ClusterConfig(Settings):
         config = cls.parse(
             from_program(title, args),
             secret_keys=secret_keys or (),
+            others=_plain_token(),
             stack=name,
             namespace=title,
             hetzner=_hetzner(account),
@@ -100,6 +128,9 @@ class ClusterConfig(Settings):
         *,
         secret_keys: Collection[str] = (),
         texts: Collection[str] = (),
+        file: StackFile | None = None,
+        misplaced: Sequence[Misplaced] = (),
+        others: Iterable[Problem] = (),
         stack: str = "oxide",
         namespace: str = "oxide",
         hetzner: Hetzner | None = None,
@@ -110,13 +141,16 @@ class ClusterConfig(Settings):
         Args:
             secret_keys: Keys whose values are stored encrypted; messages never show them.
             texts: Keys of structures that the stack's file has as one text: no command can set a part of them.
+            file: The stack's file, which tells how the values were typed.
+            misplaced: Settings of the stack that are not among the values.
+            others: Problems of the stack's other configuration.
             stack: Name of the stack, which is the cluster's name unless `clusterName` is set.
             hetzner: Access to Hetzner, whose offers the values are then checked against, too.
             told: Puts a problem in the words of the program that has the values. Default: a stack has them.
 
         Raises ConfigError with every problem at once.
         """
-        reader = Reader(secret_keys, from_stack=told is None)
+        reader = Reader(secret_keys, from_stack=told is None, file=file)
         settings = with_defaults(reader.settings(values, texts, stack))
         try:
             catalogue = hetzner.look(settings) if hetzner else None
@@ -126,6 +160,11 @@ class ClusterConfig(Settings):
             reader.add(Problem("location", location, reason, way_out(error), level=WARNING))
         is_secret = "backup" in reader.secret_keys or not reader.from_stack
         reader.add_all(problems(settings, catalogue, is_secret=is_secret))
+        lost = frozenset[str]()
+        if misplaced and catalogue:
+            meant = {**values, **{one.key: one.value for one in misplaced if one.key}}
+            lost = catalogue.servers & _server_names(meant, stack) - _server_names(values, stack)
+        reader.add_all([*_ignored(misplaced, lost), *others])
         is_named = settings.given("cluster_name") is not UNREAD
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
         refused, warnings = (
@@ -155,25 +194,45 @@ def _hetzner(account: Account | None) -> Hetzner | None:
     return Hetzner(token=account.token, endpoint=account.endpoint) if account.token else None
 
 
-def _texts(namespace: str, stack: str) -> set[str]:
-    """Keys that the stack's file does not have as mappings and lists. Pulumi hands over both forms alike."""
-    try:
-        config = go_yaml.load(Path(f"Pulumi.{stack}.yaml").read_text())["config"]
-        others = {name for name, value in config.items() if isinstance(value, dict | list)}
-        return {key for key in SETTINGS_BY_KEY if f"{namespace}:{key}" not in others}
-    except (OSError, ValueError, go_yaml.YAMLError, KeyError, TypeError, AttributeError):
-        return set(SETTINGS_BY_KEY)
+def _ignored(misplaced: Sequence[Misplaced], lost: Collection[str]) -> Iterator[Problem]:
+    """Existing clusters get a warning, unless the run would delete the nodes `lost` because of it."""
+    for one in misplaced:
+        if lost:
+            reason = f"{one.problem.reason}, and {listed(sorted(lost))} would be deleted"
+            yield replace(one.problem, reason=reason, level="refused")
+        else:
+            yield one.problem
+
+
+def _server_names(values: Mapping[str, Any], stack: str) -> frozenset[str]:
+    settings = with_defaults(Reader().settings(values, (), stack))
+    return known(lambda: server_names(settings), frozenset[str]())
+
+
+def _plain_token() -> Iterator[Problem]:
+    config, secrets = _runtime_config()
+    if config.get(_TOKEN) and _TOKEN not in secrets:
+        command = set_command(_TOKEN, secret=True)
+        fix = f"{command}, and create a new token if the stack file has been shared"
+        reason = "is stored in plain text"
+        yield Problem("token", SECRET_TEXT, reason, fix, level=WARNING, namespace="hcloud")
+
+
+def _runtime_config() -> tuple[dict[str, Any], set[str]]:
+    """The values that the engine handed to this program by their full keys, and the secret keys."""
+    from pulumi.runtime import config as runtime
+
+    # A host without settings may say null.
+    config = {**(runtime.get_config_env() or {}), **runtime.CONFIG.get()}
+    secrets = runtime.get_config_secret_keys_env() or ()
+    return config, {name for name in config if name in secrets or runtime.is_config_secret(name)}
 
 
 def _runtime_keys(namespace: str) -> tuple[set[str], set[str]]:
-    """Keys that the engine handed to this program, and those of them that are secrets."""
-    from pulumi.runtime import config as runtime
-
+    """The keys of one namespace, and those of them that are secrets."""
     prefix = f"{namespace}:"
-    # A host without settings may say null.
-    given = {*runtime.CONFIG.get(), *(runtime.get_config_env() or ())}
-    secrets = runtime.get_config_secret_keys_env() or ()
-    names = {name for name in given if name.startswith(prefix)}
-    hidden = {name for name in names if name in secrets or runtime.is_config_secret(name)}
-    keys, secret_keys = ({one.removeprefix(prefix) for one in found} for found in (names, hidden))
+    keys, secret_keys = (
+        {name.removeprefix(prefix) for name in names if name.startswith(prefix)}
+        for names in _runtime_config()
+    )
     return keys, secret_keys

@@ -1,14 +1,26 @@
 """Walks through a stack's raw values along the declared settings, and remembers every problem on the way."""
 
+import os
+import re
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING
-from typing import Any, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
-from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Problem, inside, show
+from oxide_components.errors import (
+    ONLY_NEW,
+    SECRET_TEXT,
+    WARNING,
+    Level,
+    Problem,
+    inside,
+    set_command,
+    show,
+)
 from oxide_components.facts.spellings import SWITCHES, tidy, visible
 from oxide_components.go_yaml import MAX_KEYS
 
 from . import declaration as note
+from .changed_numbers import changed_number, changed_numbers
 from .declaration import Setting, key_of, settings_of
 from .raw_values import WrongError, shaped, single, structure, unquoted_date
 from .report import Report
@@ -18,6 +30,9 @@ from .split_keys import split_key
 from .unread import UNREAD
 
 _Record = TypeVar("_Record")
+
+_PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
+"""Path and value of a chart's address with credentials."""
 
 
 class Reader(Report):
@@ -112,13 +127,37 @@ class Reader(Report):
             return self._unread(path, SECRET_TEXT if is_hidden else value, error)
 
     def _single(self, path: str, value: Any, setting: Setting) -> Any:
-        read = single(value, setting, is_secret=self.is_secret(path))
-        if note.ANY_TYPE in setting.notes and self.is_secret(path):
+        if note.ANY_TYPE in setting.notes:
+            return self._patch(path, value, setting)
+        if isinstance(value, str):
+            self._check_address(path, value)
+        if problem := changed_number(path, value, setting, self.file):
+            self.add(problem)
+            if problem.level == "refused":
+                return UNREAD
+        return single(value, setting, is_secret=self.is_secret(path))
+
+    def _patch(self, path: str, value: Any, setting: Setting) -> Any:
+        patch = single(value, setting, is_secret=self.is_secret(path))
+        # A mapping that the stack file shows has secret values at most, which no message has.
+        if self.is_secret(path) and path not in self.file.mappings:
             # A single patch may stand in place of the list.
             entry = path if path.endswith("]") else f"{path}[0]"
-            read = SecretPatch.at(entry, read, has_lines=isinstance(value, str))
-            self.secret_patches.append(read)
-        return read
+            patch = SecretPatch.at(entry, patch, has_lines=isinstance(value, str))
+            self.secret_patches.append(patch)
+        self.add_all(changed_numbers(path, value, self.file))
+        return patch
+
+    def _check_address(self, path: str, text: str) -> None:
+        if "://" in (expanded := os.path.expandvars(text)) and expanded != text:
+            self.unexpanded[path] = text
+        elif _PASSWORD.match(f"{path} {text}") and self.from_stack and not self.is_secret(path):
+            fix = (
+                f"{set_command(path, secret=True)}, and change it if the stack file has been shared"
+            )
+            if self.obstacle(path) != "":
+                fix = "store it as a secret"
+            self.add(Problem(path, show(text), "has a password in plain text", fix, level=WARNING))
 
     def _list(self, path: str, value: Any, entry: Setting) -> Any:
         if isinstance(value, list):
@@ -137,7 +176,10 @@ class Reader(Report):
             raise WrongError("is not a mapping", fix)
         if setting.members:
             return self.record(path, value, setting.type)
-        return value if setting.entry.type is Any else self._entries(path, value, setting)
+        if setting.entry.type is not Any:
+            return self._entries(path, value, setting)
+        self.add_all(changed_numbers(path, value, self.file))
+        return value
 
     def _entries(self, path: str, value: dict[str, Any], setting: Setting) -> dict[str, Any]:
         """A mapping whose keys the user chooses, such as labels."""

@@ -5,9 +5,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Problem
+from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Problem, show
 
 from .secret_patches import SecretPatch
+from .stack_file import StackFile
 
 _PART: Final = re.compile(r'\["(?P<quoted>.*?)"\]|\[(?P<index>[0-9]{1,9})\]|\.?(?P<name>[^.\[]+)')
 
@@ -23,9 +24,18 @@ class Report:
     texts: Collection[str] = ()
     """Keys of structures that the stack's file has as one text."""
 
-    def __init__(self, secret_keys: Collection[str] = (), *, from_stack: bool = True) -> None:
+    def __init__(
+        self,
+        secret_keys: Collection[str] = (),
+        *,
+        from_stack: bool = True,
+        file: StackFile | None = None,
+    ) -> None:
         """`secret_keys` are stored encrypted. `from_stack` is false where a program has the values."""
         self.secret_keys, self.from_stack = frozenset(secret_keys), from_stack
+        self.file = file or StackFile()
+        self.unexpanded: dict[str, str] = {}
+        """Addresses with variables, as they were typed, by setting. A variable may be a secret."""
         self.secret_patches: list[SecretPatch] = []
         # What concerns control planes and workers may be found for each.
         self._found: dict[Problem, None] = {}
@@ -39,6 +49,8 @@ class Report:
             if problem.setting.startswith(patch.entry):
                 self._found[patch.without_text(problem)] = None
                 return
+        if typed := self.unexpanded.get(problem.setting):
+            problem = replace(problem, value=show(typed), correction=None)
         is_hidden = self.is_secret(problem.setting) and problem.value not in _NOTHING
         remove = self.obstacle(problem.correction[0]) if problem.correction else ""
         shown = replace(

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 from oxide_components.errors import Problem, inside, remove_command, set_command, show
 from oxide_components.facts.spellings import bare
 
-from .declaration import NEVER_SHOWN, Setting, settings_of
+from .declaration import NEVER_SHOWN, SECRET, Setting, settings_of
+from .schema import SETTINGS_BY_KEY
 
 if TYPE_CHECKING:
     from .reader import Reader
@@ -79,8 +80,12 @@ def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
         reason = "is set for a key with a dot or a bracket in its name, because --path was missing"
     is_valid = reader.accepts(setting, value) and key not in reader.secret_keys
     is_single = not isinstance(value, dict | list)
-    if reader.from_stack and is_single and reader.obstacle(path) is not None:
-        is_secret = NEVER_SHOWN in setting.notes
+    top = re.split(r"[.\[]", where)[0]
+    # Pulumi would put a new mapping in place of a text, and with that drop the other values.
+    is_lost = top != where and top in reader.texts and reader.written.get(top)
+    if reader.from_stack and is_single and not is_lost and reader.obstacle(path) is not None:
+        may_be_secret = SECRET in SETTINGS_BY_KEY[top].notes
+        is_secret = NEVER_SHOWN in setting.notes or (key in reader.secret_keys and may_be_secret)
         command = set_command(where, str(value) if is_valid else None, secret=is_secret)
         fix += f" {remove_command(path, whole=not above)}, then {command}"
     reader.add(Problem(path, show(value) if is_valid else hidden, reason, fix.strip()))
