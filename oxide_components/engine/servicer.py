@@ -18,6 +18,7 @@ from pulumi.runtime.proto import provider_pb2, status_pb2
 from oxide_components.errors import OxideError
 
 from .life_cycle import LifeCycle, P, UnfinishedError
+from .oxide_version import RECORDED, downgrade_problem, installed_version
 from .progress import interrupt
 from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
@@ -72,11 +73,15 @@ class Servicer(ProviderServicer):
         """`engine` is the address of the engine."""
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
+        self._version = installed_version(components.version)
         self._run = Run()
         self._credentials = SharedCredentials()
         self._threads = ThreadPoolExecutor(THREADS, "life-cycle")
 
     async def CheckConfig(self, request: Any, context: Any) -> Any:
+        if problem := downgrade_problem(request.olds.fields[RECORDED].string_value, self._version):
+            return proto.CheckResponse(failures=[proto.CheckFailure(reason=problem)])
+        request.news[RECORDED] = self._version
         return proto.CheckResponse(inputs=request.news)
 
     async def DiffConfig(self, request: Any, context: Any) -> Any:
@@ -85,6 +90,9 @@ class Servicer(ProviderServicer):
 
     async def Configure(self, request: Any, context: Any) -> Any:
         values, _ = rpc.deserialize_properties_unwrap_secrets(request.args)
+        # A refresh and a destroy do not check the configuration. They use the recorded one.
+        if problem := downgrade_problem(values.get(RECORDED) or "", self._version):
+            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, problem)
         self._run = Run(account=configured_account(values))
         if values.get(PROTECTED):
             explain_protection()

@@ -1,0 +1,43 @@
+"""Keeps an older Oxide from changing a stack that a newer one has updated."""
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+RECORDED: Final = "oxide_version"
+"""The property of the provider that records the version of the last update."""
+
+ALLOW_DOWNGRADE: Final = "OXIDE_ALLOW_DOWNGRADE"
+"""The environment variable that disables the check."""
+
+_VERSION: Final = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\+(\d{14}))?")
+"""A release, and the build time that `bin/new` appends to it."""
+
+
+def installed_version(release: str, packages: Path = Path(__file__).parents[2]) -> str:
+    """Return the release, with its build time if `bin/new` has built the package."""
+    # importlib.metadata would slow down each run, and finds packages that are not this code.
+    for metadata in packages.glob(f"oxide_components-{release}+*.dist-info"):
+        if match := _VERSION.search(metadata.name):
+            return match[0]
+    return release
+
+
+def downgrade_problem(recorded: str, installed: str) -> str | None:
+    """Return an error message if the installed version is older than the recorded one."""
+    # A version without a build time is equal to each build of its release.
+    pairs = list(zip(_numbers(installed), _numbers(recorded), strict=False))
+    is_older = [own for own, _ in pairs] < [other for _, other in pairs]
+    if not is_older or os.environ.get(ALLOW_DOWNGRADE):
+        return None
+    return (
+        f"Oxide {recorded} has updated this stack, but Oxide {installed} is installed here. An older "
+        "version can revert changes that the cluster needs. Pull the latest version of your project "
+        f"and run `pulumi install`. To downgrade on purpose, run `{ALLOW_DOWNGRADE}=1 pulumi up`"
+    )
+
+
+def _numbers(version: str) -> list[int]:
+    match = _VERSION.match(version)
+    return [int(part) for part in match.groups() if part] if match else []
