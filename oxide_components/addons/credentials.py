@@ -6,6 +6,7 @@ from typing import Any
 
 import pulumi
 
+from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.settings.account import Account
 
 from .objects import fixed_secret, id_text, named
@@ -45,11 +46,12 @@ def hcloud_credentials(
     if not account.token:
         raise pulumi.RunError(
             "oxide:addons: the cluster's controllers need an API token, and there is none; "
-            + account.how_to_set_token
+            f"set it with {account.token_setting}"
         )
     hidden = pulumi.Output.secret(account.token)
     texts = {"token": hidden, "network": id_text(network_id)}
     secret = fixed_secret(name, named("hcloud"), texts, opts)
+    unknown_if_skipped(secret, "metadata")
     return Credentials(
         secret.metadata.apply(lambda metadata: str(metadata.name)),
         # A hash of so long a random text can be shown.

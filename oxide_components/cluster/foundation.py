@@ -2,6 +2,7 @@
 
 import pulumi
 
+from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.properties import later
 from oxide_components.engine.scope import Scope
 from oxide_components.hetzner.firewall import Firewall, FirewallArgs
@@ -92,4 +93,5 @@ class Foundation:
                 # The network's name is unique: a cluster that cannot have the name pays for no image.
                 self.scope.options(depends_on=[self.network.last]),
             )
+            unknown_if_skipped(self.own_images[architecture], "image_id")
         return {architecture: one.image_id for architecture, one in self.own_images.items()}

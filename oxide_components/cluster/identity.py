@@ -9,6 +9,7 @@ from typing import Any, Final, NotRequired
 import pulumi
 
 from oxide_components.addons.gateway_api import unavailable_reason
+from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import load, record
@@ -211,6 +212,7 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__(name, load(IdentityProps, args), opts)
+        unknown_if_skipped(self, *ClusterIdentity.__annotations__)
 
 
 def _conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[str]:

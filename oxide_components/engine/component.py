@@ -1,6 +1,7 @@
 """What components share: options of their children, and errors inside callbacks in the one form that Pulumi shows without a traceback."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
 import pulumi
@@ -62,6 +63,22 @@ def _holds_output(value: Any) -> bool:
     if isinstance(value, list | tuple):
         return any(map(_holds_output, value))
     return isinstance(value, pulumi.Output)
+
+
+def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
+    """
+    Make these outputs of a resource unknown if the engine skips its creation, as with `--target`.
+
+    Pulumi makes only the id of such a resource unknown. Its other outputs are None.
+    """
+    if pulumi.runtime.is_dry_run():
+        return
+    for name in outputs:
+        vars(resource)[name] = resource.id.apply(partial(_first, getattr(resource, name)))
+
+
+def _first(value: _R, _other: object) -> _R:
+    return value
 
 
 def secret_after(

@@ -8,7 +8,13 @@ import pulumi
 import pulumi_hcloud as hcloud
 import pulumiverse_talos as talos
 
-from oxide_components.engine.component import apply_all, child_options, secret_after, with_run_error
+from oxide_components.engine.component import (
+    apply_all,
+    child_options,
+    secret_after,
+    unknown_if_skipped,
+    with_run_error,
+)
 from oxide_components.engine.dependencies import fact, waits_for
 from oxide_components.engine.properties import dump, later, load
 from oxide_components.engine.resource import with_own_provider
@@ -227,6 +233,7 @@ class ControlPlane(pulumi.ComponentResource):
             endpoint=fact(self.nodes[0]["address"]),
             opts=child_options(self, None, depends_on=[bootstrap]),
         )
+        unknown_if_skipped(raw, "kubeconfig_raw")
         hosts = {one.name: node["address"] for one, node in zip(planned, self.nodes, strict=True)}
         by_address = _kubeconfig(raw, cluster["name"], hosts)
         first = self.nodes[0]["address"]

@@ -5,7 +5,7 @@ from typing import NotRequired, TypedDict
 import pulumi
 import pulumiverse_talos as talos
 
-from oxide_components.engine.component import child_options
+from oxide_components.engine.component import child_options, unknown_if_skipped
 from oxide_components.facts import naming
 
 from .provider_functions import ClientConfiguration, MachineSecrets
@@ -55,6 +55,7 @@ class TalosSecrets(pulumi.ComponentResource):
                 additional_secret_outputs=["machineSecrets", "clientConfiguration"],
             ),
         )
+        unknown_if_skipped(secrets, "machine_secrets", "client_configuration")
         self.machine_secrets = pulumi.Output.secret(secrets.machine_secrets)
         self.client_configuration = pulumi.Output.secret(secrets.client_configuration)
         self.register_outputs(
