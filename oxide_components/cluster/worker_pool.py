@@ -95,6 +95,7 @@ class WorkerPool(pulumi.ComponentResource):
                 control_planes=rollout.control_planes,
                 talosconfig=rollout.talosconfig,
                 drain_timeout=rollout.drain_timeout,
+                subnet_id=later(join["subnet_id"]),
                 taken_pools=later(join.get("pools", ())),
             ),
             child_options(self, opts),

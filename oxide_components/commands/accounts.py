@@ -47,9 +47,14 @@ class Accounts:
 
     @cached_property
     def of_clusters(self) -> list[Account]:
-        """The accounts that Oxide's components use."""
+        """The accounts that Oxide's components use. Providers with equal tokens count once."""
+        return list(dict.fromkeys(self.by_provider))
+
+    @cached_property
+    def by_provider(self) -> list[Account]:
+        """The account of each hcloud provider that Oxide's components use."""
         own = [one for one in _at_hetzner(self._resources) if f"{PACKAGE}:index:" in one["urn"]]
-        return list(dict.fromkeys(map(self.of, own))) or [self.of_stack]
+        return list({one.provider: one for one in map(self.of, own)}.values()) or [self.of_stack]
 
     def of(self, resource: Resource) -> Account:
         """Return the account of a resource of hcloud or Oxide."""
@@ -62,7 +67,12 @@ class Accounts:
 
     def view(self, account: Account, deployment: Mapping[str, Any]) -> View:
         """Compare the resources of a state that use an account with its Hetzner project."""
-        return View(self.resources_in(account, resources_of(deployment)), api.client(account))
+        resources = self.resources_in(account, resources_of(deployment))
+        own = [one for one in resources if self.of(one).provider == account.provider]
+        # If a provider has the token of a different cluster, that cluster's objects prove nothing.
+        if len(own) < len(resources) and (view := View(own, api.client(account))).is_elsewhere:
+            return view
+        return View(resources, api.client(account))
 
     def renew_tokens(self) -> bool:
         """

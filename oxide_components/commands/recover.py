@@ -99,23 +99,20 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     # These runs have left kubeconfig files, too.
     remove_leftovers(deployment, quietly=True)
     if code == 0:
-        for _, view in _views(pulumi):
-            for line in unrecorded_warnings(view):
+        deployment = exported(pulumi, "--show-secrets")
+        accounts = Accounts(pulumi, deployment)
+        for account in accounts.of_clusters:
+            for line in unrecorded_warnings(accounts.view(account, deployment)):
                 print(f"warning: {line}", file=sys.stderr)
     return code
 
 
-def _views(pulumi: PulumiCli) -> list[tuple[Account, View]]:
-    """Compare the current state with the Hetzner project of each cluster."""
-    deployment = exported(pulumi, "--show-secrets")
-    accounts = Accounts(pulumi, deployment)
-    return [(account, accounts.view(account, deployment)) for account in accounts.of_clusters]
-
-
 def _refuse_other_projects(pulumi: PulumiCli) -> None:
     """Reject a token of a different project: a refresh would remove the cluster from the state."""
-    for account, view in _views(pulumi):
-        if view.is_elsewhere:
+    deployment = exported(pulumi, "--show-secrets")
+    accounts = Accounts(pulumi, deployment)
+    for account in accounts.by_provider:
+        if accounts.view(account, deployment).is_elsewhere:
             raise OxideError(
                 f"Hetzner knows none of the objects in the stack's state, so {token_source(account)} probably belongs to a different project. "
                 f"Nothing was changed. Set {token_fix(account)} and run this command again. If the token is correct, all objects "

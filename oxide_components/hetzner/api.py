@@ -97,5 +97,5 @@ def cleaner(account: Account, patience: float) -> Client:
 
 def _client(account: Account, **options: Any) -> Client:
     if not account.token:
-        raise OxideError(f"no Hetzner Cloud token: {account.how_to_set_token}")
+        raise OxideError(f"no Hetzner Cloud token: set it with {account.token_setting}")
     return hetzner_client(account.token, account.endpoint, **options)

@@ -116,7 +116,7 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
         if recorded and not there and not project.namesakes():
             raise OxideError(
                 f"no Talos image for {source.architecture}: Hetzner shows nothing of the cluster {cluster}; "
-                "check that hcloud:token is that of its project"
+                f"check that the token is that of its project ({source.run.account.token_setting})"
             )
         # A run may have ended before it could record what it had made.
         ours = project.certain(there)

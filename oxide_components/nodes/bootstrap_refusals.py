@@ -33,9 +33,6 @@ _SILENT = (
     "The stack's state has no server of a control plane any more, and Hetzner does not tell whether they live. Nothing was changed: "
     "run `pulumi up` again when Hetzner answers."
 )
-_SET_TOKEN = (
-    "set that of the cluster's project (`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN)"
-)
 
 Seen = Mapping[str, BoundServer]
 """The cluster's servers by the names of their nodes."""
@@ -131,7 +128,7 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str
     if not olds.has_leftovers():
         return (
             f"This token's project has neither the cluster's servers nor its addresses or groups. If it is another project, "
-            f"{_SET_TOKEN}; nothing was changed. If all of that was deleted, a snapshot of etcd in backup.restoreFrom brings the cluster "
+            f"{_set_token(olds)}; nothing was changed. If all of that was deleted, a snapshot of etcd in backup.restoreFrom brings the cluster "
             "back (docs/backups.md, 'All control planes are lost')"
         )
     return _ALL_LOST if _all_new(olds, news) else None
@@ -175,9 +172,13 @@ def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
                 ask(talosctl, node, "version", timeout=ANSWER_TIMEOUT)
                 return (
                     f"Hetzner shows none of the cluster's servers, but {node.name} answers: the token belongs to another project. "
-                    f"Nothing was changed: {_SET_TOKEN}"
+                    f"Nothing was changed: {_set_token(recorded)}"
                 )
     return None
+
+
+def _set_token(props: BootstrapProps) -> str:
+    return f"set that of the cluster's project ({props.run.account.token_setting})"
 
 
 def _all_new(olds: BootstrapProps, news: BootstrapProps) -> bool:

@@ -47,6 +47,8 @@ class RosterProps(DrainInputs):
     """All nodes of all pools."""
     taken_pools: Sequence[str] = ()
     """Names of pools that these nodes may not have, because they belong to another roster of the cluster."""
+    subnet_id: str | None = None
+    """The workers' subnet, for a pool that is declared separately from its cluster."""
     autoscaled_pools: Sequence[str] = ()
     """Names of the cluster's pools whose nodes come and go by themselves."""
     superseded: Sequence[PlannedNode] | None = None
@@ -108,6 +110,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         departures.block_deletion(news.run)
         refusal = (
             taken_refusal(after, news.taken_pools)
+            or _project_refusal(olds, news)
             or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
             or quorum_refusal(before, after)
             or move_refusal([*before, *_returning_elsewhere(olds, news)], after)
@@ -277,6 +280,22 @@ def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
         with suppress(OxideError):
             return deletion_refusal(
                 olds.project(), removed, pools=pools, load_balancer=balancer_goes
+            )
+    return None
+
+
+def _project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """Reject new workers of a separate pool whose token does not see the cluster's network."""
+    if not (news.subnet_id and is_known(news.subnet_id) and _new(olds, news)):
+        return None
+    network_id = int(news.subnet_id.partition("-")[0])
+    # If Hetzner does not answer, it does not create servers either.
+    with suppress(OxideError):
+        if news.project().network(network_id) is None:
+            return (
+                f"The network {network_id} of the cluster {news.cluster_name} is not in this pool's Hetzner project. "
+                f"Use the token of the cluster's project ({news.run.account.token_setting}), or give "
+                "the pool the cluster's hcloud provider in `opts.providers`"
             )
     return None
 

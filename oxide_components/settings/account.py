@@ -29,11 +29,11 @@ class Account:
         return UNKNOWN not in (self.token, self.endpoint)
 
     @property
-    def how_to_set_token(self) -> str:
-        """The instruction for an error message."""
+    def token_setting(self) -> str:
+        """Where the user sets the token, for an error message."""
         if self.provider:
-            return f"set the `token` of the provider {self.provider.rpartition('::')[2]}"
-        return "set it with `pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
+            return f"the `token` of the provider {self.provider.rpartition('::')[2]}"
+        return "`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
 
     def with_environment(self) -> Self:
         """Fill in missing values from the environment, as the hcloud provider does."""

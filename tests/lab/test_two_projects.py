@@ -1,0 +1,177 @@
+"""One program with two clusters in two Hetzner projects, and a colleague with an older Oxide."""
+
+import base64
+import json
+import os
+import re
+import shlex
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+from hcloud import Client
+
+from lab.instance import Lab
+from lab.program import copy_program
+from oxide_components.plugin import VERSION
+
+from .ended_runs import interrupt
+from .hetzner_project import emptied, kinds
+from .stacks import SERVER, Stack
+from .talos_support import eventually
+
+PROGRAM = """
+import pulumi
+import pulumi_hcloud as hcloud
+
+import oxide_components as oxide
+
+settings = {
+    "control_planes": 1,
+    "workers": 0,
+    "admin_cidrs": ["127.0.0.0/8"],
+    "deletion_protection": False,
+    "cilium": {"chart": "./lab/charts/cilium"},
+    "addons": {"cloud_controller": {"chart": "./lab/charts/hcloud-cloud-controller-manager"}},
+}
+second = hcloud.Provider("second", token=pulumi.Config("app").require_secret("token"))
+blue = oxide.Cluster("blue", settings)
+green = oxide.Cluster("green", settings, pulumi.ResourceOptions(providers=[second]))
+pulumi.export("blue", blue.outputs)
+pulumi.export("green", green.outputs)
+"""
+
+
+@pytest.fixture(scope="module")
+def tokens(lab: Lab) -> dict[str, str]:
+    return {"blue": lab.token, "green": lab.other_token}
+
+
+@pytest.fixture(scope="module")
+def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+    project = tmp_path_factory.mktemp("two-projects")
+    copy_program(project)
+    (project / "__main__.py").write_text(PROGRAM)
+    stack = Stack(lab, project, "two-projects")
+    stack.create({})
+    _set_token(stack, lab.other_token)
+    yield stack
+    second = Client(token=lab.other_token, api_endpoint=lab.endpoint, poll_interval=0.1)
+    eventually("the second project is empty", lambda: emptied(second))
+
+
+def _set_token(stack: Stack, token: str) -> None:
+    stack.ok("config", "set", "--secret", "app:token", token)
+
+
+def _objects(stack: Stack, token: str) -> list[tuple[str, str]]:
+    """Kind and cluster of each object in a project, including the images of clusters."""
+    cloud = Client(token=token, api_endpoint=stack.lab.endpoint)
+    found = [(kind, one) for kind, part in kinds(cloud).items() for one in part.get_all()]
+    found += [("image", one) for one in cloud.images.get_all(label_selector="cluster")]
+    return sorted((kind, one.labels.get("cluster", "")) for kind, one in found)
+
+
+def _assert_separate(stack: Stack, tokens: dict[str, str]) -> None:
+    for cluster, token in tokens.items():
+        one_each = ("image", "network", "placement group", "primary IP", "server")
+        expected = [(kind, cluster) for kind in (*one_each, "firewall", "firewall")]
+        # Hetzner creates the IPv6 address of the server, without labels.
+        expected = sorted([*expected, ("primary IP", "")])
+        assert _objects(stack, token) == expected
+
+
+def test_recover_finishes_each_cluster_in_its_own_project(
+    stack: Stack, tokens: dict[str, str]
+) -> None:
+    code = interrupt(stack, lambda pid: os.kill(pid, signal.SIGKILL), SERVER, 0.3, 1000)
+    assert code == -signal.SIGKILL
+
+    run = stack.recover()
+
+    assert run.code == 0, run.text
+    _assert_separate(stack, tokens)
+    assert stack.up().changes == {}
+
+
+@pytest.mark.parametrize("cluster", ["blue", "green"])
+def test_each_cluster_has_the_token_of_its_own_project(
+    stack: Stack, tokens: dict[str, str], cluster: str
+) -> None:
+    file = stack.project / f"{cluster}.kubeconfig"
+    file.write_text(stack.outputs()[cluster]["kubeconfig"])
+    command = ["kubectl", "--kubeconfig", file, "-n", "kube-system", "get", "secret", "hcloud"]
+    secret = json.loads(subprocess.check_output([*command, "-o", "json"], env=stack.env))
+
+    assert base64.b64decode(secret["data"]["token"]).decode() == tokens[cluster]
+    assert tokens[cluster] not in stack.state() + stack.log
+    found = stack.diagnose("--cluster", cluster)
+    assert found.returncode == 0, found.stdout + found.stderr
+
+
+def test_a_pool_without_the_provider_of_its_cluster_is_rejected(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    pool = 'oxide.WorkerPool("batch", {{"join": green.join, "count": 1}}, {})'
+    program.write_text(PROGRAM + pool.format("None"))
+    refused = stack.run("preview")
+    program.write_text(PROGRAM + pool.format("pulumi.ResourceOptions(providers=[second])"))
+    planned = stack.planned()
+    program.write_text(PROGRAM)
+
+    assert refused.code != 0
+    assert "is not in this pool's Hetzner project" in refused.text
+    assert planned["create", SERVER] == 1
+
+
+def test_the_advice_for_a_provider_with_a_wrong_token_works(
+    stack: Stack, tokens: dict[str, str]
+) -> None:
+    _set_token(stack, tokens["blue"])
+    stack.ok("up", "--yes", "--skip-preview", "--target", "**::second")
+    refused = stack.recover()
+    assert refused.code == 1
+    assert "the token of the provider second" in refused.text
+
+    _set_token(stack, tokens["green"])
+    (command,) = re.findall(r"`pulumi (up --target .*?)`", refused.text)
+    stack.ok(*shlex.split(command), "--yes")
+    run = stack.recover()
+
+    assert run.code == 0, run.text
+    _assert_separate(stack, tokens)
+
+
+def test_an_older_oxide_is_rejected_unless_the_downgrade_is_deliberate(
+    stack: Stack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    package, scripts = stack.project / "oxide_components", stack.project / "bin"
+    for folder in (package, scripts):
+        source = folder.resolve()
+        folder.unlink()
+        shutil.copytree(source, folder)
+    plugin = package / "plugin.py"
+    text = plugin.read_text()
+    plugin.write_text(text.replace(f'"{VERSION}"', '"99.0.0"'))
+    stack.up()
+    plugin.write_text(text)
+
+    for command in (["preview"], ["destroy", "--yes", "--skip-preview"]):
+        run = stack.run(*command)
+        assert run.code != 0
+        assert f"Oxide 99.0.0 has updated this stack, but Oxide {VERSION} is installed" in run.text
+        assert "`pulumi install`" in run.text
+        assert "deleted" not in run.changes
+
+    with monkeypatch.context() as patch:
+        patch.setenv("OXIDE_ALLOW_DOWNGRADE", "1")
+        stack.up()
+    assert stack.up().changes == {}
+
+
+def test_a_destroy_leaves_both_projects_empty(stack: Stack, tokens: dict[str, str]) -> None:
+    stack.destroy()
+
+    for token in tokens.values():
+        eventually("the project is empty", lambda token=token: not _objects(stack, token))
