@@ -50,7 +50,9 @@ class Foundation:
                 control_plane_ingress_ports=() if config.worker_count else ports,
                 extra_rules=config.firewall.rules,
             )
-            self.firewalls = [Firewall(scope.name("firewall"), rules, after_identity)]
+            self.firewalls = [
+                Firewall(scope.name("firewall"), rules, after_identity, is_validated=True)
+            ]
 
         self.balancer: ApiLoadBalancer | None = None
         if config.api.load_balancer != NO_LOAD_BALANCER:

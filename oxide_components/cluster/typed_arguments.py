@@ -165,7 +165,7 @@ class ExtraRuleDict(TypedDict, total=False):
     destination_cidrs: Sequence[str] | None
     """Required for direction `out`. Ranges that may be reached."""
     direction: Literal["in", "out"] | None
-    """`in` or `out`. The first outbound rule of a firewall drops all other outbound traffic; there is a warning. Default: `in`."""
+    """`in` or `out`. The first outbound rule of a firewall drops all other outbound traffic. Default: `in`."""
     role: Literal["controlPlane", "worker", "all"] | None
     """Nodes that it is for: `controlPlane`, `worker` or `all`. Default: `all`."""
     description: str | None

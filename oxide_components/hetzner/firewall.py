@@ -1,22 +1,25 @@
 """The firewalls of a cluster, one per role."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NotRequired, TypedDict
 
 import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.engine.component import child_options, with_run_error
-from oxide_components.errors import Problem, refuse, show
+from oxide_components.errors import WARNING, Problem, refuse, show
 from oxide_components.facts import naming
 from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS, Rule, rules_for
 from oxide_components.facts.spellings import MAX_PORT
+from oxide_components.settings.cilium_conflicts import VXLAN_PORT
 from oxide_components.settings.firewall import (
     admin_cidr_problems,
     firewall_problems,
     rule_problems,
     too_many,
+    valid_rules,
 )
+from oxide_components.settings.node_traffic import hetzner_firewall_problems
 from oxide_components.settings.schema import ExtraRule, Role
 
 
@@ -50,10 +53,18 @@ class Firewall(pulumi.ComponentResource):
     """Id of the workers' firewall."""
 
     def __init__(
-        self, name: str, args: FirewallArgs, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        args: FirewallArgs,
+        opts: pulumi.ResourceOptions | None = None,
+        *,
+        is_validated: bool = False,
     ) -> None:
+        """`is_validated` is whether the caller has reported risky rules, as `Cluster` does."""
         with_run_error(_refuse_openings)(name, args)
         super().__init__(naming.TYPE_FIREWALL, name, {}, opts)
+        for problem in () if is_validated else dict.fromkeys(_risks(args)):
+            pulumi.log.warn(problem.as_argument().text(f"Firewall {name}"), self)
         self.control_plane_id = self._create("controlPlane", naming.ROLE_CONTROL_PLANE, args, opts)
         self.worker_id = self._create("worker", naming.ROLE_WORKER, args, opts)
         self.register_outputs(
@@ -98,6 +109,18 @@ def _ports(role: Role, args: FirewallArgs) -> dict[str, int]:
     workers = args.get("worker_ingress_ports", DEFAULT_WORKER_INGRESS_PORTS)
     ports = workers if role == "worker" else args.get("control_plane_ingress_ports", ())
     return {f"{role}IngressPorts[{index}]": port for index, port in enumerate(ports)}
+
+
+def _risks(args: FirewallArgs) -> Iterator[Problem]:
+    """Problems under the default tunnel and time server. A firewall cannot see if they apply."""
+    extra, allow_public = args.get("extra_rules", ()), args.get("allow_public_api", False)
+    if isinstance(admins := args["admin_cidrs"], list | tuple):
+        plain = [cidr for cidr in admins if isinstance(cidr, str)]
+        found = admin_cidr_problems(plain, allow_public=allow_public)
+        yield from (problem for problem in found if problem.level == WARNING)
+    for role in ("controlPlane", "worker"):
+        yield from firewall_problems(role, (), _ports(role, args), extra, allow_public=allow_public)
+        yield from hetzner_firewall_problems(valid_rules(extra, role), VXLAN_PORT, (), None)
 
 
 def _refuse_openings(name: str, args: FirewallArgs) -> None:

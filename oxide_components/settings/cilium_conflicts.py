@@ -36,7 +36,8 @@ _OPTIONS: Final = {
 }
 """Options of the agent, each with the Helm value that sets it and its default."""
 
-_TUNNEL_PORTS: Final = {"vxlan": 8472, "geneve": 6081}
+VXLAN_PORT: Final = 8472
+_TUNNEL_PORTS: Final = {"vxlan": VXLAN_PORT, "geneve": 6081}
 _ARGUMENT: Final = re.compile(r"--([\w-]+)(?:=(.*))?")
 _STOPS: Final = "stops Cilium's agents from starting"
 

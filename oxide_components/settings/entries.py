@@ -102,7 +102,7 @@ class ExtraRule(Part):
     destination_cidrs: tuple[kinds.Range, ...] | None = None
     """Required for direction `out`. Ranges that may be reached."""
     direction: kinds.RuleDirection = "in"
-    """`in` or `out`. The first outbound rule of a firewall drops all other outbound traffic; there is a warning."""
+    """`in` or `out`. The first outbound rule of a firewall drops all other outbound traffic."""
     role: kinds.Role = "all"
     """Nodes that it is for: `controlPlane`, `worker` or `all`."""
     description: str = ""

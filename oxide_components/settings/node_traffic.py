@@ -7,7 +7,7 @@ from ipaddress import ip_network
 from typing import Any, Final, Self
 
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
-from oxide_components.facts.firewall_rules import covers_port, is_private, is_wide
+from oxide_components.facts.firewall_rules import Rule, covers_port, is_private, is_wide
 from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.facts.versions import Minor
 
@@ -25,24 +25,24 @@ _RULE: Final = "NetworkRuleConfig"
 
 
 def hetzner_firewall_problems(
-    profile: NodeProfile, config: Sequence[Document], talos: Minor | None
+    rules: Sequence[Rule], tunnel_port: int, config: Sequence[Document], talos: Minor | None
 ) -> Iterator[Problem]:
-    """Problems of the user's firewall rules for these nodes."""
-    for rule in profile.rules:
+    """Problems of the user's firewall rules for nodes with the documents `config`."""
+    for rule in rules:
         is_udp = (rule.direction, rule.protocol) == ("in", "udp")
-        if is_udp and covers_port(rule.port, profile.tunnel_port) and is_wide(rule.source_ips):
+        if is_udp and covers_port(rule.port, tunnel_port) and is_wide(rule.source_ips):
             reason = (
-                f"opens UDP port {profile.tunnel_port}, Cilium's tunnel, to the internet; it has "
+                f"opens UDP port {tunnel_port}, Cilium's tunnel, to the internet; it has "
                 "no authentication, so anyone could send packets to pods"
             )
             fix = "leave this port out, with two port ranges if necessary"
             yield Problem(rule.description, rule.port, reason, fix, level=ONLY_NEW)
-    if any(rule.direction == "out" for rule in profile.rules):
-        yield from _outbound_problems(profile, config, talos)
+    if any(rule.direction == "out" for rule in rules):
+        yield from _outbound_problems(rules, config, talos)
 
 
 def _outbound_problems(
-    profile: NodeProfile, config: Sequence[Document], talos: Minor | None
+    rules: Sequence[Rule], config: Sequence[Document], talos: Minor | None
 ) -> Iterator[Problem]:
     def dropped(*needed: tuple[str, int]) -> str:
         return " and ".join(
@@ -52,7 +52,7 @@ def _outbound_problems(
                 (rule.direction, rule.protocol) == ("out", protocol)
                 and covers_port(rule.port, port)
                 and not all(map(is_private, rule.destination_ips))
-                for rule in profile.rules
+                for rule in rules
             )
         )
 

@@ -17,7 +17,7 @@ def profile_problems(profile: NodeProfile, talos_version: str) -> Iterator[Probl
     talos = version.series if version else None
     yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
     yield from ingress_firewall_problems(profile, config)
-    yield from hetzner_firewall_problems(profile, config, talos)
+    yield from hetzner_firewall_problems(profile.rules, profile.tunnel_port, config, talos)
 
 
 def node_problems(settings: Settings) -> Iterator[Problem]:

@@ -77,6 +77,21 @@ def test_control_planes_that_take_pods_open_the_ingress_ports() -> None:
     assert opened["443"] == ["0.0.0.0/0", "::/0"]
 
 
+def test_a_firewall_without_a_cluster_warns_of_risky_rules(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    _firewalls(
+        admin_cidrs=["0.0.0.0/1"],
+        extra_rules=[
+            ExtraRule(protocol="udp", port="any", source_cidrs=("0.0.0.0/0",)),
+            ExtraRule(direction="out", protocol="tcp", port="443", destination_cidrs=("::/0",)),
+        ],
+    )
+
+    for risk in ("a large part of the internet", "opens UDP port 8472", "drops tcp 4460"):
+        assert caplog.text.count(risk) == 1
+
+
 def test_more_rules_go_to_the_nodes_that_they_name() -> None:
     recorder = _firewalls(
         extra_rules=[

@@ -112,6 +112,23 @@ def test_what_talos_says_of_a_secret_patch_is_not_shown(
     assert "hush" not in run.text
 
 
+def test_an_invalid_config_of_a_pool_creates_nothing_without_a_preview(stack: Stack) -> None:
+    patch = {"cluster": {"etcd": {"extraArgs": {"listen-metrics-urls": "http://0.0.0.0:2381"}}}}
+    stack.set("workerPools", json.dumps([{"name": "db", "count": 1, "configPatches": [patch]}]))
+    try:
+        run = stack.run("up", "--yes", "--skip-preview")
+    finally:
+        stack.unset("workerPools")
+
+    assert run.code != 0
+    assert (
+        "workerPools[0].configPatches[0]: Talos refuses the machine config of pool db" in run.text
+    )
+    assert "etcd config is only allowed on control plane machines" in run.text
+    assert TRACEBACK not in run.text
+    assert stack.cloud_objects() == {}
+
+
 def test_a_wrong_token_is_named_without_a_traceback(stack: Stack) -> None:
     stack.ok("config", "set", "--secret", "hcloud:token", "x" * 64)
     run = stack.run("preview")

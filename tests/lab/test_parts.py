@@ -21,6 +21,12 @@ def test_parts_make_a_cluster_whose_workers_come_and_leave(lab: Lab, tmp_path: P
     settings = {"adminCidrs[0]": "127.0.0.0/8", "chart": str(chart), "image": image.id}
     stack.create({**settings, "schematic": VANILLA, "workers": 2})
     try:
+        stack.set("patches", '["cluster: {etcd: {extraArgs: {log-level: warn}}}"]')
+        rejected = stack.run("preview")
+        assert rejected.code != 0
+        assert "WorkerPool worker:config_patches[0]: Talos refuses" in rejected.text
+        stack.unset("patches")
+
         stack.up()
         assert stack.ready_nodes() == ["parts-cp-1", "parts-worker-1", "parts-worker-2"]
         assert stack.up().changes == {}

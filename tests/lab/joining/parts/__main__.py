@@ -71,7 +71,11 @@ join = {
 }
 oxide.WorkerPool(
     "worker",
-    {"join": join, "count": config.require_int("workers")},
+    {
+        "join": join,
+        "count": config.require_int("workers"),
+        "config_patches": config.get_object("patches", []),
+    },
     pulumi.ResourceOptions(depends_on=[cilium]),
 )
 pulumi.export("kubeconfig", plane.kubeconfig)
