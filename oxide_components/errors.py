@@ -12,6 +12,8 @@ import yaml
 
 _PLAIN_TEXT = re.compile(r"[\w./:@=,+-]+")
 _SHOWN_LENGTH = 80
+_SEARCHED_LENGTH = 8000
+"""Characters of a value that are searched for credentials that begin in its shown part."""
 
 _CREDENTIAL = re.compile(r"\b(?![0-9a-f]{64})[A-Za-z0-9]{64}\b|(?i:AGE-SECRET-KEY-1\w*)")
 """Tokens of Hetzner and private keys of age, which people paste into the wrong place."""
@@ -95,6 +97,8 @@ class Problem:
     """Setting to remove first, because Pulumi sets nothing below a single value."""
     namespace: str = ""
     """Prefix of the key, where it is not that of the cluster's settings."""
+    is_erasable: bool = False
+    """Whether any `pulumi config set` removes the evidence from the stack file."""
 
     def as_argument(self, *, in_python: bool = True) -> Self:
         """The same about the argument of a program, which no command sets."""
@@ -158,7 +162,7 @@ def show(value: object) -> str:
         except (TypeError, ValueError, RecursionError):
             # YAML can build what JSON cannot: mappings with dates as keys, lists that contain themselves.
             text = repr(value)
-    text = without_credentials(text)
+    text = without_credentials(text[:_SEARCHED_LENGTH])
     return text if len(text) <= _SHOWN_LENGTH else text[: _SHOWN_LENGTH - 3] + "..."
 
 

@@ -8,6 +8,7 @@ from oxide_components import go_yaml
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, inside, show
 
 from .declaration import NEVER_SHOWN, NUMBER, Setting
+from .raw_values import date_error
 from .stack_file import StackFile
 
 _FILE_MODE: Final = re.compile(r"(?:permissions|mode) 0o?[0-7]+", re.IGNORECASE)
@@ -25,12 +26,13 @@ def changed_number(path: str, value: Any, setting: Setting, file: StackFile) -> 
     if re.fullmatch("0+[1-7][0-7]+", typed):
         reason = f"is read as the octal number {value}"
         correction = path, typed.lstrip("0")
-        return Problem(path, show(typed), reason, "remove the leading zero", correction, ONLY_NEW)
+        fix = "remove the leading zero"
+        return Problem(path, show(typed), reason, fix, correction, ONLY_NEW, is_erasable=True)
     return None
 
 
 def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]:
-    """The same for all that is in Helm values or a patch, where a number may be meant."""
+    """Warnings of such numbers, and of dates, in Helm values or a patch: a number may be meant."""
     if isinstance(value, dict):
         for key, entry in value.items():
             yield from changed_numbers(inside(path, str(key)), entry, file)
@@ -39,6 +41,8 @@ def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]
             yield from changed_numbers(f"{path}[{index}]", entry, file)
     elif (typed := _typed(path, value, file)) and not _FILE_MODE.search(f"{path} {typed}"):
         yield _problem(path, typed, WARNING)
+    elif date := date_error(value):
+        yield Problem(path, show(value), date.reason, date.fix, (path, str(date.right)), WARNING)
 
 
 def _typed(path: str, value: Any, file: StackFile) -> str | None:
@@ -59,4 +63,4 @@ def _problem(path: str, typed: str, level: Level) -> Problem:
     correction = None if re.fullmatch("[-+][0-9]+", typed) else (path, typed)
     fix = "put it in quotes" if level != WARNING else "if it is a text, put it in quotes"
     reason = f"has no quotes, and is read as the number {_as_read(typed)}"
-    return Problem(path, show(typed), reason, fix, correction, level)
+    return Problem(path, show(typed), reason, fix, correction, level, is_erasable=True)

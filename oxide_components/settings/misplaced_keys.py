@@ -2,6 +2,7 @@
 
 import difflib
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from oxide_components.errors import ONLY_NEW, Problem, show
@@ -67,4 +68,4 @@ def _outside(project: str, file: StackFile) -> Iterator[Misplaced]:
                 reason = f"is ignored, because it is not under config: in {file.name}"
                 fix = f"move it there, indented, as {project}:{key}"
                 problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
-                yield Misplaced(key, value, problem)
+                yield Misplaced(key, value, replace(problem, is_erasable=True))

@@ -121,7 +121,12 @@ def _as_mapping(value: Any, entry: Setting) -> Any:
 def unquoted_date(value: Any, setting: Setting) -> WrongError | None:
     """What to say where a text is no longer the date that was typed."""
     takes_text = setting.type is str and not {NUMBER, ANY_TYPE} & {*setting.notes}
-    if not (takes_text and isinstance(value, str) and (match := re.fullmatch(_DATE, value))):
+    return date_error(value) if takes_text else None
+
+
+def date_error(value: Any) -> WrongError | None:
+    """The same for a value of any setting."""
+    if not (isinstance(value, str) and (match := re.fullmatch(_DATE, value))):
         return None
     day, time = match.groups()
     reason = "is what Pulumi makes of a date or a time without quotes"

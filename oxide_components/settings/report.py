@@ -69,6 +69,9 @@ class Report:
         """What is refused, and what is only warned of. A cluster that may exist may have settings that a new one no longer gets."""
         allowed = {WARNING, ONLY_NEW} if may_exist else {WARNING}
         refused = [one for one in self._found if one.level not in allowed]
+        if refused:
+            # The fix of a refusal rewrites the stack file, and these would never be shown.
+            refused += [one for one in self._found if one.level in allowed and one.is_erasable]
         return refused, [one for one in self._found if one.level in allowed]
 
     def obstacle(self, path: str) -> str | None:

@@ -66,7 +66,7 @@ class StackFile:
                 self.mappings.add(path)
             for key, entry in entries.items():
                 self._walk(inside(path, key), entry, in_text=in_text)
-        elif node.tag.endswith((":int", ":float")) and not node.style:
+        elif node.tag.endswith((":int", ":float")):
             self.numbers[path] = node.value
         elif ":" in node.value and not in_text:
             # A text can stand in place of a mapping.

@@ -14,6 +14,8 @@ import pytest
 from lab import paths
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.misplaced_keys import misplaced_keys
+from oxide_components.settings.stack_file import StackFile
 from tests.unit.stack_values import pool, raw
 from tests.unit.test_config_problems import BAD
 
@@ -147,6 +149,47 @@ def test_commands_that_need_a_shell_are_pasted_as_they_are(stack: Stack) -> None
     config = ClusterConfig.parse(_by_namespace(stack.values())["oxide"])
     assert (config.location, config.talos.patches.all) == ("fsn1", (patch,))
     assert "secure" not in stack.file.read_text()
+
+
+MISREAD = """
+config:
+  paste:workers: 5
+  oxide:cilium: {values: {image: {tag: 1.20}, since: 2026-12-20}}
+  oxide:workerPools:
+    - name: a
+      count: 1
+      labels: {rack: 007}
+  oxide:addons:
+    csi:
+      values:
+        it's $(touch ran) "a" b\\c: 1.10
+"""
+
+
+def test_what_pulumi_ignores_or_changes_is_put_right_by_the_commands(stack: Stack) -> None:
+    def load() -> ClusterConfig:
+        file, config = StackFile.read(stack.file.parent, "paste", "oxide"), stack.values()
+        misplaced = list(misplaced_keys("oxide", "paste", config, (), file))
+        values = _by_namespace(config)["oxide"]
+        return ClusterConfig.parse(values, texts=file.texts, file=file, misplaced=misplaced)
+
+    def paste(lines: Iterable[str]) -> None:
+        for command in re.findall("`(pulumi [^`]*)`", "\n".join(lines)):
+            stack.run(command)
+
+    stack.file.write_text(MISREAD)
+    with pytest.raises(ConfigError) as raised:
+        load()
+    paste(raised.value.problems)
+    paste(load().warnings)
+    config = load()
+
+    assert (config.workers, config.worker_pools[0].labels) == (5, {"rack": "007"})
+    assert config.cilium.values == {"image": {"tag": "1.20"}, "since": "2026-12-20"}
+    assert config.addons.csi is not None
+    assert config.addons.csi.values == {'it\'s $(touch ran) "a" b\\c': "1.10"}
+    assert config.warnings == ()
+    assert not (stack.file.parent / "ran").exists()
 
 
 def _stored(value: str) -> Any:

@@ -1,4 +1,4 @@
-"""What a stack's file says and Pulumi drops or changes. tests/lab/test_errors.py asks Pulumi."""
+"""What a stack's file says and Pulumi drops or changes. test_printed_commands.py asks Pulumi."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -74,6 +74,11 @@ def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
             "config: {prod:cilium: {values: {image: {tag: 1.20}}}}",
             "warning: prod:cilium.values.image.tag: 1.20 has no quotes, and is read as the number 1.2",
             "`pulumi config set --path 'cilium.values.image.tag' 1.20`",
+        ),
+        (
+            "config: {prod:cilium: {values: {tag: 2026-12-20 00:00:00 +0000 UTC}}}",
+            "warning: prod:cilium.values.tag: ",
+            "'cilium.values.tag' 2026-12-20`",
         ),
         (
             "config: {prod:addons: 'csi: {values: {a: [1e3]}}'}",
