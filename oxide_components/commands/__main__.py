@@ -5,6 +5,7 @@ import sys
 from collections.abc import Sequence
 
 from oxide_components.errors import OxideError
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.settings.hetzner_client import ERRORS, way_out
 
 from .access import NO_ACCESS, access, secrets
@@ -52,7 +53,7 @@ def _run(given: argparse.Namespace) -> int:
         case "diagnose":
             return diagnose(pulumi, as_json=given.json)
         case "secrets":
-            print(secrets(pulumi))
+            print(secrets(pulumi, given.patch))
         case "access":
             print(access(pulumi))
             if sys.stdout.isatty():
@@ -99,6 +100,11 @@ def _parser() -> argparse.ArgumentParser:
         "secrets",
         "the cluster's keys, to be kept for the day when the state is lost",
         "Prints them in plain text and writes no file.",
+    )
+    keep.add_argument(
+        "--patch",
+        choices=(ROLE_CONTROL_PLANE, ROLE_WORKER),
+        help="print a machine config patch that restores these secrets on a node of this role",
     )
     which = "name of the cluster, if the stack has several: that of its output"
     for one in (entry, check, keep):

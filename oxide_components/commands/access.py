@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from oxide_components import go_yaml
+from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
 
 from .stack import PulumiCli, exported, resources_of
@@ -106,9 +107,12 @@ def _digest(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def secrets(pulumi: PulumiCli) -> str:
-    """The secrets as a secrets.yaml of Talos, which `backup.secretsFile` and talosctl read."""
-    return go_yaml.dump(_as_talos_writes(pulumi.outputs("join")["join"]["machine_secrets"]))
+def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
+    """The secrets as a secrets.yaml of Talos, or as a machine config patch for nodes of a role."""
+    recorded = pulumi.outputs("join")["join"]["machine_secrets"]
+    if patch_for:
+        return secrets_patch(recorded, patch_for)
+    return go_yaml.dump(_as_talos_writes(recorded))
 
 
 def _as_talos_writes(recorded: Any) -> Any:

@@ -35,6 +35,7 @@ from .findings import (
     etcd_findings,
     kubelet_findings,
     quorum_without,
+    secret_findings,
 )
 from .stack import PulumiCli, exported, for_stack, resources_of
 
@@ -68,6 +69,10 @@ def findings(pulumi: PulumiCli) -> list[Finding]:
     is_kept_out = all(direct or silent.values())
     stranger = list(_access(outputs.get("adminCidrs") or [])) if is_kept_out else []
     found += stranger or _probe("etcd", etcd_findings(talosconfig, control_planes), found)
+    if not stranger and (join := outputs.get("join")):
+        named = {one.subject for one in found}
+        running = [one for one in nodes if one["name"] not in named and "etcd" not in named]
+        found += _probe("secrets", secret_findings(talosconfig, running, join, pulumi.stack), found)
     if all(silent.values()):
         if stranger:
             # Whatever else cannot be reached from here may be healthy.

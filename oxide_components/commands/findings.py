@@ -11,7 +11,11 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.secret_drift import drift, drift_fix, secrets_patch
 from oxide_components.talos.talosctl import Talosctl, TalosError
+
+_TALOS_TIMEOUT = 8.0
+"""Seconds that a node may take to return its machine config."""
 
 Nodes = Sequence[Mapping[str, Any]]
 """The output `nodes` of a stack."""
@@ -103,6 +107,25 @@ def _given_up(
     with ThreadPoolExecutor() as threads:
         events = dict(zip(addresses, threads.map(event, addresses), strict=True))
     return {name: text for name, text in events.items() if text}
+
+
+def secret_findings(
+    talosconfig: str, nodes: Nodes, join: Mapping[str, Any], stack: str | None
+) -> Iterator[Finding]:
+    """Nodes whose secrets differ from those in the state. Other checks report silent nodes."""
+    control_planes = control_planes_of(nodes)
+    with Talosctl(talosconfig) as talosctl, ThreadPoolExecutor() as threads:
+
+        def finding(node: Mapping[str, Any]) -> Finding | None:
+            name, role, address = node["name"], node["role"], node["privateAddress"]
+            with suppress(TalosError):
+                live = TalosNode(talosctl, name, address, control_planes).config(_TALOS_TIMEOUT)
+                if problem := drift(live, secrets_patch(join["machine_secrets"], role)):
+                    fix = drift_fix(role, address, join["name"], stack or "")
+                    return Finding(name, problem, fix)
+            return None
+
+        yield from filter(None, threads.map(finding, nodes))
 
 
 def backup_findings(api: KubernetesApi) -> Iterator[Finding]:

@@ -19,6 +19,8 @@ class ClusterRun:
     """Monotonic time until which previews do not query server types, after Hetzner timed out."""
     is_api_silent: bool = False
     """Whether the Kubernetes API did not answer a preview, which then stops querying it."""
+    is_talos_silent: bool = False
+    """Whether the Talos API did not answer a preview, which then stops querying it."""
 
 
 @dataclass

@@ -14,7 +14,7 @@ from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import Secret, is_known, later, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.nodes.node_info import NodeInfo
@@ -27,6 +27,7 @@ from oxide_components.talos.config_diff import (
     with_versions_of,
 )
 from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.secret_drift import drift, drift_fix
 from oxide_components.talos.talosctl import Talosctl, TalosError
 from oxide_components.talos.volume_changes import fixed_changes, waits_for_boot
 
@@ -116,6 +117,8 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
                 what = f"skipped (rollout.skipNodes); {what or 'its config is open'}"
                 announce(news.urn, what, Effect.WAITING)
             return False
+        if is_open and olds.server_id == news.server_id:
+            _foresee_secrets(olds, news)
         if what or olds.pending:
             needs_reboot = bool(olds.pending or _keys_for_reboot(keys, news))
             effect = Effect.REBOOTED if needs_reboot else Effect.SERVING
@@ -235,6 +238,7 @@ def _configure(props: NodeConfigProps, olds: NodeConfigProps | None) -> NodeConf
 def _apply(node: ChangingNode, config: str, recorded: str, *, has_old_taints: bool) -> None:
     """Have an existing node run with a config. `recorded` is the one that it had, empty where that is unknown."""
     live = _live(node)
+    _refuse_other_secrets(node.props, live, config)
     wanted = with_versions_of(live, config)
     keys = changed_keys(live, wanted)
     # After an unfinished change, the next boot may still bring what has been staged: only another config reverts that.
@@ -252,6 +256,35 @@ def _apply(node: ChangingNode, config: str, recorded: str, *, has_old_taints: bo
     if is_open:
         _hand_over(node, wanted, keys)
     node.finish()
+
+
+def _refuse_other_secrets(node: NodeInputs, live: str, wanted: str) -> None:
+    """Applying the wanted config would bring back a CA or a token that someone has replaced."""
+    if problem := drift(live, wanted):
+        stack = (node.urn or "").removeprefix("urn:pulumi:").partition("::")[0]
+        fix = drift_fix(node.role, node.private_address, node.cluster_name, stack)
+        raise OxideError(f"{node.node_name} {problem}. Its config is not changed; {fix}")
+
+
+def _foresee_secrets(olds: NodeConfigProps, news: NodeConfigProps) -> None:
+    """The same check in a preview. It queries only control planes, which have all secrets."""
+    run = news.run.cluster(news.cluster_name)
+    has_access = news.talosconfig and is_known(news.talosconfig) and olds.control_planes
+    if not (news.is_control_plane and has_access and olds.machine_configuration):
+        return
+    # A new config has the secrets of the recorded one, and may be unknown.
+    me = [one for one in olds.control_planes if one.name == olds.node_name]
+    if run.is_talos_silent or not me:
+        return
+    try:
+        with Talosctl(news.talosconfig) as talosctl:
+            machine = TalosNode(talosctl, olds.node_name, me[0].private_address, me)
+            live = machine.config(LOOK_UP_TIMEOUT)
+    except OxideError:
+        # The run checks again before it applies the config.
+        run.is_talos_silent = True
+        return
+    _refuse_other_secrets(olds, live, unpack(olds.machine_configuration))
 
 
 def _hand_over(node: ChangingNode, config: str, keys: Sequence[str]) -> None:

@@ -78,10 +78,10 @@ class TalosNode:
             return str(error)
         return None
 
-    def config(self) -> str:
+    def config(self, timeout: float = 30) -> str:
         """The machine config that the node runs with."""
         # As YAML the resource is a document whose spec is the config's text.
-        answer = self.ask("get", "machineconfig", "v1alpha1", "-o", "yaml", timeout=30)
+        answer = self.ask("get", "machineconfig", "v1alpha1", "-o", "yaml", timeout=timeout)
         try:
             return str(go_yaml.load(answer)["spec"])
         except (go_yaml.YAMLError, KeyError, TypeError):

@@ -450,3 +450,43 @@ def test_a_control_plane_is_done_when_its_static_pods_run_with_the_new_settings(
 
     assert living.cluster.clock.now >= 50
     assert any("kube-apiserver has not restarted yet" in text for text in living.progress)
+
+
+# Secrets that were changed on a node
+
+
+@pytest.mark.parametrize("name", ["demo-cp-1", "demo-worker-1"])
+def test_a_secret_that_was_replaced_on_the_node_is_not_reverted(living: Living, name: str) -> None:
+    olds, news = living.props(name), living.props(name, **config(name, **LABELS))
+    living.cluster.configs[name] = config_of(name, token="rotated-value")
+    life_cycle = ByText(NodeConfigLifeCycle())
+    reason = f"{name} has different secrets than the stack's state: machine.token\\. "
+
+    if "-cp-" in name:
+        with pytest.raises(OxideError, match=reason):
+            life_cycle.diff(name, olds, news)
+    with pytest.raises(OxideError, match=reason) as caught:
+        life_cycle.update(name, olds, news)
+
+    assert living.cluster.done == []
+    assert not [one for one in (*SECRETS, "rotated-value") if one in str(caught.value)]
+
+
+def test_an_empty_key_is_the_same_as_none(living: Living) -> None:
+    name = "demo-worker-1"
+    living.cluster.configs[name] = config_of(name, ca={"crt": "a", "key": ""})
+    update(living, name, **config(name, ca={"crt": "a"}, **LABELS))
+
+    assert living.cluster.done == [f"apply {name} no-reboot"]
+
+
+def test_a_preview_queries_silent_control_planes_once(living: Living) -> None:
+    living.cluster.alive.clear()
+    asked: list[str] = []
+    run = living.cluster.run
+    living.cluster.run = lambda *args, **options: asked.append(args[0]) or run(*args, **options)
+
+    for name in ("demo-cp-1", "demo-cp-2"):
+        news = living.props(name, **config(name, **LABELS))
+        assert living.preview(ByText(NodeConfigLifeCycle()), living.props(name), news)
+    assert asked == ["get"]

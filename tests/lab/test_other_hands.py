@@ -25,7 +25,7 @@ from .availability import NAME, run_application
 from .hetzner_support import new_server
 from .killed_engines import server_ids
 from .node_events import last_order, of_stack
-from .stacks import SERVER, TRACEBACK, Run, Stack
+from .stacks import SERVER, TRACEBACK, Run, Stack, typed
 from .talos_support import eventually
 
 NODES = ["hands-cp-1", "hands-worker-1"]
@@ -113,6 +113,31 @@ def test_servers_whose_attachment_failed_are_attached_by_the_next_up(hands: Stac
 def test_a_cluster_without_a_problem_is_well(hands: Stack) -> None:
     done = hands.diagnose()
     assert (done.returncode, done.stdout) == (0, "everything is well\n"), done.stderr
+
+
+def test_a_rotated_ca_is_not_reverted_until_the_user_does_it(hands: Stack) -> None:
+    hands.talosctl(
+        *("rotate-ca", "--talos=false", "--dry-run=false", "--nodes=10.0.0.11"),
+        f"--k8s-endpoint={hands.outputs()['nodes'][0]['publicAddress']}:6443",
+    )
+    hands.set("talos.patches.all[0]", "machine: {sysctls: {vm.swappiness: '1'}}")
+    events = last_order(hands.lab)
+    refused = hands.run("up", "--yes")
+    hands.unset("talos")
+
+    assert refused.code != 0
+    assert "hands-cp-1 has different secrets than the stack's state: cluster.ca" in refused.text
+    assert of_stack(hands, "apply", after=events) == []
+    found = [one for one in _reported(hands) if one["problem"].endswith("state: cluster.ca")]
+    assert [one["subject"] for one in found] == NODES
+    commands = [one["next_step"].split("`")[3] for one in found]
+    assert commands[0].partition(" --stack")[0].rstrip(")") in refused.text
+
+    access = f'eval "$(bin/oxide access --stack {hands.name})"'
+    done = typed(hands.lab, hands.project, "\n".join([access, *commands]))
+    assert done.returncode == 0, done.stdout
+    eventually("the cluster is healthy", lambda: hands.diagnose().returncode == 0)
+    assert hands.up().changes == {}
 
 
 def test_a_server_that_somebody_deleted_is_named_and_made_anew(hands: Stack) -> None:

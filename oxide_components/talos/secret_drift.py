@@ -1,0 +1,68 @@
+"""Secrets that were changed on a node, as by `talosctl rotate-ca`. Oxide never overwrites them."""
+
+import shlex
+from collections.abc import Mapping
+from typing import Any
+
+from oxide_components import go_yaml
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.settings.machine_config_patches import SECRET_PATHS
+from oxide_components.settings.paths import value_at
+
+from .config_diff import documents_by_name
+
+
+def drift(live: str, wanted: str) -> str | None:
+    """Describe which secrets differ between two machine configs, by path and without values."""
+    one, other = (documents_by_name(config).get("", {}) for config in (live, wanted))
+    paths = [path for path in SECRET_PATHS if _secret(one, path) != _secret(other, path)]
+    if not paths:
+        return None
+    return f"has different secrets than the stack's state: {', '.join(paths)}"
+
+
+def drift_fix(role: str, address: str, cluster: str = "", stack: str = "") -> str:
+    """The two ways to continue with a node whose secrets differ."""
+    options = ["--patch", role]
+    for option, value in (("--cluster", cluster), ("--stack", stack)):
+        options += [option, value] if value else []
+    patch = f"<(bin/oxide secrets {shlex.join(options)})"
+    return (
+        "to keep the new secrets, migrate to a new stack with `oxide move-in` (docs/move-in.md). To "
+        "restore the old ones, which makes revoked credentials valid again, run "
+        f"`talosctl -n {address} patch machineconfig --patch-file {patch}` "
+        "(docs/troubleshooting.md, Changed secrets)"
+    )
+
+
+def secrets_patch(machine_secrets: Mapping[str, Any], role: str) -> str:
+    """The part of a machine config that Talos generates from the secrets in the stack's state."""
+    certs, tokens = machine_secrets["certs"], machine_secrets["secrets"]
+    has_keys = role == ROLE_CONTROL_PLANE
+
+    def authority(name: str) -> dict[str, str]:
+        return {"crt": certs[name]["cert"], "key": certs[name]["key"] if has_keys else ""}
+
+    machine = {"token": machine_secrets["trustdinfo"]["token"], "ca": authority("os")}
+    cluster = {
+        "id": machine_secrets["cluster"]["id"],
+        "secret": machine_secrets["cluster"]["secret"],
+        "token": tokens["bootstrap_token"],
+        "ca": authority("k8s"),
+    }
+    if has_keys:
+        cluster |= {
+            "secretboxEncryptionSecret": tokens.get("secretbox_encryption_secret") or "",
+            "aggregatorCA": authority("k8s_aggregator"),
+            "serviceAccount": {"key": certs["k8s_serviceaccount"]["key"]},
+            "etcd": {"ca": authority("etcd")},
+        }
+    return go_yaml.dump({"machine": machine, "cluster": cluster})
+
+
+def _secret(document: Mapping[str, Any], path: str) -> object:
+    """The value at a path. Talos writes a missing key as an empty string, or omits it."""
+    value = value_at(document, path)
+    if isinstance(value, Mapping):
+        value = {key: part for key, part in value.items() if part}
+    return value or None
