@@ -7,9 +7,15 @@ How removed nodes leave a running cluster, so that neither pods nor the quorum a
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from oxide_components.engine.progress import comes_true, is_interrupted, log_progress, log_warning
+from oxide_components.engine.progress import (
+    comes_true,
+    is_interrupted,
+    log_progress,
+    log_warning,
+    wait_until,
+)
 from oxide_components.errors import OxideError, UntouchedError
-from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE, node_name
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import Project
@@ -184,7 +190,7 @@ class RemovedNode(ClusterNode):
         node = self.api.node(self.name)
         if node is None and not (self.is_control_plane and (self._member() or self.answers())):
             # A node that is about to join would do so after it was removed.
-            self.project.power(self.name, on=False)
+            self._power_off()
             log_progress(self.urn, f"{self.name} is no part of the cluster any more")
         else:
             self._address = self._address or (node.internal_address if node else "")
@@ -212,11 +218,17 @@ class RemovedNode(ClusterNode):
                 self.urn, f"{self.name} does not answer: it is removed from {what} without a reset"
             )
         # Graceful, a control plane would try to leave etcd once more and not power off when it cannot.
-        if not (lives and self._reset(graceful=is_drained and not self.is_control_plane)):
-            # A node that runs on would register again.
-            self.project.power(self.name, on=False)
+        if lives and self._reset(graceful=is_drained and not self.is_control_plane):
+            self._wait_off()
+        self._power_off()
+
+    def _power_off(self) -> None:
+        """Make sure that the server is off and has no etcd member: a running node joins again."""
         if self.is_control_plane:
-            # A control plane that was about to join may have done so in the meantime.
+            # If it has joined again, etcd may need its vote.
+            self._leave_etcd(by_itself=False)
+        if self.project.power(self.name, on=False) and self.is_control_plane:
+            # It may have added itself as a learner in between.
             self._leave_etcd(by_itself=False)
 
     def _lives(self) -> bool:
@@ -260,7 +272,7 @@ class RemovedNode(ClusterNode):
         wait_for(f"etcd to let {self.name} go", self.urn, ETCD_TIMEOUT, reason)
 
     def _reset(self, *, graceful: bool) -> bool:
-        """Have the node wipe its disk and power off, and tell whether it has."""
+        """Ask the node to wipe its disk and power off, and return whether it has accepted."""
         log_progress(self.urn, f"{self.name}: wiping its disk")
         try:
             # Through several control planes if it has to be: a reset may begin twice.
@@ -278,12 +290,35 @@ class RemovedNode(ClusterNode):
             # The disk goes with the server; the cluster itself needs nothing more from this node.
             log_warning(self.urn, f"{self.name} is not wiped: {error}")
             return False
-        # Through one control plane, because each waits for a node that is off.
-        machine = TalosNode(self._talosctl, self.name, self._address, self._staying[:1])
-        is_off = comes_true(lambda: machine.silent_reason() is not None, RESET_TIMEOUT)
-        if not is_off:
-            log_warning(self.urn, f"{self.name} was not off {RESET_TIMEOUT:.0f} s after its reset")
-        return is_off
+        return True
+
+    def _wait_off(self) -> None:
+        """
+        Wait until Hetzner shows the server as off, or the reset has failed.
+
+        A silent Talos API proves nothing: Talos stops it before the wipe, and reboots if that fails.
+        """
+        has_rejoined = False
+
+        def reason() -> str | None:
+            nonlocal has_rejoined
+            if self._is_off():
+                return None
+            has_rejoined = self.is_control_plane and self._member() is not None
+            return None if has_rejoined else "its server is still on"
+
+        try:
+            what = f"{self.name} to power off"
+            wait_until(what, self.urn, RESET_TIMEOUT, reason, interval=5, silence=(OxideError,))
+        except OxideError as error:
+            log_warning(self.urn, f"{self.name} may not be wiped: {error}")
+        if has_rejoined:
+            log_warning(self.urn, f"{self.name} is not wiped: it has rebooted and rejoined etcd")
+
+    def _is_off(self) -> bool:
+        servers = self.project.servers([self.name])
+        own = [one for one in servers if node_name(one.name, one.labels) == self.name]
+        return bool(own) and all(one.status == one.STATUS_OFF for one in own)
 
     def left_cordoned(self) -> str:
         """What to add to the reason why it did not leave."""

@@ -10,6 +10,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import NODE_GROUP_LABEL, POOL_NODE_LABEL, ROLE_WORKER
 from oxide_components.facts.nodes import PlannedNode
+from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.places import LeftBehindError
 
@@ -51,7 +52,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         return props
 
     def delete(self, props: ReplacedWorkersProps) -> None:
-        """Let the whole pool leave, before its servers go. A cluster that does not answer is not waited for."""
+        """Let the whole pool leave, before its servers go. A destroy does not wait for a silent cluster."""
         if not props.pool:
             return
         pool = _whole_pool(props)
@@ -60,8 +61,17 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         except (ProtectedError, LeftBehindError):
             raise
         except UntouchedError as error:
+            if props.run.has_program and _has_running_control_plane(props):
+                # The cluster may be healthy, and only unreachable from here.
+                raise
             departures.allow_deletion(props.run, (node.name for node in pool))
             log_warning(props.urn, f"the pool's servers go without a farewell: {error}")
+
+
+def _has_running_control_plane(props: ReplacedWorkersProps) -> bool:
+    names = {node.name for node in props.control_planes}
+    servers = Project.of(props.run, props.cluster_name).by_node()
+    return any(servers[name].status != "off" for name in names & servers.keys())
 
 
 def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:

@@ -4,13 +4,16 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from oxide_components.engine.progress import log_warning, wait_until
-from oxide_components.kubernetes.api import ApiUnavailableError
+from oxide_components.engine.progress import comes_true, log_warning, wait_until
+from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import TalosError
 
 REVIVAL_INTERVAL = 60.0
 """Seconds between two looks at what Talos may have given up, which it never does before two minutes have passed."""
+
+API_DOWN_AFTER = 20.0
+"""Seconds without an answer after which a node may restart without a drain, to repair the API."""
 
 
 def wait_for(
@@ -41,6 +44,18 @@ def wait_for(
         return why
 
     wait_until(what, urn, timeout, reason_to_wait, interval=1)
+
+
+def is_api_down(api: KubernetesApi, node: str) -> bool:
+    """Whether the API answers no query about a node for `API_DOWN_AFTER` seconds."""
+
+    def answers() -> bool:
+        with suppress(ApiUnavailableError):
+            api.node(node)
+            return True
+        return False
+
+    return not comes_true(answers, API_DOWN_AFTER)
 
 
 def revive_kubelet(machine: TalosNode, urn: str | None) -> None:

@@ -153,12 +153,6 @@ class ChangingNode(ClusterNode):
                 return str(metadata.get("version", ""))
         return ""
 
-    def has_api(self) -> bool:
-        with suppress(ApiUnavailableError):
-            self.api.node(self.name)
-            return True
-        return False
-
     def node(self) -> KubeNode | None:
         """The Node object; None also where the API does not tell, as before the repair of the only control plane."""
         with suppress(ApiUnavailableError):

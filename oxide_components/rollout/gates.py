@@ -22,7 +22,7 @@ from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason, ready_condition
 from oxide_components.kubernetes.places import Placement, placement
-from oxide_components.nodes.waiting import revive_kubelet, wait_for
+from oxide_components.nodes.waiting import is_api_down, revive_kubelet, wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
@@ -191,10 +191,12 @@ class Gate:
 
     def _has_pods(self, name: str) -> bool:
         """Whether pods may run on a node: Oxide has not taken it out, and there is an API that minds."""
+        if is_api_down(self._api, name):
+            return False
         with suppress(ApiUnavailableError):
             node = self._api.node(name)
             return node is not None and not node.is_taken_out
-        return False
+        return True
 
     def _node(self, name: str) -> KubeNode | None:
         """The Node object. Where it has been deleted, the node's kubelet is restarted, because it registers only when it starts."""

@@ -15,7 +15,7 @@ from oxide_components.errors import OxideError, set_command
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.versions import etcd_of
 from oxide_components.nodes.cluster_node import back_on_failure
-from oxide_components.nodes.waiting import wait_for
+from oxide_components.nodes.waiting import is_api_down, wait_for
 from oxide_components.settings.upgrade_steps import talos_with_etcd, talosctl_problem
 from oxide_components.talos import etcd
 from oxide_components.talos.machine_config import MASK_SIZE_FLAG, OLD_MASK_SIZE_FLAG
@@ -67,7 +67,7 @@ class TalosUpgrade:
             raise OxideError(problem)
         self._rename_mask_size_flag()
         old = self._system(running)
-        if repairs_etcd and not node.has_api():
+        if repairs_etcd and is_api_down(node.api, node.name):
             # Without its etcd there is no cluster: nothing to take a snapshot of, and no API to drain the node.
             node.say(f"installs Talos {version} over {running}, whose etcd is too old for its data")
             self.boots_other = True

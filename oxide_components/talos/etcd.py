@@ -97,7 +97,10 @@ def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
 
 
 def members(talosctl: Talosctl, via: Endpoint) -> list[Member]:
-    """The members as one control plane sees them."""
+    """The members as one control plane sees them. An empty list would prove nothing: TalosError."""
+    rows = _table(answer(talosctl, via, "members"))
+    if not rows:
+        raise TalosError(f"{via.name} has not listed any etcd member")
     return [
         Member(
             id=row.get("ID", ""),
@@ -106,7 +109,7 @@ def members(talosctl: Talosctl, via: Endpoint) -> list[Member]:
             address=urlsplit(row.get("PEER URLS", "").split(",")[0]).hostname or "",
             learner=row.get("LEARNER") == "true",
         )
-        for row in _table(answer(talosctl, via, "members"))
+        for row in rows
     ]
 
 

@@ -9,7 +9,7 @@ from pulumi.output import Unknown
 from oxide_components.errors import OxideError
 from oxide_components.nodes import foresight
 from oxide_components.nodes.replaced_workers import ReplacedWorkersLifeCycle
-from tests.by_text import ByText
+from tests.by_text import ByText, this_run
 
 from .fake_cluster import FakeCluster, address_of
 from .leaving_cluster import LeavingCluster, leaving_cluster
@@ -133,3 +133,20 @@ def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: LeavingCluster
     with pytest.raises(OxideError, match=erased):
         provider.delete("demo", {**_props(), "pool": _props(1, 2)["nodes"]})
     assert cluster.done == cluster.cordoned() == []
+
+
+def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(
+    cluster: LeavingCluster,
+) -> None:
+    cluster.api_down = True
+    provider = ByText(ReplacedWorkersLifeCycle())
+    props = {**_props(), "pool": _props(1, 2)["nodes"]}
+    this_run().has_program = True
+
+    with pytest.raises(OxideError, match="the Kubernetes API does not answer"):
+        provider.delete("demo", props)
+    assert this_run().departing == {"demo-worker-1", "demo-worker-2"}
+
+    cluster.kill("demo-cp-1")
+    provider.delete("demo", props)
+    assert this_run().departing == set()

@@ -603,3 +603,18 @@ def test_a_node_that_its_reset_leaves_running_loses_its_power(
 
     assert cluster.done[-2:] == ["power off demo-worker-3", "delete demo-worker-3"]
     assert len(warnings) == 1
+
+
+def test_an_empty_list_of_members_does_not_prove_that_a_member_has_left(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = cluster.run
+
+    def without_members(*args: str, **options: Any) -> str:
+        return "" if args == ("etcd", "members") else run(*args, **options)
+
+    monkeypatch.setattr(cluster, "run", without_members)
+
+    with pytest.raises(OxideError, match="has not listed any etcd member"):
+        update_roster(roster_props(3, 3), roster_props(2, 3))
+    assert cluster.done == []

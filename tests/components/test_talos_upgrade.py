@@ -7,6 +7,7 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
 from oxide_components.hetzner import api as hetzner_api
+from oxide_components.nodes.waiting import is_api_down
 from oxide_components.rollout import changing_node, talos_upgrade
 from oxide_components.rollout.node import NodeLifeCycle
 from oxide_components.talos.talosctl import TalosError
@@ -655,3 +656,12 @@ def test_a_schematic_that_is_not_booted_is_named(living: Living) -> None:
     _, reason = _failed(living, "demo-worker-1", schematic_id="0123456789")
 
     assert "did not boot Talos v1.13.9 with schematic 01234567... and has gone back" in reason
+
+
+def test_one_failed_request_does_not_prove_that_the_api_is_down(living: Living) -> None:
+    cluster = living.cluster
+    cluster.api_down = True
+    assert is_api_down(cluster, "demo-cp-1")
+
+    cluster.clock.after(5, lambda: setattr(cluster, "api_down", False))
+    assert not is_api_down(cluster, "demo-cp-1")

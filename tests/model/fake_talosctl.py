@@ -234,6 +234,10 @@ class FakeTalosctl:
 
     def _reset(self, server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
         assert flags["--reboot"] == "false"
+        if server.wipe_fails:
+            self._world.touch(server.name, "reset failed")
+            self._world.boot(server)
+            return ""
         self._world.stop(server, "reset", for_good=True)
         server.config = server.staged = None
         server.etcd_data = False

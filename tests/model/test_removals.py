@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from .life import Life
+from .life import Life, Trouble
 from .program import wanted
 from .state import Run
 from .wish import Pool, Wish
@@ -59,3 +59,35 @@ def test_all_workers_can_be_removed_while_one_is_dead(last_healthy_worker: Life)
 
     assert _up(life, replace(life.wish, pools={"worker": Pool(count=0)})).ok
     assert {one.name for one in life.world.servers.values()} == life.wish.control_plane_names()
+
+
+@pytest.mark.parametrize(("seed", "workers"), [(0, 2), (0, 10), (1, 10), (2, 10)])
+def test_a_control_plane_whose_wipe_fails_does_not_take_the_quorum(seed: int, workers: int) -> None:
+    life = _started(Wish(pools={"worker": Pool(count=workers)}), seed)
+    life.world.server_named("demo-cp-2").wipe_fails = True
+
+    assert life.up(replace(life.wish, control_planes=1)).ok
+    done = [what for name, what in life.world.touched if name == "demo-cp-2"]
+    assert done.index("reset failed") < done.index("powered off") < done.index("server deleted")
+    life.check_agreement()
+
+
+def test_a_worker_whose_wipe_fails_does_not_register_again() -> None:
+    life = _started(Wish())
+    life.world.server_named("demo-worker-2").wipe_fails = True
+
+    assert life.up(ONE_WORKER).ok
+    assert ("demo-worker-2", "powered off") in life.world.touched
+    life.check_agreement()
+
+
+def test_a_removed_control_plane_that_was_started_leaves_etcd_again_before_its_deletion() -> None:
+    life = _started(Wish())
+    world, wish = life.world, replace(life.wish, control_planes=1)
+    assert not life.up(wish, Trouble(apply_refusals=99)).ok
+    world.boot(world.server_named("demo-cp-2"))
+    world.sleep(200)
+    assert len(world.voters()) == 2
+
+    assert life.up(wish).ok
+    life.check_agreement()

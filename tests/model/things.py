@@ -29,6 +29,8 @@ class Server:
     dead: bool = False
     protected: bool = False
     """Against deletion, by a person in Hetzner's console."""
+    wipe_fails: bool = False
+    """A reset stops its API, fails at the wipe and reboots, as Talos does."""
     etcd_data: bool = False
     etcd_left: bool = False
     registered: bool = False
