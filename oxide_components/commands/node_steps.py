@@ -24,6 +24,7 @@ _MINUTES: Final = {
     Effect.CREATED: 2.0,
     Effect.DELETED: 1.0,
     Effect.REBOOTED: 3.0,
+    Effect.DRAINED: 1.0,
     Effect.SERVING: 0.2,
     Effect.WAITING: 0.0,
 }
@@ -94,7 +95,7 @@ def node_steps(preview: Preview) -> list[NodeStep]:
 
 def _votes(step: NodeStep, members: set[str]) -> str:
     """Members that vote during a step, which may change who is one."""
-    is_same = step.effect in (Effect.SERVING, Effect.WAITING)
+    is_same = step.effect in (Effect.DRAINED, Effect.SERVING, Effect.WAITING)
     if not members or step.role != ROLE_CONTROL_PLANE or is_same:
         return ""
     voting = len(members - {step.node})

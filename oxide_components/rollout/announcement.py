@@ -11,13 +11,14 @@ class Effect(StrEnum):
     CREATED = "created"
     DELETED = "drained and deleted"
     REBOOTED = "drained and rebooted"
+    DRAINED = "drained"
     SERVING = "changed in service"
     WAITING = "waiting"
 
     @property
     def takes_out(self) -> bool:
         """Whether the node is out of service meanwhile."""
-        return self in (Effect.DELETED, Effect.REBOOTED)
+        return self in (Effect.DELETED, Effect.REBOOTED, Effect.DRAINED)
 
 
 def announce(urn: str | None, change: str, effect: Effect) -> None:

@@ -2,8 +2,9 @@
 
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 
 from oxide_components import go_yaml
 from oxide_components.engine.progress import comes_true, log_progress, log_warning
@@ -11,14 +12,17 @@ from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.drain import drain
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.places import Answer, placement
+from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
+from . import taints
 from .gates import GATE_TIMEOUT, Gate
 from .inputs import NodeInputs
 
@@ -81,6 +85,22 @@ class ChangingNode(ClusterNode):
             # Much may have happened while pods were moving.
             self.wait_for_others(goes_down=True)
             self.leave_load_balancer()
+            yield
+
+    @contextmanager
+    def drained_for(self, new_taints: Sequence[Taint]) -> Iterator[None]:
+        """
+        Evict the pods that NoExecute taints would delete, before the work inside adds the taints.
+
+        Unlike for a restart, pods without another node are evicted too, so that their PDBs decide.
+        Afterwards the caller has to `finish` the node.
+        """
+        if not new_taints:
+            yield
+            return
+        stays = partial(taints.survives, taints=new_taints)
+        with super().out_of_service():
+            drain(self.api, self.name, self.props.drain_timeout, self.urn, stays=stays)
             yield
 
     def cordon(self) -> None:
@@ -270,7 +290,7 @@ def foresee_restart(node: NodeInputs) -> None:
     lasting |= {name for name, one in others.items() if one.is_cordoned and not one.is_marked}
     pods = found.pods(Answer.NOT_NOW)
     if any(pod.blocked_by.keys() <= lasting for pod in pods):
-        raise OxideError(f"{node.node_name} cannot restart. {reason}")
+        raise OxideError(f"{node.node_name} cannot be drained. {reason}")
     taken_out = {name for name, one in others.items() if one.is_taken_out}
     if any(taken_out.isdisjoint(pod.blocked_by) for pod in pods):
-        log_warning(node.urn, f"The restart of {node.node_name} will wait. {reason}")
+        log_warning(node.urn, f"The drain of {node.node_name} will wait. {reason}")

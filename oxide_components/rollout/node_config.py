@@ -15,6 +15,7 @@ from oxide_components.engine.properties import Secret, is_known, later, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes import departures
 from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.nodes.node_info import NodeInfo
@@ -120,11 +121,7 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         if is_open and olds.server_id == news.server_id:
             _foresee_secrets(olds, news)
         if what or olds.pending:
-            needs_reboot = bool(olds.pending or _keys_for_reboot(keys, news))
-            effect = Effect.REBOOTED if needs_reboot else Effect.SERVING
-            announce(news.urn, what or "resumes: it does not run with its config yet", effect)
-            if _keys_for_reboot(keys, news):
-                foresee_restart(news)
+            _announce(olds, news, keys, what)
         if any(key.startswith(_OF_MANIFESTS) for key in keys):
             # Until `talosctl upgrade-k8s` compares them.
             text = "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist"
@@ -189,6 +186,24 @@ def _difference(olds: NodeConfigProps, news: NodeConfigProps) -> tuple[list[str]
     return keys, summary(list(dict.fromkeys([*_keys_for_reboot(keys, news), *keys])))
 
 
+def _announce(olds: NodeConfigProps, news: NodeConfigProps, keys: Sequence[str], what: str) -> None:
+    effect = Effect.SERVING
+    if new_taints := _new_evicting_taints(olds, news) if keys else []:
+        names = ", ".join(f"{taint['key']}:NoExecute" for taint in new_taints)
+        what = f"{what}; pods that do not tolerate the taint {names} are evicted first"
+        effect = Effect.DRAINED
+    if olds.pending or _keys_for_reboot(keys, news):
+        effect = Effect.REBOOTED
+    announce(news.urn, what or "resumes: it does not run with its config yet", effect)
+    if new_taints or _keys_for_reboot(keys, news):
+        foresee_restart(news)
+
+
+def _new_evicting_taints(olds: NodeConfigProps, news: NodeConfigProps) -> list[Taint]:
+    before, after = (taints.evicting(unpack(one.machine_configuration)) for one in (olds, news))
+    return taints.added(after, before)
+
+
 def _is_unnoticed(keys: Sequence[str]) -> bool:
     """Whether nothing that runs on a node reads any of these keys, as after each upgrade of Talos."""
     return all(key.startswith(_OF_THE_INSTALLER) for key in keys)
@@ -249,13 +264,22 @@ def _apply(node: ChangingNode, config: str, recorded: str, *, has_old_taints: bo
     if is_open:
         node.wait_for_others(goes_down=False)
         node.say(f"applying {summary(keys) or 'its config'}")
-    if not node.props.is_control_plane:
-        # First, because afterwards the node's config no longer tells which taints were ours.
-        had, certain = [live, recorded or live], not has_old_taints
-        taints.replace(node.api, node.name, node.urn, before=had, after=wanted, certain=certain)
-    if is_open:
-        _hand_over(node, wanted, keys)
+    with node.drained_for(_missing_evicting_taints(node, wanted, live)):
+        if not node.props.is_control_plane:
+            # First, because afterwards the node's config no longer tells which taints were ours.
+            had, certain = [live, recorded or live], not has_old_taints
+            taints.replace(node.api, node.name, node.urn, before=had, after=wanted, certain=certain)
+        if is_open:
+            _hand_over(node, wanted, keys)
     node.finish()
+
+
+def _missing_evicting_taints(node: ChangingNode, wanted: str, live: str) -> list[Taint]:
+    """NoExecute taints that the node is about to get."""
+    if not (evicting := taints.evicting(wanted)):
+        return []
+    found = node.node()
+    return taints.added(evicting, found.taints if found else taints.evicting(live))
 
 
 def _refuse_other_secrets(node: NodeInputs, live: str, wanted: str) -> None:

@@ -1,13 +1,39 @@
 """Taints of existing workers. A kubelet sets them only while it registers, so they are changed through the Kubernetes API."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from oxide_components.engine.progress import wait_until
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.talos.config_diff import taints_of
+from oxide_components.kubernetes.scheduling import Pod, Taint, tolerations_of
+from oxide_components.settings.paths import value_at
+from oxide_components.talos.config_diff import documents_by_name, taints_of
 
 _PATIENCE = 60.0
 """Seconds that the Node object may keep changing."""
+
+
+def evicting(config: str) -> list[Taint]:
+    """The NoExecute taints of a config. Kubernetes deletes pods for them, regardless of PDBs."""
+    found = taints_of(config)
+    # Talos sets these on control planes. Each is `value:effect`, or only the effect.
+    of_talos = value_at(documents_by_name(config).get("", {}), "machine.nodeTaints")
+    for key, text in of_talos.items() if isinstance(of_talos, dict) else ():
+        value, _, effect = str(text).rpartition(":")
+        found.append((key, value, effect))
+    return [{"key": k, "value": v, "effect": e} for k, v, e in found if e == "NoExecute"]
+
+
+def added(wanted: Iterable[Taint], present: Iterable[Taint]) -> list[Taint]:
+    """The wanted taints that are not present with the same value."""
+    known = {(one.get("key"), one.get("value") or "", one.get("effect")) for one in present}
+    return [one for one in wanted if (one["key"], one["value"], one["effect"]) not in known]
+
+
+def survives(pod: Pod, taints: Sequence[Taint]) -> bool:
+    """Whether a pod tolerates NoExecute taints without a time limit."""
+    matching = [tolerations_of(pod, taint) for taint in taints]
+    limited = (one for found in matching for one in found if "tolerationSeconds" in one)
+    return all(matching) and not any(limited)
 
 
 def replace(

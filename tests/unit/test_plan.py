@@ -188,3 +188,9 @@ def test_a_stack_without_changes_and_one_without_a_cluster_have_a_plan() -> None
 
     assert (unchanged.nodes, unchanged.has_changes) == ([], False)
     assert as_text(empty, markdown=False) == "Nodes: no changes\n"
+
+
+def test_a_drain_without_a_restart_is_shown() -> None:
+    preview = (FOLDER / "label.json").read_text().replace(Effect.SERVING, Effect.DRAINED)
+
+    assert "**Nodes: 2 drained**" in as_text(plan_of(read(preview)), markdown=True)
