@@ -124,6 +124,11 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         if not all(is_known(node.name) for node in news.planned):
             # A preview may not know the cluster's name yet, and then no node is missing.
             return True
+        try:
+            olds = _with_restarted(olds, news, LOOK)
+        except OxideError:
+            # Their servers stay until Hetzner shows that they are off.
+            departures.block_deletion(news.run, {n.name for n in olds.leaving or ()} - news.names)
         # The engine asks in each run, also if it leaves out the update because something has failed before.
         if news.run.has_program:
             earlier = {node.name for node in olds.with_server(olds.superseded or ())}
@@ -153,7 +158,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         if refusal := quorum_refusal(olds.planned, news.planned):
             # After a failed run, `check` has got that run's inputs as `olds`. Only here are they the nodes that exist.
             raise OxideError(refusal)
-        olds = olds.without_deleted(PATIENCE)
+        olds = _with_restarted(olds.without_deleted(PATIENCE), news, PATIENCE)
         now, superseded = who_leaves(olds, news)
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
@@ -184,13 +189,28 @@ def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode],
     earlier = [node for node in olds.superseded or () if node.name not in wanted]
     addresses = {node.name: node.private_address for node in olds.control_planes}
     removed = [
-        replace(node, private_address=addresses.get(node.name, ""))
+        replace(node, private_address=addresses.get(node.name, node.private_address))
         for node in olds.planned
         if node.name not in wanted
     ]
     is_relieved = any(node.role == ROLE_WORKER for node in _new(olds, news))
     superseded = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
     return [node for node in removed if node not in superseded], [*earlier, *superseded]
+
+
+def _with_restarted(olds: RosterProps, news: RosterProps, patience: float) -> RosterProps:
+    """
+    The recorded roster with the removed nodes whose servers were started before their deletion.
+
+    Such a node joins Kubernetes and etcd again, so it has to be removed again.
+    """
+    listed = olds.names | news.names
+    left = [node for node in olds.leaving or () if node.name not in listed]
+    if not (left and news.run.has_program):
+        return olds
+    servers = olds.project(patience).by_node()
+    running = {name for name, one in servers.items() if one.status not in ("off", "deleting")}
+    return replace(olds, nodes=[*olds.planned, *(node for node in left if node.name in running)])
 
 
 def _new(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
