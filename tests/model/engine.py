@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
 from oxide_components.engine.life_cycle import UnfinishedError
+from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
 from tests.by_text import LIFE_CYCLES, new_run
 
@@ -27,6 +28,10 @@ _OUTPUTS = {
     PRIMARY_IP: ("address",),
     ROSTER: ("superseded",),
 }
+
+
+def _is_interrupted(run: Run, after: int | None) -> bool:
+    return is_interrupted() or (after is not None and len(run.ops) > after)
 
 
 class Engine:
@@ -56,10 +61,10 @@ class Engine:
         run = self.last = Run()
         with self.in_place():
             try:
-                new_run()
+                new_run().has_program = True
                 self._preview(goals, run)
                 if not run.refused:
-                    new_run()
+                    new_run().has_program = True
                     self._update(goals, run, interrupt_after, replace)
                 if run.ok:
                     self._delete_rest(goals, run, interrupt_after)
@@ -148,7 +153,7 @@ class Engine:
                     del waiting[urn]
                 continue
             del waiting[goal.urn]
-            if interrupt_after is not None and len(run.ops) > interrupt_after:
+            if _is_interrupted(run, interrupt_after):
                 run.interrupted = True
                 return
 
@@ -296,7 +301,7 @@ class Engine:
                     continue
             waiting.discard(urn)
             self.state.forget(urn)
-            if interrupt_after is not None and len(run.ops) > interrupt_after:
+            if _is_interrupted(run, interrupt_after):
                 run.interrupted = True
                 return
 

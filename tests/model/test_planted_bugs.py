@@ -69,7 +69,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "nobody leaves": (
         lambda patch: patch.setattr(roster, "who_leaves", lambda *_: ([], [])),
         _SCALE_DOWN,
-        "took etcd's quorum",
+        "has not left the cluster",
     ),
     "too many control planes leave": (
         lambda patch: patch.setattr(roster, "quorum_refusal", lambda *_: None),
