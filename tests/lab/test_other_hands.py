@@ -6,11 +6,13 @@ The tests build on each other. test_restore.py loses a quorum.
 """
 
 import json
+import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from hcloud.firewalls import FirewallResource
 from hcloud.images import Image
 from hcloud.load_balancer_types import LoadBalancerType
@@ -115,11 +117,46 @@ def test_a_cluster_without_a_problem_is_well(hands: Stack) -> None:
     assert (done.returncode, done.stdout) == (0, "everything is well\n"), done.stderr
 
 
-def test_a_rotated_ca_is_not_reverted_until_the_user_does_it(hands: Stack) -> None:
-    hands.talosctl(
-        *("rotate-ca", "--talos=false", "--dry-run=false", "--nodes=10.0.0.11"),
-        f"--k8s-endpoint={hands.outputs()['nodes'][0]['publicAddress']}:6443",
+def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(hands: Stack) -> None:
+    size, modes = {"storage": "1Gi"}, ["ReadWriteOnce"]
+    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [WORKER]}
+    volume = {
+        "capacity": size,
+        "accessModes": modes,
+        "persistentVolumeReclaimPolicy": "Retain",
+        "local": {"path": "/var/mnt/data"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+    }
+    claim = {"storageClassName": "", "accessModes": modes, "resources": {"requests": size}}
+    named = {"apiVersion": "v1", "metadata": {"name": "local"}}
+    hands.apply(
+        {**named, "kind": "PersistentVolume", "spec": volume},
+        {**named, "kind": "PersistentVolumeClaim", "spec": claim},
     )
+    hands.kubectl("wait", "pv/local", "--for=jsonpath={.status.phase}=Bound")
+    hands.set("workers", 0)
+    refused = hands.run(*UP)
+
+    assert refused.code != 0
+    assert "The data of PVC default/local would be erased" in refused.text
+    drain, delete = dict.fromkeys(re.findall(r"`kubectl ([^`]+)`", refused.text))
+    hands.kubectl(*drain.split())
+    assert "would be erased" in hands.run("preview").text
+    hands.kubectl(*delete.split())
+    hands.kubectl("wait", "pv/local", "--for=jsonpath={.status.phase}=Released")
+    assert f"{WORKER} leaves" in hands.ok("preview").text
+
+    hands.set("workers", 1)
+    hands.kubectl("uncordon", WORKER)
+
+
+def test_a_rotated_ca_is_not_reverted_until_the_user_does_it(hands: Stack) -> None:
+    # The result of `talosctl rotate-ca`, which needs resources that emulated nodes lack.
+    new = yaml.safe_load(hands.talosctl("gen", "secrets", "--output-file=-"))["certs"]["k8s"]
+    for node in hands.outputs()["nodes"]:
+        ca = {**new, "key": ""} if node["name"] == WORKER else new
+        patch = json.dumps({"cluster": {"ca": ca}})
+        hands.talosctl("-n", node["privateAddress"], "patch", "machineconfig", "--patch", patch)
     hands.set("talos.patches.all[0]", "machine: {sysctls: {vm.swappiness: '1'}}")
     events = last_order(hands.lab)
     refused = hands.run("up", "--yes")
@@ -137,7 +174,8 @@ def test_a_rotated_ca_is_not_reverted_until_the_user_does_it(hands: Stack) -> No
     done = typed(hands.lab, hands.project, "\n".join([access, *commands]))
     assert done.returncode == 0, done.stdout
     eventually("the cluster is healthy", lambda: hands.diagnose().returncode == 0)
-    assert hands.up().changes == {}
+    hands.up()
+    assert hands.agreed() == NODES
 
 
 def test_a_server_that_somebody_deleted_is_named_and_made_anew(hands: Stack) -> None:
