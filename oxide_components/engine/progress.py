@@ -40,6 +40,12 @@ def is_interrupted(seconds: float = 0) -> bool:
     return _interrupted.is_set() and time.monotonic() >= _interrupted_at + seconds
 
 
+def stop_if_interrupted(step: str) -> None:
+    """Raise OxideError after Ctrl-C. Call it right before each step that disrupts or deletes."""
+    if is_interrupted():
+        raise OxideError(f"interrupted before {step}")
+
+
 def log_progress(urn: str | None, message: str) -> None:
     """Show a passing message beside the resource while it works. Never fails."""
     _log(urn, message, ephemeral=True, severity=engine_pb2.INFO)

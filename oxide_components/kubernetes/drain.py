@@ -5,7 +5,12 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from oxide_components.engine.progress import comes_true, log_progress, wait_until
+from oxide_components.engine.progress import (
+    comes_true,
+    log_progress,
+    stop_if_interrupted,
+    wait_until,
+)
 from oxide_components.errors import listed
 
 from .api import ApiUnavailableError, KubernetesApi
@@ -128,6 +133,7 @@ def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | Non
         metadata = pod["metadata"]
         reason = None
         if not metadata.get("deletionTimestamp"):
+            stop_if_interrupted(f"evicting pod {pod_name(pod)}")
             reason = api.evict(metadata["namespace"], metadata["name"])
         holding[pod_name(pod)] = reason or _ENDING
     # What a budget refuses says more than what will end by itself.

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from oxide_components.engine.progress import log_warning
+from oxide_components.engine.progress import log_warning, stop_if_interrupted
 from oxide_components.engine.properties import record
 from oxide_components.errors import listed
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
@@ -53,6 +53,7 @@ class ClusterNode:
         """Keep new pods away; a node that a person has cordoned stays as it is."""
         node = self.api.node(self.name)
         if node is not None and not node.is_cordoned:
+            stop_if_interrupted(f"cordoning {self.name}")
             self.api.set_unschedulable(self.name, True)
 
     def drain(self, found: Placement | None = None, *, comes_back: bool = False) -> bool:
@@ -76,6 +77,7 @@ class ClusterNode:
             pods = f"no other node accepts {listed(staying)}"
             log_warning(urn, f"{name} is not drained completely: {pods}; these pods stop with it")
         elif name in targets and any(nodes[other].is_ready for other in targets - {name}):
+            stop_if_interrupted(f"draining {name}")
             self._exclude_from_services(BY_OXIDE)
         if comes_back and found.lone_pods:
             alone = ", ".join(found.lone_pods)
@@ -99,6 +101,8 @@ class ClusterNode:
         """Put a control plane behind the API's load balancer, if there is one, or take it away; tell whether that was needed."""
         if not self.cluster.load_balancer or (server_id := self.server_id()) is None:
             return False
+        if not on:
+            stop_if_interrupted(f"removing {self.name} from the load balancer")
         return self.project.set_target(self.cluster.load_balancer, server_id, on=on)
 
     @property

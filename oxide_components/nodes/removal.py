@@ -12,6 +12,7 @@ from oxide_components.engine.progress import (
     is_interrupted,
     log_progress,
     log_warning,
+    stop_if_interrupted,
     wait_until,
 )
 from oxide_components.errors import OxideError, UntouchedError
@@ -112,6 +113,7 @@ def _ready_to_leave(
         if not etcd.may_hold_data(talosctl, [node for node in recorded if node.name in there]):
             # There is no cluster to leave yet. Nodes that are off cannot join it later either.
             for name in names:
+                stop_if_interrupted(f"powering off {name}")
                 project.power(name, on=False)
             return []
     api = working_api(talosctl, reachable, cluster.cluster_name, names)
@@ -195,6 +197,7 @@ class RemovedNode(ClusterNode):
         else:
             self._address = self._address or (node.internal_address if node else "")
             self._take_down(change, is_registered=node is not None)
+        stop_if_interrupted("deleting its Node object")
         self.api.delete_node(self.name)
         log_progress(self.urn, f"{self.name} has left")
 
@@ -227,6 +230,7 @@ class RemovedNode(ClusterNode):
         if self.is_control_plane:
             # If it has joined again, etcd may need its vote.
             self._leave_etcd(by_itself=False)
+        stop_if_interrupted("powering it off")
         if self.project.power(self.name, on=False) and self.is_control_plane:
             # It may have added itself as a learner in between.
             self._leave_etcd(by_itself=False)
@@ -273,6 +277,7 @@ class RemovedNode(ClusterNode):
 
     def _reset(self, *, graceful: bool) -> bool:
         """Ask the node to wipe its disk and power off, and return whether it has accepted."""
+        stop_if_interrupted("wiping its disk")
         log_progress(self.urn, f"{self.name}: wiping its disk")
         try:
             # Through several control planes if it has to be: a reset may begin twice.
@@ -311,6 +316,7 @@ class RemovedNode(ClusterNode):
             what = f"{self.name} to power off"
             wait_until(what, self.urn, RESET_TIMEOUT, reason, interval=5, silence=(OxideError,))
         except OxideError as error:
+            stop_if_interrupted("its server was off")
             log_warning(self.urn, f"{self.name} may not be wiped: {error}")
         if has_rejoined:
             log_warning(self.urn, f"{self.name} is not wiped: it has rebooted and rejoined etcd")

@@ -18,12 +18,15 @@ from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
-from oxide_components.facts.nodes import PlannedNode
+from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.api import LOOK, PATIENCE
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.objects import not_ready_reason
+from oxide_components.talos import etcd
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl
 
 from . import departures
 from .cluster_node import ClusterNode, DrainInputs
@@ -262,11 +265,12 @@ def _readmit(names: Sequence[str], cluster: RosterProps) -> None:
             )
         api = working_api(talosctl, reachable, cluster.cluster_name, names)
         for name in names:
-            _bring_back(ClusterNode(api, cluster, name))
+            _bring_back(ClusterNode(api, cluster, name), talosctl)
 
 
-def _bring_back(node: ClusterNode) -> None:
+def _bring_back(node: ClusterNode, talosctl: Talosctl) -> None:
     name = node.name
+    endpoint = next((one for one in node.cluster.control_planes if one.name == name), None)
     if node.project.power(name, on=True):
         what = f"node {name} to be Ready again"
         wait_for(what, node.urn, RETURN_TIMEOUT, lambda: not_ready_reason(node.api.node(name)))
@@ -276,9 +280,23 @@ def _bring_back(node: ClusterNode) -> None:
             f"{name} has left and is back with the machine config of its first day: run `pulumi up --refresh`, which brings "
             "it what has changed since",
         )
+    elif endpoint and node.server_id() is not None:
+        _rejoin_etcd(talosctl, endpoint, node.cluster)
     node.put_back()
-    if any(one.name == name for one in node.cluster.control_planes):
+    if endpoint:
         node.set_balancer_target(on=True)
+
+
+def _rejoin_etcd(talosctl: Talosctl, node: Endpoint, cluster: DrainInputs) -> None:
+    """Reboot a control plane that has left etcd and was not wiped: Talos joins only when it boots."""
+
+    def reason() -> str | None:
+        member = etcd.member_of(etcd.members_of_any(talosctl, cluster.control_planes), node)
+        return None if member and not member.learner else "it is not a voting member"
+
+    if reason():
+        TalosNode(talosctl, node.name, node.private_address, cluster.control_planes).reboot()
+        wait_for(f"{node.name} to rejoin etcd", cluster.urn, RETURN_TIMEOUT, reason)
 
 
 def _returning_elsewhere(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:

@@ -14,7 +14,13 @@ from hcloud.servers import BoundServer
 
 from oxide_components.addons.expected_node import ExpectedNode
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import log_facts, log_info, log_progress, log_warning
+from oxide_components.engine.progress import (
+    log_facts,
+    log_info,
+    log_progress,
+    log_warning,
+    stop_if_interrupted,
+)
 from oxide_components.engine.properties import SECRET, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
@@ -134,6 +140,7 @@ class AutoscaledNode(ClusterNode):
 
     def remove(self) -> None:
         """Delete its server, and only then its Node object: Hetzner may refuse."""
+        stop_if_interrupted(f"deleting {self.name}")
         remove_server(self._server)
         self.api.delete_node(self.name)
         log_progress(self.urn, f"{self.name} has left")
@@ -229,6 +236,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         with _one_removal:
             change = Change(ended_groups=[props.id])
             refuse_left_behind(api, [node.name for node in nodes()], change, props.urn)
+            stop_if_interrupted(f"removing pool {props.pool}")
             before = autoscaler_groups.command(api)
 
             def undo() -> None:

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 
 from oxide_components import go_yaml
-from oxide_components.engine.progress import comes_true, log_progress, log_warning
+from oxide_components.engine.progress import comes_true, is_interrupted, log_progress, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
@@ -256,6 +256,8 @@ class ChangingNode(ClusterNode):
         raise self._silent(f"{self.name} does not answer and cannot be changed: {reason}")
 
     def _silent(self, reason: str) -> OxideError:
+        if is_interrupted():
+            return OxideError(f"{reason}. It may still be booting: leave it running")
         return OxideError(
             f"{reason}. Its console at Hetzner may tell why. A reset may bring it back (`hcloud server reset {self.props.server_id}`), "
             "else it can be replaced (docs/troubleshooting.md) or left alone (rollout.skipNodes)"

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated
 
+from oxide_components.engine.progress import is_interrupted
 from oxide_components.engine.properties import SECRET, later, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -72,6 +73,8 @@ def node_inputs(
 
 def failure(error: OxideError) -> str:
     """What a failed change says: the reason, and how to resume."""
+    if is_interrupted():
+        return f"{error}. No node after it is touched. Run `pulumi up` again, which resumes here"
     return (
         f"{error}. No node after it is touched. Correct the setting or repair the node, then run `pulumi up` again, which "
         "resumes here"

@@ -6,7 +6,7 @@ from dataclasses import replace
 from urllib.parse import quote
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import log_progress, log_warning
+from oxide_components.engine.progress import log_progress, log_warning, stop_if_interrupted
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
@@ -143,6 +143,7 @@ def _upgrade(props: KubernetesVersionProps) -> list[str]:
         Gate(talosctl, api, every_node).before_control_plane("", goes_down=False)
         # There is no way back to an older minor.
         etcd_snapshot.take_once(talosctl, props)
+        stop_if_interrupted("the Kubernetes upgrade")
         talosctl.run(
             "upgrade-k8s",
             f"--to={version}",

@@ -8,7 +8,7 @@ from functools import partial
 import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import log_warning
+from oxide_components.engine.progress import is_interrupted, log_warning
 from oxide_components.engine.properties import dump, is_known, later, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
@@ -233,7 +233,7 @@ class _Turn:
                     self._change(talosctl)
         except OxideError as error:
             reason = failure(error)
-            if self.is_new:
+            if self.is_new and not is_interrupted():
                 reason += (
                     ". A server that was made with a wrong config does not see the corrected one; replace it: "
                     f"pulumi up --replace '{wanted.server_urn}'"

@@ -10,7 +10,12 @@ from hcloud.actions import ActionFailedException, ActionTimeoutException
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer
 
-from oxide_components.engine.progress import comes_true, is_interrupted, log_warning
+from oxide_components.engine.progress import (
+    comes_true,
+    is_interrupted,
+    log_warning,
+    stop_if_interrupted,
+)
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -151,6 +156,7 @@ class TypeChange:
 
     def _shut_down(self) -> None:
         node, server = self.node, self.server
+        stop_if_interrupted(f"shutting down {node.name}")
         node.say("shuts down")
         server.shutdown()
         node.went_down = True

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
-from oxide_components.engine.progress import wait_until
+from oxide_components.engine.progress import stop_if_interrupted, wait_until
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.scheduling import Pod, Taint, tolerations_of
 from oxide_components.settings.paths import value_at
@@ -65,6 +65,7 @@ def replace(
         ]
         # The list is replaced as a whole, and a change that was made meanwhile may not get lost.
         version = {"resourceVersion": node.version}
+        stop_if_interrupted(f"changing the taints of {name}")
         api.patch_node(name, {"metadata": version, "spec": {"taints": kept + wanted}})
 
     silence = (ApiUnavailableError,)

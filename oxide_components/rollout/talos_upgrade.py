@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from oxide_components.engine.progress import wait_until
+from oxide_components.engine.progress import stop_if_interrupted, wait_until
 from oxide_components.errors import OxideError, set_command
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.versions import etcd_of
@@ -164,6 +164,7 @@ class TalosUpgrade:
         node, image = self.node, installer_image(system.schematic, system.version)
 
         def reason() -> str | None:
+            stop_if_interrupted(f"installing Talos {system.version}")
             try:
                 node.machine.run("upgrade", f"--image={image}", "--no-reboot", timeout=STEP_TIMEOUT)
             except TalosError as error:

@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from oxide_components.engine.progress import stop_if_interrupted
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.facts.versions import Minor, parse
@@ -162,6 +163,7 @@ def quorum_of(found: Sequence[Member], nodes: Sequence[Endpoint]) -> Quorum:
 
 def remove_member(talosctl: Talosctl, via: Endpoint, member: Member) -> None:
     """Remove a member that cannot leave by itself. Where etcd refuses, that is a TalosError too."""
+    stop_if_interrupted(f"removing the etcd member {member.name or member.id}")
     ask(talosctl, via, "etcd", "remove-member", member.id, timeout=60)
 
 
@@ -195,6 +197,7 @@ def prepare_for_minor(
         _GOING_BACK in _downgrade(talosctl, via, "validate", below)
     ):
         return None
+    stop_if_interrupted("the downgrade of etcd")
     refusal = _downgrade(talosctl, via, "enable", str(minor))
     return "; ".join([*silent, refusal or f"it goes back to {minor}"])
 

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from oxide_components import go_yaml
+from oxide_components.engine.progress import stop_if_interrupted
 from oxide_components.errors import without_values
 from oxide_components.facts.nodes import Endpoint
 
@@ -132,6 +133,8 @@ class TalosNode:
     def run(self, *args: str, timeout: float = 30) -> str:
         """One call, made exactly once, through a control plane that has just got a harmless one to the node."""
         via, _ = self._through("version")
+        # All such calls change the node: apply-config, upgrade, reboot, etcd leave.
+        stop_if_interrupted(f"`talosctl {args[0]}` on {self.name}")
         return self._talosctl.run(
             *args, node=self._address, endpoint=via.public_address, timeout=timeout
         )

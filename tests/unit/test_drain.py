@@ -188,8 +188,9 @@ def test_ctrl_c_ends_a_drain_and_the_wait_after_it(
 ) -> None:
     monkeypatch.setattr(progress, "is_interrupted", lambda: True)
     api = FakeApi(_pod("slow"), held={"slow": "budget"})
-    with pytest.raises(OxideError, match=r"the drain: interrupted while waiting: .*slow"):
+    with pytest.raises(OxideError, match="interrupted before evicting pod default/slow"):
         _drain(api)
+    assert api.evicted == []
     api = FakeApi()
     monkeypatch.setattr(api, "volumes_of", lambda _pods: {"pv-1"})
     api.attached = [{"pv-1"}] * 2

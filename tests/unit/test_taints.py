@@ -146,7 +146,7 @@ def test_a_node_that_keeps_changing_fails_in_the_end() -> None:
 def test_ctrl_c_ends_the_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
     api = _Api()
     api.interferences = [_taint(f"other-{i}") for i in range(50)]
-    monkeypatch.setattr(progress, "is_interrupted", lambda: True)
+    monkeypatch.setattr(progress, "is_interrupted", lambda: api.patches > 0)
 
     with pytest.raises(OxideError, match="taints of demo-worker-1: interrupted"):
         _replace(api, [_config()], _config(_taint("new")))
