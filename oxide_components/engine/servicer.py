@@ -16,6 +16,7 @@ from pulumi.runtime import proto, rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
 from oxide_components.errors import OxideError
+from oxide_components.private_names import require
 
 from .life_cycle import LifeCycle, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
@@ -102,6 +103,8 @@ class Servicer(ProviderServicer):
 
     async def Construct(self, request: Any, context: Any) -> Any:
         try:
+            # The SDK has no public hook for a component's inputs or for its errors.
+            require("pulumi", ProviderServicer, "_construct", "_construct_inputs")
             return await self._construct(request, context)
         except Exception as error:
             await context.abort(grpc.StatusCode.UNKNOWN, _message(error))

@@ -16,6 +16,7 @@ from oxide_components.errors import (
 )
 from oxide_components.facts.firewall_rules import normalise
 from oxide_components.facts.hetzner_limits import ZONES
+from oxide_components.private_names import require
 
 from .account import Account, account_of
 from .catalogue import Hetzner
@@ -221,6 +222,9 @@ def _plain_token() -> Iterator[Problem]:
 def _runtime_config() -> tuple[dict[str, Any], set[str]]:
     """The values that the engine handed to this program by their full keys, and the secret keys."""
     from pulumi.runtime import config as runtime
+
+    # No public function lists the keys that were set with `set_config`.
+    require("pulumi", runtime, "CONFIG")
 
     # A host without settings may say null.
     config = {**(runtime.get_config_env() or {}), **runtime.CONFIG.get()}

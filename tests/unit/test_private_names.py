@@ -1,12 +1,17 @@
 """A package version without an internal that Oxide uses is reported in one sentence."""
 
+import asyncio
 from typing import Any
+from unittest.mock import AsyncMock
 
 import hcloud
 import pulumi
 import pytest
+from pulumi.provider.server import ProviderServicer
 
+from oxide_components import plugin
 from oxide_components.engine.dependencies import fact
+from oxide_components.engine.servicer import Servicer
 from oxide_components.errors import OxideError
 from oxide_components.settings.hetzner_client import hetzner_client
 
@@ -32,3 +37,16 @@ def test_a_changed_constructor_of_output_is_named(monkeypatch: pytest.MonkeyPatc
 
     with pytest.raises(pulumi.RunError, match=r"^pulumi 3\S+ has .* constructor of Output"):
         fact(pulumi.Output(None))
+
+
+@pytest.mark.parametrize("name", ["_construct", "_construct_inputs"])
+def test_a_provider_server_without_its_internals_is_named(
+    monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    monkeypatch.delattr(ProviderServicer, name)
+    context = AsyncMock()
+    servicer = Servicer({}, plugin.Components(), "127.0.0.1:1")
+
+    asyncio.run(servicer.Construct(None, context))
+
+    assert f"has changed or removed {name}," in context.abort.call_args.args[1]
