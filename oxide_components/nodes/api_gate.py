@@ -1,14 +1,20 @@
 """The API gate: resources that follow it can count on a Kubernetes API that serves."""
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.progress import wait_until
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
+from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, switch_off_refusals
 from oxide_components.kubernetes.api import ATTACHMENTS, KubernetesApi
 from oxide_components.kubernetes.talos_manifests import INVENTORY
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.startup import startup_obstacle
+from oxide_components.talos.talosctl import Talosctl
+
+from .waiting import wait_for
 
 API_TIMEOUT = 900.0
 """Seconds that the Kubernetes API may take to serve after the bootstrap: control planes pull its images first."""
@@ -31,6 +37,9 @@ class ApiGateProps(Properties):
     """Snapshot of etcd that a new cluster starts from."""
     addons: Sequence[str] = ()
     """Add-ons that must not be switched off while something needs them."""
+    control_plane: Endpoint | None = None
+    """The node that serves the kubeconfig's current context. Talos knows why its API is down."""
+    talosconfig: Secret = ""
 
     @property
     def id(self) -> str:
@@ -81,8 +90,17 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         api = KubernetesApi(news.kubeconfig)
         server = api.servers[0]
         what = f"the Kubernetes API at {server}"
-        wait_until(what, news.urn, API_TIMEOUT, lambda: api.not_ready_reason(server))
+        reason, cause = partial(api.not_ready_reason, server), partial(_obstacle, news)
+        wait_for(what, news.urn, API_TIMEOUT, reason, cause=cause)
         return news
+
+
+def _obstacle(props: ApiGateProps) -> str:
+    if (node := props.control_plane) is None:
+        return ""
+    with Talosctl(props.talosconfig) as talosctl:
+        machine = TalosNode(talosctl, node.name, node.private_address, [node])
+        return startup_obstacle(machine, is_control_plane=True)
 
 
 class ApiGate(Resource[ApiGateProps], life_cycle=ApiGateLifeCycle):

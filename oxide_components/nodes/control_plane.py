@@ -253,6 +253,8 @@ class ControlPlane(pulumi.ComponentResource):
                 nodes=[node.name for node in everyone] if args.get("restore_from") else [],
                 restore_from=args.get("restore_from"),
                 addons=args.get("addons", ()),
+                control_plane=self.endpoints[0],
+                talosconfig=later(self.talosconfig),
             ),
             child_options(self, None, depends_on=[raw]),
         )

@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from oxide_components.engine.progress import comes_true, log_warning, wait_until
+from oxide_components.engine.progress import comes_true, log_progress, log_warning, wait_until
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import TalosError
@@ -22,28 +22,37 @@ def wait_for(
     timeout: float,
     reason: Callable[[], str | None],
     revive: Callable[[], object] = lambda: None,
+    cause: Callable[[], str] = lambda: "",
 ) -> None:
     """
     Like `wait_until`, with one look in a second. If no API answers, that is the reason to wait.
 
     Args:
         revive: Starts again what Talos has given up; it is called once a minute.
+        cause: Looks for the cause behind the reason, once a minute and when time is up.
     """
     next_revival = time.monotonic() + REVIVAL_INTERVAL
+    last = ""
 
     def reason_to_wait() -> str | None:
-        nonlocal next_revival
+        nonlocal next_revival, last
         try:
             why = reason()
         except (ApiUnavailableError, TalosError) as error:
             why = str(error)
+        last = why or ""
         if why is not None and time.monotonic() >= next_revival:
             next_revival = time.monotonic() + REVIVAL_INTERVAL
             with suppress(TalosError):
                 revive()
+            log_progress(urn, f"{why}{explained()}; waiting for {what}")
         return why
 
-    wait_until(what, urn, timeout, reason_to_wait, interval=1)
+    def explained() -> str:
+        found = cause()
+        return f"; {found}" if found and found not in last else ""
+
+    wait_until(what, urn, timeout, reason_to_wait, interval=1, hint=explained)
 
 
 def is_api_down(api: KubernetesApi, node: str) -> bool:

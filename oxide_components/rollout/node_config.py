@@ -20,6 +20,7 @@ from oxide_components.nodes import departures
 from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.settings.machine_config_patches import ineffective
+from oxide_components.settings.profile_checks import finished_config_problems
 from oxide_components.talos.config_diff import (
     changed_keys,
     documents_by_name,
@@ -162,12 +163,11 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
 
 
 def _ineffective(config: str, *, worker: bool) -> dict[str, tuple[str, str]]:
-    """Reason and fix of what a node would ignore, by the path inside the config. No value, which may be a secret."""
-    return {
-        problem.setting: (problem.reason, problem.fix)
-        for document in documents_by_name(config).values()
-        for problem in ineffective(document, worker=worker)
-    }
+    """Reason and fix of what a node would ignore or fail on, by the path inside the config. No value, which may be a secret."""
+    documents = documents_by_name(config).values()
+    problems = [problem for one in documents for problem in ineffective(one, worker=worker)]
+    problems += finished_config_problems(config, is_worker=worker)
+    return {problem.setting: (problem.reason, problem.fix) for problem in problems}
 
 
 def _difference(olds: NodeConfigProps, news: NodeConfigProps) -> tuple[list[str], str]:

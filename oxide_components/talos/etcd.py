@@ -15,7 +15,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.facts.versions import Minor, parse
 
-from .node_api import service_of
+from .node_api import is_lost, service_of
 from .talosctl import NoAnswerError, Talosctl, TalosError, ask
 
 _DATA = "/var/lib/etcd"
@@ -87,13 +87,23 @@ def _entries(talosctl: Talosctl, node: Endpoint, directory: str) -> list[str] | 
 
 
 def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
-    """What a control plane's own etcd answers to a question. Where none runs, Talos does not answer at all, but knows the service."""
+    """
+    What a control plane's own etcd answers to a question.
+
+    If etcd does not run, Talos does not answer, or reports a missing certificate. The error then
+    has the service's own event, such as "Waiting for time sync".
+    """
     try:
         return ask(talosctl, node, "etcd", what, timeout=_USUAL_TIME)
-    except NoAnswerError:
+    except TalosError as error:
+        is_slow = isinstance(error, NoAnswerError)
+        if not is_slow and is_lost(error):
+            raise
         found = service_of(ask(talosctl, node, "service", "etcd"))
         if not found.is_running:
             raise TalosError(f"etcd does not run on {node.name} ({found})") from None
+        if not is_slow:
+            raise
     return ask(talosctl, node, "etcd", what)
 
 

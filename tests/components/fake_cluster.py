@@ -181,6 +181,8 @@ class FakeCluster(KubernetesApi):
                 self.given_up.pop(f"{service} {name}", None)
                 self.nodes[name]["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
                 return ""
+            case ["containers"]:
+                return "NODE   NAMESPACE   ID   IMAGE   PID   STATUS\n"
             case ["logs", "etcd"]:
                 return self.etcd.log(name)
             case ["etcd", "leave"]:

@@ -209,6 +209,20 @@ def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_refused(living:
     assert not _refused(living, {}, {**newcomer, "pool": "db", "node_name": "demo-db-1"})
 
 
+def test_a_repeated_exemption_is_refused_unless_the_node_has_it(living: Living) -> None:
+    def exempting(*namespaces: str) -> dict[str, Any]:
+        exemptions = {"exemptions": {"namespaces": list(namespaces)}}
+        server = {"admissionControl": [{"name": "PodSecurity", "configuration": exemptions}]}
+        config = yaml.safe_dump({"cluster": {"apiServer": server}})
+        return living.props("demo-cp-1", machine_configuration=config)
+
+    default, twice = exempting("kube-system"), exempting("kube-system", "kube-system")
+
+    assert "is exempt from Pod Security already" in _refused(living, default, twice)
+    assert not _refused(living, default, exempting("kube-system", "rook"))
+    assert not _refused(living, twice, exempting("kube-system", "kube-system", "rook"))
+
+
 def _volume(kind: str = "VolumeConfig", name: str = "EPHEMERAL", **keys: Any) -> dict[str, Any]:
     return {"apiVersion": "v1alpha1", "kind": kind, "name": name, **keys}
 

@@ -228,6 +228,9 @@ class FakeTalosctl:
         ended = words == ["etcd"] and (own is None or not self._world.started(own))
         return service_text(waits="etcd is to join" if ended else None)
 
+    def _containers(self, _server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
+        return "NODE   NAMESPACE   ID   IMAGE   PID   STATUS\n"
+
     def _logs(self, _server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
         assert words == ["etcd"], words
         return ""

@@ -1,0 +1,48 @@
+"""Finds out from Talos why a node, or a component of its control plane, has not started."""
+
+import re
+from contextlib import suppress
+from typing import Final
+
+from oxide_components import go_yaml
+from oxide_components.errors import without_values
+
+from .node_api import TalosNode
+from .talosctl import TalosError
+
+_COMPONENTS: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+_CONTAINER: Final = re.compile(r"(kube-system/\S+?:([\w-]+)(?::\w+)?)\s.*\bCONTAINER_(\w+)")
+_LOG_PREFIX: Final = re.compile(r"^([\d.]+: )?(\S+ std(out|err) [FP] )?([IWEF]\d{4} .*?\] )?")
+_FATAL: Final = re.compile(r"\bError: |command failed|\bF\d{4} ")
+_LONGEST: Final = 400
+
+
+def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
+    """A service that waits, or the error of a component that exits. Empty if Talos shows none."""
+    with suppress(TalosError):
+        for name in ("etcd", "kubelet") if is_control_plane else ("kubelet",):
+            if not (service := node.service(name)).is_running:
+                return f"{name} does not run on {node.name} ({service})"
+        if is_control_plane:
+            return _exited_component(node)
+    return ""
+
+
+def _exited_component(node: TalosNode) -> str:
+    # talosctl 1.13 has no --namespace yet.
+    containers = _CONTAINER.findall(node.ask("containers", "--kubernetes"))
+    for component in _COMPONENTS:
+        states = {state: id_ for id_, name, state in containers if name == component}
+        if "EXITED" in states and "RUNNING" not in states:
+            log = node.ask("logs", "--kubernetes", "--tail=200", states["EXITED"])
+            # The error may quote the value of a flag, which can come from a secret patch.
+            error = without_values(_last_error(log), go_yaml.values(node.config()))
+            return f"{component} exits on {node.name}: {error[:_LONGEST] or 'its log is empty'}"
+    return ""
+
+
+def _last_error(log: str) -> str:
+    """The line with which a Kubernetes component gave up, or else its last line."""
+    lines = [line.strip() for line in log.splitlines() if line.strip()]
+    fatal = [line for line in lines if _FATAL.search(line)]
+    return _LOG_PREFIX.sub("", (fatal or lines or [""])[-1])
