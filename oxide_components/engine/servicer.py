@@ -74,7 +74,7 @@ class Servicer(ProviderServicer):
         """`engine` is the address of the engine."""
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
-        self._version = installed_version(components.version)
+        self._version = installed_version(components.version or "")
         self._run = Run()
         self._credentials = SharedCredentials()
         self._threads = ThreadPoolExecutor(THREADS, "life-cycle")
