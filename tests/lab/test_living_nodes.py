@@ -1,5 +1,6 @@
 """Changes of living nodes: in order, behind gates, only where they concern. The tests build on each other."""
 
+import json
 import re
 from collections.abc import Callable
 from itertools import pairwise
@@ -11,7 +12,7 @@ from lab.api import clear_faults, plan_fault
 from . import node_events
 from .availability import run_application, watched
 from .stacks import TRACEBACK, Stack, typed
-from .talos_support import PATIENCE
+from .talos_support import PATIENCE, eventually
 
 BUDGET = 3
 NEEDS_REBOOT = 'machine: {udev: {rules: ["SUBSYSTEM==\\"block\\""]}}'
@@ -138,6 +139,12 @@ def test_taking_a_setting_back_that_broke_a_node_repairs_the_node(live: Stack) -
     run = live.run("up", "--yes", "--skip-preview")
     assert run.code != 0
     assert "live-cp-1: not within 40 s" in run.text
+    eventually("a crash loop", lambda: _scheduler_is_in_a_crash_loop(live))
+    containers = live.talosctl("-n", "10.0.0.11", "containers", "-k")
+    container = re.search(r"(\S+:kube-scheduler:\w+) .* CONTAINER_EXITED", containers)
+    assert container
+    log = live.talosctl("-n", "10.0.0.11", "logs", "-k", container[1])
+    assert "unknown flag: --no-such-flag" in log
 
     live.set("rollout.nodeTimeout", "120")
     live.unset("talos.patches.controlPlanes")
@@ -227,6 +234,15 @@ def test_a_pool_does_not_move_away_from_its_volumes(live: Stack) -> None:
     assert "No node will reach the volumes of claims default/data" in live.ok("preview").text
     live.up()
     assert "live-extra-g2-1" not in live.agreed()
+
+
+def _scheduler_is_in_a_crash_loop(stack: Stack) -> bool:
+    pod = stack.kubectl("-n", "kube-system", "get", "pod", "kube-scheduler-live-cp-1", "-o", "json")
+    (container,) = json.loads(pod)["status"]["containerStatuses"]
+    assert not container["ready"]
+    assert container["state"]["waiting"]["reason"] == "CrashLoopBackOff"
+    assert container["lastState"]["terminated"]["exitCode"] == 1
+    return bool(container["restartCount"] >= 2)
 
 
 def _run_database(stack: Stack, location: str) -> None:

@@ -16,7 +16,7 @@ var ciliumDefinitions string
 // operator defines Cilium's kinds, which the official chart leaves to the operator, too.
 func operator(access *rest.Config) func(context.Context, kubernetes.Interface, environment) error {
 	return func(ctx context.Context, _ kubernetes.Interface, _ environment) error {
-		if err := manifests.Apply(ctx, access, ciliumDefinitions); err != nil {
+		if err := manifests.Create(ctx, access, ciliumDefinitions); err != nil {
 			return err
 		}
 

@@ -51,6 +51,8 @@ type Command struct {
 	Image     string
 	Path      string
 	Args      []string
+	// Probe is the URL that has to answer before the pod is ready; empty for kube-apiserver.
+	Probe string
 	// Restart differs between two commands if and only if the component must be restarted.
 	Restart string
 }
@@ -246,7 +248,10 @@ func (p *Plane) controllerManager(cfg config.Config) Command {
 		"kubeconfig", "root-ca-file", "service-account-private-key-file", "bind-address",
 	})
 
-	return p.command(ControllerManager, manager.Image(), args, machineconfig.IssuingCA(cfg).Crt)
+	command := p.command(ControllerManager, manager.Image(), args, machineconfig.IssuingCA(cfg).Crt)
+	command.Probe = "https://" + p.Wire + ":10257/healthz"
+
+	return command
 }
 
 func (p *Plane) scheduler(cfg config.Config) (Command, error) {
@@ -282,7 +287,10 @@ func (p *Plane) scheduler(cfg config.Config) (Command, error) {
 		"kubeconfig", "authentication-kubeconfig", "authorization-kubeconfig", "config", "bind-address",
 	})
 
-	return p.command(Scheduler, scheduler.Image(), args, file, machineconfig.IssuingCA(cfg).Crt), nil
+	command := p.command(Scheduler, scheduler.Image(), args, file, machineconfig.IssuingCA(cfg).Crt)
+	command.Probe = "https://" + p.Wire + ":10259/readyz"
+
+	return command, nil
 }
 
 // repeated stands between the values of a flag that is given several times.

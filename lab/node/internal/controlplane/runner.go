@@ -2,17 +2,48 @@ package controlplane
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"os/exec"
 	"sync"
 	"time"
 
 	"oxide.lab/node/internal/process"
 )
 
-// restartDelay is the pause before an ended component is started again.
-const restartDelay = 3 * time.Second
+const (
+	// retryDelay is the pause after a failed pull, and before the first restart of a component.
+	retryDelay = 3 * time.Second
+	// firstBackOff and longestBackOff are the kubelet's pauses before further restarts.
+	firstBackOff, longestBackOff = 10 * time.Second, 5 * time.Minute
+	// backOffReset is how long a component must run to reset its back-off. The kubelet takes ten
+	// minutes, but tests disrupt a control plane more often than that.
+	backOffReset = time.Minute
+	// probeDelay is the time from the start of a component to its first probe.
+	probeDelay = 2 * time.Second
+)
 
-// readyDelay is how long a component without a probe here runs before its pod counts as ready.
-const readyDelay = 2 * time.Second
+// Status is the state of a component's container. The zero value is a container being created.
+type Status struct {
+	// Started is when the process started; zero while there is none.
+	Started time.Time
+	// Up is whether the process has passed its startup probe. kube-apiserver has none here.
+	Up       bool
+	Restarts int32
+	// LastExit is how the previous process ended; nil before the first crash.
+	LastExit *Exit
+	// BackOff is the pause before the next start after a crash.
+	BackOff time.Duration
+	// PullError is why the image is not available.
+	PullError error
+}
+
+// Exit describes a process that has ended by itself.
+type Exit struct {
+	Code              int32
+	Started, Finished time.Time
+}
 
 // stopGrace is how long a component may take to end by itself.
 const stopGrace = 2 * time.Second
@@ -21,8 +52,8 @@ const stopGrace = 2 * time.Second
 type Runner struct {
 	// LogDir gets one log a component.
 	LogDir string
-	// Changed is called when a component starts or ends; err says why it ended or did not start, unless it was stopped.
-	Changed func(component string, running bool, err error)
+	// Changed is called with each new status of a component.
+	Changed func(component string, status Status)
 	// Ready tells whether kube-apiserver answers. The other components end when they start without it, so they wait.
 	Ready func() bool
 
@@ -91,73 +122,120 @@ func (r *Runner) Stop() {
 	}
 }
 
+// keep runs a component until it is stopped, and restarts it with the kubelet's back-off.
 func (r *Runner) keep(ctx context.Context, c *component) {
+	name := c.command.Component
+
 	defer close(c.done)
+	defer r.Changed(name, Status{})
 
-	for c.command.Component != APIServer && !r.Ready() {
-		select {
-		case <-time.After(200 * time.Millisecond):
-		case <-ctx.Done():
-			return
-		}
-	}
+	for status := (Status{}); ctx.Err() == nil; {
+		if name != APIServer && !r.Ready() {
+			sleep(ctx, 200*time.Millisecond)
 
-	for {
-		err := c.command.Waiting()
-		if err == nil {
-			err = c.command.Available()
+			continue
 		}
 
-		if err == nil {
-			var p *process.Process
+		p, err := r.start(c.command)
+		if status.PullError = err; err != nil {
+			r.Changed(name, status)
+			sleep(ctx, retryDelay)
 
-			p, err = process.Start(process.Spec{
-				Path: c.command.Path, Args: c.command.Args, LogFile: r.LogDir + "/" + c.command.Component + ".log",
-			})
-			if err == nil {
-				if !r.watch(ctx, c, p) {
-					return
-				}
-
-				err = p.Err()
-			}
+			continue
 		}
+
+		if status.LastExit != nil {
+			status.Restarts++
+		}
+
+		started := time.Now()
+		r.watch(ctx, c.command, p, Status{Started: started, Restarts: status.Restarts, LastExit: status.LastExit})
 
 		if ctx.Err() != nil {
 			return
 		}
 
-		r.Changed(c.command.Component, false, err)
+		status.LastExit = &Exit{Code: exitCode(p.Err()), Started: started, Finished: time.Now()}
+		status.BackOff = nextBackOff(status.BackOff, time.Since(started))
+		r.Changed(name, status)
+		sleep(ctx, status.BackOff)
+	}
+}
 
+func (r *Runner) start(command Command) (*process.Process, error) {
+	if err := command.Waiting(); err != nil {
+		return nil, err
+	}
+
+	if err := command.Available(); err != nil {
+		return nil, err
+	}
+
+	return process.Start(process.Spec{Path: command.Path, Args: command.Args, LogFile: r.LogDir + "/" + command.Component + ".log"})
+}
+
+// watch reports the status of a process, and returns when it has ended or was stopped.
+func (r *Runner) watch(ctx context.Context, command Command, p *process.Process, status Status) {
+	var nextProbe <-chan time.Time
+
+	if status.Up = command.Probe == ""; !status.Up {
+		nextProbe = time.After(probeDelay)
+	}
+
+	r.Changed(command.Component, status)
+
+	for {
 		select {
-		case <-time.After(restartDelay):
+		case <-nextProbe:
+			if status.Up = healthy(ctx, command.Probe); status.Up {
+				r.Changed(command.Component, status)
+			} else {
+				nextProbe = time.After(500 * time.Millisecond)
+			}
+		case <-p.Done():
+			return
 		case <-ctx.Done():
+			p.Stop(stopGrace)
+
 			return
 		}
 	}
 }
 
-// watch reports a running component until it ends; false if it was stopped.
-func (r *Runner) watch(ctx context.Context, c *component, p *process.Process) bool {
-	delay := readyDelay
-	if c.command.Component == APIServer {
-		// Its readiness is asked for.
-		delay = 0
+// nextBackOff is the pause after a process has run for some time and crashed.
+func nextBackOff(previous, ran time.Duration) time.Duration {
+	if previous == 0 || ran >= backOffReset {
+		return retryDelay
 	}
 
-	ready := time.After(delay)
+	return min(max(2*previous, firstBackOff), longestBackOff)
+}
 
-	for {
-		select {
-		case <-ready:
-			r.Changed(c.command.Component, true, nil)
-		case <-p.Done():
-			return true
-		case <-ctx.Done():
-			p.Stop(stopGrace)
-			r.Changed(c.command.Component, false, nil)
+func exitCode(err error) int32 {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return int32(exit.ExitCode()) //nolint:gosec // at most 255
+	}
 
-			return false
-		}
+	return 0
+}
+
+// healthy is the kubelet's HTTPS probe, which does not verify the certificate.
+func healthy(ctx context.Context, url string) bool {
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true} //nolint:gosec
+
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return false
+	}
+
+	response, err := (&http.Client{Transport: transport, Timeout: 5 * time.Second}).Do(request)
+
+	return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
 	}
 }

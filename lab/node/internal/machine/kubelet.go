@@ -209,7 +209,7 @@ func (b *Boot) newKubelet() *kubelet.Kubelet {
 
 	k := kubelet.New(access, b.machine.Disk().Ephemeral("kubelet"))
 	k.Settings = b.kubeletSettings
-	k.StaticPods = b.staticPods
+	k.StaticPods = b.StaticPods
 	k.Pull = b.Pull
 	k.Observe = func(event, detail string) { b.machine.Note(event, "%s", detail) }
 	k.ReportSpec = func(message string) { b.waitsFor("k8s.NodeApplyController", message) }

@@ -5,12 +5,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/client-go/rest"
@@ -26,10 +28,12 @@ import (
 
 // planeService is the state of a control plane's static pods.
 type planeService struct {
-	mu      sync.Mutex
-	pods    []staticPod
-	running map[string]bool
-	ready   bool
+	mu     sync.Mutex
+	pods   []staticPod
+	status map[string]controlplane.Status
+	ready  bool
+	// manifests is replaced whenever they are loaded; nil before the first time.
+	manifests atomic.Pointer[[]manifests.Manifest]
 }
 
 // staticPod is a component with the annotations that its pod got when it was last applied.
@@ -43,7 +47,7 @@ func (p *planeService) isRunning() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	return p.running[controlplane.APIServer]
+	return p.status[controlplane.APIServer].Up
 }
 
 func (p *planeService) isReady() bool {
@@ -53,42 +57,37 @@ func (p *planeService) isReady() bool {
 	return p.ready
 }
 
-func (p *planeService) set(component string, running bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// setStatus records the status of a component's container.
+func (b *Boot) setStatus(component string, status controlplane.Status) {
+	b.plane.mu.Lock()
+	b.plane.status[component] = status
+	b.plane.ready = b.plane.ready && (component != controlplane.APIServer || status.Up)
+	b.plane.mu.Unlock()
 
-	if p.running == nil {
-		p.running = map[string]bool{}
+	if status.Up {
+		b.machine.Note(EventStaticPod, "%s runs", component)
 	}
 
-	p.running[component] = running
-
-	if component == controlplane.APIServer && !running {
-		p.ready = false
+	switch {
+	case status.PullError != nil:
+		b.waitsFor(component, status.PullError.Error())
+	case status.BackOff > 0:
+		b.waitsFor(component, fmt.Sprintf("exit status %d", status.LastExit.Code))
+	default:
+		b.waitsFor(component, "")
 	}
+
+	b.changed.Notify()
 }
 
 // runPlane runs the Kubernetes control plane as long as etcd is healthy for the first time, and follows the config.
 func (b *Boot) runPlane(ctx context.Context) {
-	runner := &controlplane.Runner{LogDir: b.logDir(), Ready: b.plane.isReady, Changed: func(component string, running bool, err error) {
-		b.plane.set(component, running)
-
-		if running {
-			b.machine.Note(EventStaticPod, "%s runs", component)
-		}
-
-		if err != nil {
-			b.waitsFor(component, err.Error())
-		} else {
-			b.waitsFor(component, "")
-		}
-
-		b.changed.Notify()
-	}}
+	runner := &controlplane.Runner{LogDir: b.logDir(), Ready: b.plane.isReady, Changed: b.setStatus}
 
 	defer runner.Stop()
 
 	b.run(b.proxyKubernetes)
+	b.run(b.publishManifests)
 	b.run(b.checkPlane)
 
 	for applied := ""; ; {
@@ -159,17 +158,26 @@ func (b *Boot) applyPlane(runner *controlplane.Runner) error {
 	b.changed.Notify()
 
 	// A pod whose image cannot be had is down: the kubelet has ended the one before.
-	var missing []error
+	missing := map[string]error{}
+	runner.Apply(slices.DeleteFunc(commands, func(command controlplane.Command) bool {
+		missing[command.Component] = b.Pull(command.Image)
 
-	pulled := slices.DeleteFunc(commands, func(command controlplane.Command) bool {
-		err := b.Pull(command.Image)
-		missing = append(missing, err)
+		return missing[command.Component] != nil
+	}))
 
-		return err != nil
-	})
-	runner.Apply(pulled)
+	var failures []error
 
-	return errors.Join(missing...)
+	for _, component := range slices.Sorted(maps.Keys(missing)) {
+		if err := missing[component]; err != nil {
+			b.plane.mu.Lock()
+			b.plane.status[component] = controlplane.Status{PullError: err}
+			b.plane.mu.Unlock()
+
+			failures = append(failures, err)
+		}
+	}
+
+	return errors.Join(failures...)
 }
 
 // setStaticPods gives every component the annotations with which Talos makes the kubelet restart its pod; a component
@@ -181,8 +189,8 @@ func (b *Boot) setStaticPods(commands []controlplane.Command) {
 	before := b.plane.pods
 	b.plane.pods = nil
 
-	if b.plane.running == nil {
-		b.plane.running = map[string]bool{}
+	if b.plane.status == nil {
+		b.plane.status = map[string]controlplane.Status{}
 	}
 
 	for i := range commands {
@@ -195,7 +203,7 @@ func (b *Boot) setStaticPods(commands []controlplane.Command) {
 		if index >= 0 && before[index].Restart != command.Restart {
 			b.machine.Note(EventStaticPod, "%s restarts: %s", command.Component, annotations)
 
-			b.plane.running[command.Component] = false
+			delete(b.plane.status, command.Component)
 			b.plane.ready = b.plane.ready && command.Component != controlplane.APIServer
 		}
 	}
@@ -247,7 +255,9 @@ func (b *Boot) checkPlane(ctx context.Context) {
 		return
 	}
 
-	for applied := ""; pause(ctx, time.Second); {
+	var applied *[]manifests.Manifest
+
+	for pause(ctx, time.Second) {
 		if !b.plane.isRunning() {
 			continue
 		}
@@ -272,10 +282,11 @@ func (b *Boot) checkPlane(ctx context.Context) {
 			continue
 		}
 
-		stream, err := manifests.Render(b.Config())
-		if err == nil && applied != stream {
-			if err = manifests.Apply(ctx, access, stream); err == nil {
-				applied = stream
+		var err error
+
+		if current := b.plane.manifests.Load(); current != applied {
+			if err = b.applyManifests(ctx, access, *current); err == nil {
+				applied = current
 			}
 		}
 
@@ -370,25 +381,22 @@ func (b *Boot) ImageAvailable(image string) error {
 	return nil
 }
 
-// staticPods are the control plane's pods as the kubelet mirrors them.
-func (b *Boot) staticPods() []kubelet.StaticPod {
+// StaticPods are the control plane's pods as the kubelet mirrors them.
+func (b *Boot) StaticPods() []kubelet.StaticPod {
 	b.plane.mu.Lock()
 	defer b.plane.mu.Unlock()
 
 	pods := make([]kubelet.StaticPod, 0, len(b.plane.pods))
 
 	for _, pod := range b.plane.pods {
-		running := b.plane.running[pod.Component]
-		if pod.Component == controlplane.APIServer {
-			running = running && b.plane.ready
-		}
-
+		status := b.plane.status[pod.Component]
 		version := strings.TrimPrefix(machineconfig.Tag(pod.Image), "v")
 		pods = append(pods, kubelet.StaticPod{
-			Name:    pod.Component,
-			Image:   pod.Image,
-			Args:    slices.Clone(pod.Args),
-			Running: running,
+			Name:      pod.Component,
+			Image:     pod.Image,
+			Args:      slices.Clone(pod.Args),
+			Container: status,
+			Ready:     status.Up && (pod.Component != controlplane.APIServer || b.plane.ready),
 			Labels: map[string]string{
 				"tier": "control-plane", "k8s-app": pod.Component, "component": pod.Component,
 				"app.kubernetes.io/name": pod.Component, "app.kubernetes.io/version": version,

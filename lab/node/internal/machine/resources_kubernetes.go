@@ -89,7 +89,7 @@ func nodeReady(node *corev1.Node) bool {
 }
 
 func (b *Boot) writeStaticPods(ctx context.Context) {
-	for _, pod := range b.staticPods() {
+	for _, pod := range b.StaticPods() {
 		static := k8s.NewStaticPod(k8s.NamespaceName, pod.Name)
 		static.TypedSpec().Pod = toMap(corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{
@@ -102,16 +102,8 @@ func (b *Boot) writeStaticPods(ctx context.Context) {
 		})
 		b.put(ctx, static)
 
-		ready := corev1.ConditionFalse
-		if pod.Running {
-			ready = corev1.ConditionTrue
-		}
-
 		status := k8s.NewStaticPodStatus(k8s.NamespaceName, "kube-system/"+pod.Name+"-"+b.Hostname())
-		status.TypedSpec().PodStatus = toMap(corev1.PodStatus{
-			Phase:      corev1.PodRunning,
-			Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: ready}},
-		})
+		status.TypedSpec().PodStatus = toMap(pod.Status())
 		b.put(ctx, status)
 	}
 }
@@ -221,8 +213,8 @@ func (b *Boot) unmet() []runtime.UnmetCondition {
 
 	var pods []string
 
-	for _, pod := range b.staticPods() {
-		if !pod.Running {
+	for _, pod := range b.StaticPods() {
+		if !pod.Ready {
 			pods = append(pods, "kube-system/"+pod.Name+"-"+b.Hostname()+" not ready")
 		}
 	}

@@ -1,3 +1,4 @@
+{{- define "00-kubelet-bootstrapping-token" }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -9,7 +10,8 @@ stringData:
   token-secret: {{ quote .TokenSecret }}
   usage-bootstrap-authentication: "true"
   auth-extra-groups: system:bootstrappers:nodes
----
+{{ end }}
+{{- define "01-csr-node-bootstrap" }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -18,7 +20,8 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:bootstrappers:nodes"}
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:nodes"}
----
+{{ end }}
+{{- define "01-csr-approver-role-binding" }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -29,7 +32,8 @@ roleRef:
   name: system:certificates.k8s.io:certificatesigningrequests:nodeclient
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:bootstrappers:nodes"}
----
+{{ end }}
+{{- define "01-csr-renewal-role-binding" }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
@@ -40,7 +44,8 @@ roleRef:
   name: system:certificates.k8s.io:certificatesigningrequests:selfnodeclient
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:nodes"}
----
+{{ end }}
+{{- define "11-kube-config-in-cluster" }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -61,7 +66,8 @@ data:
         tokenFile: /var/run/secrets/kubernetes.io/serviceaccount/token
     contexts:
     - context: {cluster: local, user: service-account}
----
+{{ end }}
+{{- define "11-talos-node-rbac-template" }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -80,8 +86,8 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:talos-nodes"}
 subjects:
 - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:nodes"}
-{{- if .CoreDNSImage }}
----
+{{ end }}
+{{- define "11-core-dns" }}{{ if .CoreDNSImage }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: coredns, namespace: kube-system}
@@ -172,7 +178,8 @@ spec:
         - {name: dns, protocol: UDP, containerPort: 53}
         - {name: dns-tcp, protocol: TCP, containerPort: 53}
         - {name: metrics, protocol: TCP, containerPort: 9153}
----
+{{ end }}{{ end }}
+{{- define "11-core-dns-svc" }}{{ if .CoreDNSImage }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -186,9 +193,8 @@ spec:
   - {name: dns, port: 53, protocol: UDP}
   - {name: dns-tcp, port: 53, protocol: TCP}
   - {name: metrics, port: 9153, protocol: TCP}
-{{- end }}
-{{- if .ProxyImage }}
----
+{{ end }}{{ end }}
+{{- define "10-kube-proxy" }}{{ if .ProxyImage }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: kube-proxy, namespace: kube-system}
@@ -224,9 +230,8 @@ spec:
       - name: kube-proxy
         image: {{ .ProxyImage }}
         command: [/usr/local/bin/kube-proxy, --kubeconfig=/etc/kubernetes/kubeconfig]
-{{- end }}
-{{- if .Flannel }}
----
+{{ end }}{{ end }}
+{{- define "05-flannel" }}{{ if .Flannel }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: flannel, namespace: kube-system}
@@ -254,9 +259,8 @@ spec:
       - name: kube-flannel
         image: ghcr.io/siderolabs/flannel:v0.28.1
         command: [/opt/bin/flanneld, --ip-masq, --kube-subnet-mgr]
-{{- end }}
-{{- if .TalosAPIAccess}}
----
+{{ end }}{{ end }}
+{{- define "13-talos-service-account-crd" }}{{ if .TalosAPIAccess }}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: serviceaccounts.talos.dev}
@@ -275,4 +279,4 @@ spec:
         properties:
           spec: {type: object, properties: {roles: {type: array, items: {type: string}}}}
           status: {type: object, properties: {failureReason: {type: string}}}
-{{- end}}
+{{ end }}{{ end }}

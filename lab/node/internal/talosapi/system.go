@@ -11,6 +11,7 @@ import (
 
 	"github.com/siderolabs/talos/pkg/machinery/api/common"
 	machineapi "github.com/siderolabs/talos/pkg/machinery/api/machine"
+	"github.com/siderolabs/talos/pkg/machinery/constants"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -141,12 +142,14 @@ func (s *machineServer) Dmesg(in *machineapi.DmesgRequest, stream machineapi.Mac
 const logTail = 1 << 20
 
 func (s *machineServer) Logs(in *machineapi.LogsRequest, stream machineapi.MachineService_LogsServer) error {
-	// A pod's container is named namespace/pod:container:id; the component's name leads to its log.
-	name := in.Id
-	for _, component := range []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"} {
-		if strings.Contains(in.Id, component) {
-			name = component
-		}
+	name, isPod := in.Id, in.Namespace == constants.K8sContainerdNamespace && in.Id != "kubelet"
+
+	if container, found := s.containerName(in.Id); isPod && found {
+		name = container
+	} else if isPod {
+		return status.Errorf(codes.Unknown, "container %q not found", in.Id)
+	} else if strings.Contains(in.Id, "kube-") {
+		return status.Errorf(codes.Unknown, "log %q was not registered", in.Id)
 	}
 
 	data, err := os.ReadFile(s.boot.LogFile(filepath.Base(name)))
@@ -162,9 +165,17 @@ func (s *machineServer) Logs(in *machineapi.LogsRequest, stream machineapi.Machi
 		data = data[len(data)-logTail:]
 	}
 
-	lines := strings.SplitAfter(string(data), "\n")
+	lines := slices.Collect(strings.Lines(string(data)))
 	if tail := int(in.TailLines); tail >= 0 && tail < len(lines) {
 		lines = lines[len(lines)-tail:]
+	}
+
+	if isPod {
+		// The format of CRI logs. The lab does not record when each line was written.
+		prefix := time.Now().UTC().Format(time.RFC3339Nano) + " stderr F "
+		for i := range lines {
+			lines[i] = prefix + lines[i]
+		}
 	}
 
 	return stream.Send(&common.Data{Bytes: []byte(strings.Join(lines, ""))})
@@ -184,8 +195,4 @@ func (s *machineServer) ImagePull(_ context.Context, in *machineapi.ImagePullReq
 
 func (s *machineServer) ImageList(_ *machineapi.ImageListRequest, _ machineapi.MachineService_ImageListServer) error {
 	return nil
-}
-
-func (s *machineServer) Containers(context.Context, *machineapi.ContainersRequest) (*machineapi.ContainersResponse, error) {
-	return &machineapi.ContainersResponse{Messages: []*machineapi.Container{{}}}, nil
 }
