@@ -6,6 +6,7 @@ from lab.instance import Lab
 from lab.tools.install import install
 
 from .documented_restore import perform, restoring, take_snapshot
+from .inline_manifests import NAMESPACE_PATCH, assert_namespace_is_intact, remove_namespace_patch
 from .killed_engines import Point, grow_and_shrink
 from .real_nodes import APPLICATION, make_real_stack, needs_real_nodes, real_lab, serves
 from .stacks import Stack
@@ -23,7 +24,8 @@ def real(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker with an older Kubernetes and an application."""
     install({f"kubelet-v{OLDER_KUBERNETES_VERSION}"})
     project = tmp_path_factory.mktemp("project-real")
-    stack = make_real_stack(real_lab, project, kubernetesVersion=OLDER_KUBERNETES_VERSION)
+    patch = {"talos.patches.controlPlanes[0]": NAMESPACE_PATCH}
+    stack = make_real_stack(real_lab, project, kubernetesVersion=OLDER_KUBERNETES_VERSION, **patch)
     stack.apply(*APPLICATION)
     return stack
 
@@ -33,7 +35,8 @@ def _seen(stack: Stack, key: str) -> dict[str, str]:
     return {name: node["status"]["nodeInfo"][key] for name, node in stack.nodes().items()}
 
 
-def test_an_upgrade_of_kubernetes_restarts_no_node(real: Stack) -> None:
+def test_an_upgrade_of_kubernetes_restarts_no_node_and_prunes_nothing(real: Stack) -> None:
+    remove_namespace_patch(real, "talos.patches")
     boots = _seen(real, "bootID")
     assert set(_seen(real, "kubeletVersion").values()) == {f"v{OLDER_KUBERNETES_VERSION}"}
     real.set("kubernetesVersion", KUBERNETES_VERSION)
@@ -41,6 +44,7 @@ def test_an_upgrade_of_kubernetes_restarts_no_node(real: Stack) -> None:
 
     assert set(_seen(real, "kubeletVersion").values()) == {f"v{KUBERNETES_VERSION}"}
     assert _seen(real, "bootID") == boots
+    assert_namespace_is_intact(real)
     assert serves(real)
 
 

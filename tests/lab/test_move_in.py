@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tarfile
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ from lab.instance import Lab
 from .addons import switch_on
 from .availability import NAME as APPLICATION
 from .availability import deployment
+from .inline_manifests import NAMESPACE_KEY, NAMESPACE_PATCH, inventory
 from .stacks import TRACEBACK, Stack, typed
 from .talos_support import KUBERNETES_VERSION, eventually
 
@@ -135,6 +137,7 @@ def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
     cluster.run(
         *("talosctl", "gen", "config", "other", f"https://{address}:6443", "--with-docs=false"),
         *("--with-examples=false", f"--kubernetes-version={KUBERNETES_VERSION}"),
+        f"--config-patch-control-plane={NAMESPACE_PATCH}",
     )
     cluster.run("talosctl", "config", "endpoint", address)
     (image, *_) = cloud.images.get_all(label_selector="os=talos", architecture="x86")
@@ -155,6 +158,7 @@ def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
         lambda: cluster.run("talosctl", "-n", address, "kubeconfig", "-f", "kubeconfig") or True,
     )
     eventually("all nodes", lambda: len(_objects(cluster.run, "nodes")) == 2)
+    eventually("the inventory", lambda: NAMESPACE_KEY in inventory(partial(cluster.run, "kubectl")))
     cluster.fill()
     return cluster
 
@@ -250,6 +254,8 @@ def test_a_cluster_moves_in_with_all_its_objects(
     assert len(stack.agreed()) == 2
     found = _objects(lambda *words: stack.kubectl(*words[1:]), KEPT)
     assert {key: found.get(key) for key in kept} == kept
+    # A manual upgrade prunes what the inventory lists and the new machine configs lack.
+    assert NAMESPACE_KEY not in inventory(stack.kubectl)
     # New pods, because recorded ones would look the same in a cluster in which nothing runs.
     stack.kubectl("rollout", "restart", f"deployment/{APPLICATION}")
     stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=180s")

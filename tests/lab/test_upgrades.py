@@ -24,6 +24,12 @@ from . import node_events
 from .availability import SPARE_POOL, run_application, watched
 from .chart_repository import chart_repository
 from .cilium_agents import gateway_manifest
+from .inline_manifests import (
+    NAMESPACE_PATCH,
+    assert_namespace_is_intact,
+    manifest_patch,
+    remove_namespace_patch,
+)
 from .stacks import NODE, TRACEBACK, Run, Stack
 from .versions_seen import (
     assert_one_at_a_time,
@@ -51,6 +57,15 @@ STOPPED = dict.fromkeys([CANARY, FIRST], DEFAULT_TALOS_VERSION) | dict.fromkeys(
     [SECOND, *REST], OLD_TALOS
 )
 """Versions where the upgrade does not get past the second control plane."""
+
+PASSWORD = "only-in-the-manifest"
+SECRET = {
+    "apiVersion": "v1",
+    "kind": "Secret",
+    "metadata": {"name": "inline", "namespace": "default"},
+    "stringData": {"password": PASSWORD},
+}
+COREFILE = ("-n", "kube-system", "get", "configmap", "coredns", "-o", "jsonpath={.data.Corefile}")
 
 
 @pytest.fixture(scope="module")
@@ -80,6 +95,10 @@ def up(
             cilium__gatewayApiManifest=str(gateway_manifest(folder)),
             rollout__nodeTimeout="300",
             **SPARE_POOL,
+            **{
+                "talos.patches.controlPlanes[0]": manifest_patch("secret", SECRET),
+                "talos.patches.controlPlanes[1]": NAMESPACE_PATCH,
+            },
         )
         # New servers run the Talos of their image.
         stack.unset("talos.image")
@@ -92,6 +111,23 @@ def up(
 def authorities(up: Stack) -> object:
     """All certificate authorities and tokens before the first control plane is upgraded."""
     return _authorities(up)
+
+
+def test_removing_an_inline_manifest_keeps_its_namespace(up: Stack) -> None:
+    remove_namespace_patch(up, "talos.patches.controlPlanes[1]")
+    # talosctl creates it again during the upgrade, and prints it.
+    up.kubectl("delete", "secret", "inline")
+
+
+def test_the_preview_of_an_upgrade_warns_of_manual_changes_to_coredns(up: Stack) -> None:
+    up.set("kubernetesVersion", "1.35.5")
+    assert "CoreDNS" not in up.ok("preview").text
+
+    edited = {"data": {"Corefile": f"{up.kubectl(*COREFILE)}# edited\n"}}
+    up.kubectl("-n", "kube-system", "patch", "configmap", "coredns", "-p", json.dumps(edited))
+    up.kubectl("-n", "kube-system", "scale", "deployment", "coredns", "--replicas=3")
+
+    assert "resets your changes to CoreDNS (Corefile and replicas)" in up.ok("preview").text
 
 
 def test_a_step_back_of_kubernetes_is_refused_in_the_preview(up: Stack) -> None:
@@ -270,6 +306,14 @@ def test_after_the_repair_talos_and_then_kubernetes_move_in_one_run_while_the_ap
     assert unfinished(up) == []
     assert up.agreed() == NODES
     assert up.up().changes == {}
+
+
+def test_the_upgrade_has_applied_the_manifests_without_pruning_or_printing_them(up: Stack) -> None:
+    assert_namespace_is_intact(up)
+    assert "# edited" not in up.kubectl(*COREFILE)
+    up.kubectl("get", "secret", "inline")
+    assert "updating manifests" in up.log
+    assert PASSWORD not in up.log
 
 
 def test_runs_that_upgrade_control_planes_keep_a_snapshot(
