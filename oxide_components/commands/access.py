@@ -4,12 +4,12 @@ import hashlib
 import json
 import re
 import shlex
-import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from oxide_components import go_yaml
+from oxide_components.engine.private_files import scratch_directory
 from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
 
@@ -38,8 +38,8 @@ def access(pulumi: PulumiCli) -> str:
     files = {**{name: outputs[name] for name in _FILES}, _BACKEND: _backend(pulumi)}
     for folder in (stack, own):
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    with tempfile.TemporaryDirectory(prefix=".oxide-", dir=stack) as passing:
-        new = Path(passing, "new")
+    with scratch_directory(stack) as passing:
+        new = passing / "new"
         for name, text in files.items():
             write_private(new, text)
             # Other terminals use the file: it is there and whole at any time.
