@@ -27,6 +27,8 @@ class Patch:
     """The entry that holds it, such as `talos.patches.all[0]`. Empty for Oxide's own."""
     text: str
     is_secret: bool = False
+    has_lines: bool = False
+    """Whether it is a secret that was given as this text, so that messages can name its lines."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -59,6 +61,7 @@ def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -
             setting=f"{setting}[{index}]",
             text=str(text),
             is_secret=secret or isinstance(text, SecretPatch),
+            has_lines=isinstance(text, SecretPatch) and text.has_lines,
         )
         for index, text in enumerate(texts)
     ]

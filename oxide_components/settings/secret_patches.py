@@ -83,6 +83,12 @@ def fixed_reason(message: str) -> str:
     return next(text for pattern, text in _TALOS_REASONS.items() if re.search(pattern, message))
 
 
+def lines_of(message: str, patch: str) -> str:
+    """The lines of a patch that Talos' message quotes, such as `line 3`. Empty if it quotes none."""
+    lines = list(dict.fromkeys(str(line) for _, line in _places(message, [patch])))
+    return f"line {' or '.join(lines[:5])}" if lines else ""
+
+
 def _places(message: str, patches: Sequence[str]) -> Iterator[tuple[str, int]]:
     """The patches and lines that match what Talos' message quotes."""
     unknown = {path for path, _ in unknown_keys(message)}

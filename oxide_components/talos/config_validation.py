@@ -23,7 +23,7 @@ from oxide_components.errors import WARNING, Level, Problem, listed, without_val
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.settings.node_profiles import NodeProfile, Patch
 from oxide_components.settings.profile_checks import profile_problems
-from oxide_components.settings.secret_patches import fixed_reason
+from oxide_components.settings.secret_patches import fixed_reason, lines_of
 
 from .talosctl import Talosctl, TalosError, client_problem
 from .throwaway_secrets import throwaway_secrets
@@ -228,7 +228,8 @@ def _shown(error: str, patch: Patch, patches: Sequence[Patch]) -> str:
     words = set(re.findall(r"\w+", " ".join(go_yaml.values(patch.text))))
     if re.fullmatch(r"[A-Za-z .,()]+", error) and words.isdisjoint(re.findall(r"\w+", error)):
         return error
-    return f"the patch (a secret, not shown) {fixed_reason(error)}"
+    lines = lines_of(error, patch.text) if patch.has_lines else ""
+    return f"{lines or 'the patch'} (a secret, not shown) {fixed_reason(error)}"
 
 
 class _Validator:

@@ -108,7 +108,8 @@ def test_what_talos_says_of_a_secret_patch_is_not_shown(
     stack.unset("talos.patches.all")
 
     assert run.code != 0
-    assert f"talos.patches.all[0] {said}" in run.text
+    assert "talos.patches.all[0]" in run.text
+    assert said in run.text
     assert "hush" not in run.text
 
 
