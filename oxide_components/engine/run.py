@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from oxide_components.facts.nodes import PlannedNode
 from oxide_components.settings.account import Account
 
 
@@ -13,6 +14,8 @@ class ClusterRun:
     """The value of the label `cluster-uid`, as soon as the run knows it."""
     replacing: set[str] = field(default_factory=set)
     """Names of the control planes whose servers this run replaces."""
+    staying: list[PlannedNode] = field(default_factory=list)
+    """Nodes that should exist already and remain, as far as their rosters have reported them."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")

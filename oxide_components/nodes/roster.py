@@ -127,6 +127,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         if not all(is_known(node.name) for node in news.planned):
             # A preview may not know the cluster's name yet, and then no node is missing.
             return True
+        news.run.cluster(olds.cluster_name).staying.extend(_staying(olds, news))
         try:
             olds = _with_restarted(olds, news, LOOK)
         except OxideError:

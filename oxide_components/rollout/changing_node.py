@@ -14,7 +14,7 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.drain import drain
 from oxide_components.kubernetes.objects import KubeNode
-from oxide_components.kubernetes.places import Answer, placement
+from oxide_components.kubernetes.places import Answer, Change, placement
 from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.nodes.waiting import wait_for
@@ -280,7 +280,7 @@ def foresee_restart(node: NodeInputs) -> None:
         return
     try:
         api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
-        found = placement(api, [node.node_name], comes_back=True)
+        found = placement(api, [node.node_name], Change(staying=run.staying), comes_back=True)
         if not (reason := found.not_now_reason()):
             return
         others = {other.name: other for other in api.list_nodes()}

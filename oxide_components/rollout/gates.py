@@ -21,7 +21,7 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason, ready_condition
-from oxide_components.kubernetes.places import Placement, placement
+from oxide_components.kubernetes.places import Change, Placement, placement
 from oxide_components.nodes.waiting import is_api_down, revive_kubelet, wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
@@ -62,6 +62,7 @@ class Gate:
         self._talosctl, self._api, self._urn = talosctl, api, cluster.urn
         self._control_planes = {node.name: node for node in cluster.control_planes}
         self._skipped = cluster.skip_nodes
+        self._change = Change(staying=cluster.run.cluster(cluster.cluster_name).staying)
         self._machines = {
             name: TalosNode(talosctl, name, node.private_address, cluster.control_planes)
             for name, node in self._control_planes.items()
@@ -119,7 +120,7 @@ class Gate:
 
         def reason() -> str | None:
             nonlocal found
-            found = placement(self._api, [name], comes_back=True)
+            found = placement(self._api, [name], self._change, comes_back=True)
             return found.not_now_reason()
 
         wait_for(f"a node for the pods of {name}", self._urn, timeout, reason)

@@ -10,12 +10,14 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
 from oxide_components.kubernetes.objects import CORDONED
+from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.rollout.gates import GATE_TIMEOUT, Gate
 from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
 from oxide_components.talos.node_api import TalosNode
 from tests.by_text import ByText
 
+from .leaving_cluster import roster_props
 from .living import LABELS, NEEDS_REBOOT, Living, config, update
 
 
@@ -162,7 +164,7 @@ def test_the_last_place_for_pods_stays_whatever_the_setting_allows(living: Livin
 
 @pytest.mark.parametrize(
     ("problem", "is_refused_in_preview"),
-    [("cordoned by a user", True), ("dead and skipped", True), ("dead", False)],
+    [("cordoned by a user", True), ("dead and skipped", True), ("dead", False), ("deleted", False)],
 )
 def test_the_only_working_worker_is_not_restarted_with_its_pods(
     living: Living, problem: str, is_refused_in_preview: bool
@@ -174,6 +176,9 @@ def test_the_only_working_worker_is_not_restarted_with_its_pods(
     cluster.nodes["demo-worker-2"]["metadata"]["labels"]["oxide/pool"] = "other"
     if problem == "cordoned by a user":
         cluster.nodes["demo-worker-2"]["spec"]["unschedulable"] = True
+    elif problem == "deleted":
+        del cluster.nodes["demo-worker-2"]
+        ByText(RosterLifeCycle()).diff("demo", roster_props(3, 2), roster_props(3, 2))
     else:
         cluster.kill("demo-worker-2")
     skipped = ["demo-worker-2"] if "skipped" in problem else []
