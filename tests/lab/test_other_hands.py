@@ -148,6 +148,8 @@ def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(hands: Stack) ->
 
     hands.set("workers", 1)
     hands.kubectl("uncordon", WORKER)
+    hands.up()
+    assert hands.agreed() == NODES
 
 
 def test_a_rotated_ca_is_not_reverted_until_the_user_does_it(hands: Stack) -> None:
@@ -160,7 +162,7 @@ def test_a_rotated_ca_is_not_reverted_until_the_user_does_it(hands: Stack) -> No
     hands.set("talos.patches.all[0]", "machine: {sysctls: {vm.swappiness: '1'}}")
     events = last_order(hands.lab)
     refused = hands.run("up", "--yes")
-    hands.unset("talos")
+    hands.unset("talos.patches")
 
     assert refused.code != 0
     assert "hands-cp-1 has different secrets than the stack's state: cluster.ca" in refused.text
@@ -174,8 +176,7 @@ def test_a_rotated_ca_is_not_reverted_until_the_user_does_it(hands: Stack) -> No
     done = typed(hands.lab, hands.project, "\n".join([access, *commands]))
     assert done.returncode == 0, done.stdout
     eventually("the cluster is healthy", lambda: hands.diagnose().returncode == 0)
-    hands.up()
-    assert hands.agreed() == NODES
+    assert hands.up().changes == {}
 
 
 def test_a_server_that_somebody_deleted_is_named_and_made_anew(hands: Stack) -> None:
@@ -211,6 +212,25 @@ def test_a_node_that_somebody_deleted_comes_back_with_the_next_step(hands: Stack
 
     eventually("it is back", lambda: hands.ready_nodes() == NODES)
     assert WORKER not in _findings(hands)
+
+
+def test_a_pdb_keeps_a_no_execute_taint_off_its_node(hands: Stack) -> None:
+    hands.kubectl("rollout", "status", f"deployment/{NAME}", "--timeout=120s")
+    taints = {"registerWithTaints": [{"key": "db", "effect": "NoExecute"}]}
+    patch = json.dumps({"machine": {"kubelet": {"extraConfig": taints}}})
+    hands.set_all({"talos.patches.workers[0]": patch, "rollout.drainTimeout": 10})
+    plan = typed(hands.lab, hands.project, f"bin/oxide plan --stack {hands.name}").stdout
+    run = hands.run(*UP)
+    hands.unset("talos.patches")
+    hands.unset("rollout.drainTimeout")
+
+    assert "Nodes: 1 drained\n" in plan
+    assert f"The drain of {WORKER} will wait" in plan
+    assert run.code != 0
+    assert f"The disruption budget {NAME}" in run.text
+    assert not hands.nodes()[WORKER]["spec"].get("taints")
+    assert "1/1" in hands.kubectl("get", f"deployment/{NAME}")
+    hands.up()
 
 
 def test_a_dead_server_is_named_with_the_next_step(hands: Stack) -> None:
