@@ -259,7 +259,7 @@ def _run_database(stack: Stack, location: str) -> None:
         "spec": {
             "capacity": size,
             "accessModes": modes,
-            "hostPath": {"path": "/var/data"},
+            "nfs": {"server": "storage.invalid", "path": "/data"},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [demand]}]}},
         },
     }
