@@ -11,6 +11,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import partial
 from itertools import pairwise
 
 from oxide_components import go_yaml
@@ -25,6 +26,7 @@ from oxide_components.kubernetes.places import Change, Placement, placement
 from oxide_components.nodes.waiting import is_api_down, revive_kubelet, wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.startup import startup_obstacle
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 from .inputs import ChangeInputs
@@ -93,7 +95,9 @@ class Gate:
             for node in relied_on:
                 self._revive(node.name)
 
-        wait_for(f"the other control planes before {name}", self._urn, timeout, reason, revive)
+        cause = partial(self._obstacle, *(node.name for node in relied_on))
+        what = f"the other control planes before {name}"
+        wait_for(what, self._urn, timeout, reason, revive, cause)
 
     def before_worker(self, name: str, pool: str, most: int, timeout: float = GATE_TIMEOUT) -> None:
         """Wait until fewer than `most` other workers of the pool are out of service."""
@@ -151,7 +155,7 @@ class Gate:
                 # Nobody knows the new one yet.
                 boot_id = None
 
-        wait_for(name, self._urn, timeout, reason, revive)
+        wait_for(name, self._urn, timeout, reason, revive, lambda: self._obstacle(name))
 
     def kubelet_reports(self, name: str, timeout: float, last: str | None) -> None:
         """
@@ -170,7 +174,17 @@ class Gate:
             # Some changes need no restart.
             return None if _runs_on(leases) else "its kubelet has not reported since the change"
 
-        wait_for(name, self._urn, timeout, reason, lambda: self._revive(name))
+        revive, cause = partial(self._revive, name), partial(self._obstacle, name)
+        wait_for(name, self._urn, timeout, reason, revive, cause)
+
+    def _obstacle(self, *names: str) -> str:
+        """What Talos shows of why one of these nodes has not started; empty for nothing."""
+        obstacles = (
+            startup_obstacle(self._machines[name], is_control_plane=name in self._control_planes)
+            for name in names
+            if name in self._machines
+        )
+        return next(filter(None, obstacles), "")
 
     def _revive(self, name: str) -> bool:
         """

@@ -53,6 +53,17 @@ def test_a_healthy_cluster_lets_every_node_be_touched_at_once(
     assert living.cluster.clock.now == 0
 
 
+def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living: Living) -> None:
+    _not_ready(living, "demo-cp-3")
+    living.cluster.given_up["kubelet demo-cp-3"] = "no such image"
+    cause = r"no network; kubelet does not run on demo-cp-3 \(Failed: no such image\)"
+
+    with pytest.raises(OxideError, match=cause):
+        _gate(living).after("demo-cp-3", 10)
+    with pytest.raises(OxideError, match=cause):
+        _gate(living).before_control_plane("demo-cp-2", goes_down=False, timeout=10)
+
+
 def test_the_only_control_plane_may_go_down(living: Living) -> None:
     fakes: Any = living.cluster
     (only, *_) = living.endpoints
