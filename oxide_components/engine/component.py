@@ -77,6 +77,15 @@ def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
         vars(resource)[name] = resource.id.apply(partial(_first, getattr(resource, name)))
 
 
+def without_skipped(addresses: Sequence[pulumi.Input[str]]) -> pulumi.Input[Sequence[str]]:
+    """
+    Leave out the IP addresses of skipped resources.
+
+    Credentials must not become unknown: the engine updates providers and outputs in each run.
+    """
+    return computed(lambda *known: [one for one in known if one], *addresses)
+
+
 def _first(value: _R, _other: object) -> _R:
     return value
 

@@ -6,7 +6,7 @@ from typing import NotRequired, TypedDict
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import child_options, unknown_if_skipped
+from oxide_components.engine.component import child_options, unknown_if_skipped, without_skipped
 from oxide_components.facts import naming
 from oxide_components.facts.ports import KUBERNETES_API_PORT
 
@@ -103,12 +103,11 @@ class ApiLoadBalancer(pulumi.ComponentResource):
             # Until then its public interface may be open.
             opts=child_options(self, opts, depends_on=[attached]),
         )
-        unknown_if_skipped(balancer, "ipv4", "ipv6")
         unknown_if_skipped(service, "load_balancer_id")
         # Of the part that is made last, so that targets depend on that alone.
         self.load_balancer_id = service.load_balancer_id.apply(int)
         addresses = [balancer.ipv4, balancer.ipv6] if args["public"] else []
-        self.public_addresses = pulumi.Output.from_input(addresses)
+        self.public_addresses = pulumi.Output.from_input(without_skipped(addresses))
         self.register_outputs(
             {"load_balancer_id": self.load_balancer_id, "public_addresses": self.public_addresses}
         )

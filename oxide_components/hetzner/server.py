@@ -9,13 +9,7 @@ from typing import Any
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import (
-    apply_all,
-    child_options,
-    computed,
-    unknown_if_skipped,
-    with_run_error,
-)
+from oxide_components.engine.component import apply_all, child_options, computed, with_run_error
 from oxide_components.engine.dependencies import fact
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -78,7 +72,7 @@ class ServerPool:
         """An address that stays when its server goes, so that a replaced control plane has its old one."""
         # The address belongs to the server, which stays where it is. Protection at Hetzner is people's business.
         ignored = ["location", "delete_protection"]
-        address = hcloud.PrimaryIp(
+        return hcloud.PrimaryIp(
             f"{self.resource_name(node)}-ipv4",
             name=f"{node.name}-ipv4",
             type="ipv4",
@@ -87,8 +81,6 @@ class ServerPool:
             labels=self._labels(node),
             opts=child_options(self.parent, self.opts, protect=protect, ignore_changes=ignored),
         )
-        unknown_if_skipped(address, "ip_address")
-        return address
 
     def server(
         self,

@@ -11,7 +11,8 @@ from typing import Any
 import pulumi
 from pulumiverse_talos import client, machine
 
-from oxide_components.engine.component import computed, with_explanation
+from oxide_components.engine.component import computed, with_explanation, without_skipped
+from oxide_components.engine.dependencies import fact
 
 MachineSecrets = Mapping[str, Any]
 """Machine secrets as TalosSecrets returns them."""
@@ -72,7 +73,8 @@ def talosconfig(
     result = client.get_configuration_output(
         cluster_name=cluster_name,
         client_configuration=computed(_with_provider_names, client_configuration),
-        endpoints=list(endpoints),
+        # The result of a function is unknown if an argument depends on a skipped resource.
+        endpoints=fact(without_skipped(endpoints)),
         nodes=list(nodes),
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )

@@ -8,7 +8,7 @@ import pytest
 from oxide_components import Cluster
 from tests.recorded import cluster as with_every_type
 
-from .recording import Recorder, record
+from .recording import Recorder, record, resolve
 
 SMALL = {"control_planes": 1, "workers": 1, "admin_cidrs": ["192.0.2.0/24"]}
 _FULL = with_every_type(Path(__file__))
@@ -50,8 +50,13 @@ def test_the_program_ends_if_the_engine_skips_new_resources(
         return response
 
     monkeypatch.setattr(Recorder, "RegisterResource", register_or_skip)
-    after = record(lambda: Cluster("demo", {**SMALL, **ADDITIONS.get(addition, {})}) and None)
+    arguments, clusters = {**SMALL, **ADDITIONS.get(addition, {})}, []
+    after = record(lambda: clusters.append(Cluster("demo", arguments)))
 
     assert skipped
     assert after.named("demo-firewall-worker")
     assert after.named("demo-destroy-guard")
+    if addition in ADDITIONS:
+        # Users and the Kubernetes provider keep credentials that work.
+        for credentials in (clusters[0].kubeconfig, clusters[0].talosconfig):
+            assert isinstance(resolve(credentials)[0], str)

@@ -78,6 +78,32 @@ def test_the_revision_before_can_be_taken_back_with_helm(halt: Stack) -> None:
     assert agent_config(halt)["debug"] == "false"
 
 
+def test_the_firewall_can_be_updated_alone_while_the_settings_add_resources(halt: Stack) -> None:
+    """The CI recipe does this first, with any commit."""
+    settings = halt.project / f"Pulumi.{halt.name}.yaml"
+    before, objects = settings.read_text(), halt.cloud_objects()
+    halt.set_all(
+        {
+            "adminCidrs[1]": "203.0.113.7/32",
+            "controlPlanes": 3,
+            "workers": 3,
+            "api.loadBalancer": "public",
+            "api.allowPublic": True,
+            "addons.cloudController.chart": "./lab/charts/hcloud-cloud-controller-manager",
+        }
+    )
+    halt.ok("up", "--yes", "--target", "**Firewall**")
+    outputs = halt.outputs()
+    settings.write_text(before)
+
+    rules = halt.cloud.firewalls.get_by_name(f"{halt.name}-worker").rules
+    assert any("203.0.113.7/32" in rule.source_ips for rule in rules)
+    assert halt.cloud_objects() == objects
+    assert f"server: {outputs['endpoint']}" in outputs["kubeconfig"]
+    assert outputs["talosconfig"].startswith("context: ")
+    halt.up()
+
+
 def test_recover_without_a_stack_says_so_in_one_line(halt: Stack) -> None:
     done = subprocess.run(
         [
