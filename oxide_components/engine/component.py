@@ -77,7 +77,9 @@ def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
         vars(resource)[name] = resource.id.apply(partial(_first, getattr(resource, name)))
 
 
-def without_skipped(addresses: Sequence[pulumi.Input[str]]) -> pulumi.Input[Sequence[str]]:
+def without_skipped(
+    addresses: Sequence[pulumi.Input[str]],
+) -> "pulumi.Output[list[str]] | list[str]":
     """
     Leave out the IP addresses of skipped resources.
 
