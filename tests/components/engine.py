@@ -100,14 +100,13 @@ class Engine:
         """Begin with a resource that an earlier run has made."""
         self.inputs, self.outputs, self._id = dict(inputs), dict(outputs), "id"
 
-    @staticmethod
-    def _started() -> Servicer:
+    def _started(self) -> Servicer:
         """The plugin of one run."""
         servicer = Servicer(LIFE_CYCLES, Components(), "127.0.0.1:1")
         account = this_run().account
         values = {TOKEN: account.token, ENDPOINT: account.endpoint}
         request = provider_pb2.ConfigureRequest(args=_struct(values))
-        asyncio.run(servicer.Configure(request, _Context()))
+        self._ask(servicer.Configure(request, _Context()))
         return servicer
 
     def _checked(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
