@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from hcloud import Client
@@ -175,3 +176,45 @@ def test_a_destroy_leaves_both_projects_empty(stack: Stack, tokens: dict[str, st
 
     for token in tokens.values():
         eventually("the project is empty", lambda token=token: not _objects(stack, token))
+
+
+THROUGH_PLUGIN = """
+import pulumi
+import pulumi_hcloud as hcloud
+
+second = hcloud.Provider("second", token=pulumi.Config("app").require_secret("token"))
+settings = {"adminCidrs": ["127.0.0.0/8"], "network": {"id": NETWORK}, "cilium": {"chart": "./lab/charts/cilium"}}
+opts = pulumi.ResourceOptions(providers=[second])
+pulumi.ComponentResource("oxide:index:Cluster", "green", settings, opts, remote=True)
+"""
+"""What the SDKs for other languages do."""
+
+
+def test_a_cluster_in_another_language_is_checked_against_the_project_of_its_provider(
+    lab: Lab, tmp_path: Path
+) -> None:
+    second = Client(token=lab.other_token, api_endpoint=lab.endpoint)
+    network = second.networks.create("shared", "10.0.0.0/21")
+    copy_program(tmp_path)
+    (tmp_path / "__main__.py").write_text(THROUGH_PLUGIN.replace("NETWORK", str(network.id)))
+    stack = Stack(lab, tmp_path, "through-plugin")
+    stack.create({})
+    _set_token(stack, lab.other_token)
+
+    assert stack.planned()["create", SERVER] == 5
+    network.delete()
+
+
+def test_a_token_that_the_preview_does_not_know_is_not_replaced_by_the_stacks(
+    lab: Lab, tmp_path: Path
+) -> None:
+    """The first project lacks this network, so a check with the stack's token would fail."""
+    copy_program(tmp_path)
+    unknown = 'hcloud.PlacementGroup("source", type="spread").id'
+    program = PROGRAM.replace('pulumi.Config("app").require_secret("token")', unknown)
+    program = program.replace('"green", settings', '"green", {**settings, "network": {"id": 7}}')
+    (tmp_path / "__main__.py").write_text(program)
+    stack = Stack(lab, tmp_path, "unknown-token")
+    stack.create({})
+
+    assert stack.planned()["create", SERVER] == 2
