@@ -89,7 +89,9 @@ def test_a_second_call_replaces_oxide_alone(project: Stack) -> None:
     assert after["requirements.txt"].decode() == f"-c oxide-constraints.txt\n./{new}\n"
     (installed,) = project.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
     assert new.startswith(installed.name.removesuffix(".dist-info") + "-")
-    assert project.up().changes == {}
+    # The provider records the new build, so that colleagues with the old one are stopped.
+    assert project.planned() == {("update", "pulumi:providers:oxide"): 1}
+    assert project.up().changes == {"updated": 1}
 
 
 def test_it_is_destroyed_with_what_pods_have_ordered(project: Stack) -> None:
