@@ -7,6 +7,7 @@ import subprocess
 import sys
 import time
 import urllib.request
+from collections.abc import Iterator
 from http.client import RemoteDisconnected
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ from hcloud import Client
 from hcloud.actions import ActionFailedException
 from hcloud.server_types import ServerType
 
+from lab import instance
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from lab.instance import Lab
@@ -69,6 +71,12 @@ def test_faults_hit_the_requests_they_are_planned_for(cloud: Client, root: str) 
         assert answer.status == 200
     assert refusal(cloud.servers.get_all) == "503"
     assert ask("POST", f"{root}/_lab/faults", {"kind": "slow_boot", "server": "*"})[0] == 422
+
+
+@pytest.fixture
+def lab(tmp_path: Path) -> Iterator[Lab]:
+    with instance.running(tmp_path / "state") as started:
+        yield started
 
 
 def test_faults_are_planned_listed_and_taken_back_with_the_command_line(lab: Lab) -> None:

@@ -71,7 +71,10 @@ def _objects(stack: Stack, token: str) -> list[tuple[str, str]]:
     """Kind and cluster of each object in a project, including the images of clusters."""
     cloud = Client(token=token, api_endpoint=stack.lab.endpoint)
     found = [(kind, one) for kind, part in kinds(cloud).items() for one in part.get_all()]
-    found += [("image", one) for one in cloud.images.get_all(label_selector="cluster")]
+    # The lab keeps the images of other test files.
+    for cluster in ("blue", "green"):
+        images = cloud.images.get_all(label_selector=f"cluster={cluster}")
+        found += [("image", one) for one in images]
     return sorted((kind, one.labels.get("cluster", "")) for kind, one in found)
 
 

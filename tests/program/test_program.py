@@ -219,6 +219,7 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
     assert {r.type for r in recorder.registrations} == {
         "pulumi:providers:oxide",
         "oxide:index:WorkerPool",
+        "oxide:index:ConfigCheck",
         "oxide:index:Roster",
         "oxide:index:ReplacedWorkers",
         "oxide:index:Node",
