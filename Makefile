@@ -61,7 +61,7 @@ check: venv lint ## Format, lint, types and the tests that need no lab; also on 
 smoke: install lint ## The checks and the life of one cluster in the lab; minutes
 	@$(PYTEST) $(MAIN_JOB) $(QUICK_TESTS)
 
-test: install lint ## The checks, the life of one cluster and its day two; ten minutes
+test: install lint ## The checks, the life of one cluster and its day two; minutes
 	@LAB_INSTALL=never $(PYTEST) $(DEFAULT_TESTS)
 
 test-all: install-emulated lint ## That, all other tests with emulated nodes, and the lab's own tests
