@@ -1,5 +1,12 @@
 """The Oxide program: one stack, one cluster. What a cluster is made of stands in oxide_components/cluster/component.py."""
 
+# ruff: noqa: E402
+
+import gc
+
+# This program mostly imports modules. By default, a tenth of that time goes to collections.
+gc.set_threshold(200_000)
+
 import pulumi
 
 from oxide_components.cluster.program import cluster_of_stack

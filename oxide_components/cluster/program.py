@@ -42,8 +42,6 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
 
 def cluster_of_stack(name: str) -> "Cluster":
     """The cluster that the stack's settings describe; `name` begins the names of its resources."""
-    # Oxide's program mostly imports modules. By default, a tenth of that time goes to collections.
-    gc.set_threshold(200_000)
     config = load_config()
     start_plugin(name, protected=config.deletion_protection)
     # While the plugin starts, Python reads all of this: both take about as long.
