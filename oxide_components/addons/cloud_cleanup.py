@@ -185,7 +185,8 @@ class Leftovers:
         ]
         if props.route_prefix_length is None and routes and not self._project.owns(self._network):
             self._tell_kept_routes(routes)
-        size = props.route_prefix_length or None
+        # No route has the size 0 or None.
+        size = props.route_prefix_length
         routes = [one for one in routes if IPv4Network(one.destination).prefixlen == size]
         for route in routes:
             try:

@@ -13,7 +13,7 @@ from oxide_components.engine.private_files import scratch_directory
 from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
 
-from .stack import PulumiCli, exported, resources_of
+from .stack import PulumiCli, exported, identities_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """Outputs of the stack, and the variables by which kubectl and talosctl find their files."""
@@ -59,11 +59,7 @@ def access(pulumi: PulumiCli) -> str:
 def _identity(pulumi: PulumiCli, outputs: Mapping[str, Any]) -> str:
     """The cluster's uid. One that an earlier release has made may have none yet, but it has a certificate authority."""
     cluster = (outputs.get("join") or {}).get("name")
-    identities = (
-        one.get("outputs") or {}
-        for one in resources_of(exported(pulumi))
-        if one["type"] == "oxide:index:ClusterIdentity"
-    )
+    identities = (one.get("outputs") or {} for one in identities_of(exported(pulumi)))
     uid = next((one.get("uid") for one in identities if one.get("cluster_name") == cluster), None)
     return uid or _digest(_authority(outputs["kubeconfig"]))
 

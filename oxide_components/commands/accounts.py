@@ -104,7 +104,7 @@ class Accounts:
 
 def token_source(account: Account) -> str:
     """Name the token of an account for a message."""
-    name = account.provider.rpartition("::")[2]
+    name = account.provider_name
     return f"the token of the provider {name}" if name else "hcloud:token"
 
 

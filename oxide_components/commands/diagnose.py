@@ -37,9 +37,7 @@ from .findings import (
     quorum_without,
     secret_findings,
 )
-from .stack import PulumiCli, exported, for_stack, resources_of
-
-_IDENTITY = "oxide:index:ClusterIdentity"
+from .stack import PulumiCli, exported, for_stack, identities_of
 
 _API_TIMEOUT = 5.0
 """Seconds that a server of the Kubernetes API may take for one answer."""
@@ -95,8 +93,7 @@ def findings(pulumi: PulumiCli) -> list[Finding]:
 def _identity(deployment: Mapping[str, Any], outputs: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the identity resource of the cluster with these outputs; empty if it is unknown."""
     urn = (outputs.get("join") or {}).get("identity")
-    identities = [one for one in resources_of(deployment) if one["type"] == _IDENTITY]
-    return next((one for one in identities if urn in (None, one["urn"])), {})
+    return next((one for one in identities_of(deployment) if urn in (None, one["urn"])), {})
 
 
 def _probe(subject: str, probe: Iterator[Finding], causes: Sequence[Finding]) -> list[Finding]:

@@ -124,6 +124,11 @@ def resources_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
     return deployment.get("deployment", {}).get("resources") or []
 
 
+def identities_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return the identity resource of each cluster in an exported state."""
+    return [one for one in resources_of(deployment) if one["type"] == "oxide:index:ClusterIdentity"]
+
+
 def apis_of(
     deployment: Mapping[str, Any], timeout: float = 10
 ) -> Iterator[tuple[str, KubernetesApi]]:

@@ -29,10 +29,15 @@ class Account:
         return UNKNOWN not in (self.token, self.endpoint)
 
     @property
+    def provider_name(self) -> str:
+        """The name that the program gives the explicit provider. Empty if there is none."""
+        return self.provider.rpartition("::")[2]
+
+    @property
     def token_setting(self) -> str:
         """Where the user sets the token, for an error message."""
         if self.provider:
-            return f"the `token` of the provider {self.provider.rpartition('::')[2]}"
+            return f"the `token` of the provider {self.provider_name}"
         return "`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
 
     def with_environment(self) -> Self:
