@@ -7,7 +7,7 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
-from oxide_components.kubernetes.helm_release import NAMESPACE
+from oxide_components.kubernetes.helm_history import NAMESPACE
 
 TOLERATIONS: Final = [{"key": CONTROL_PLANE, "operator": "Exists", "effect": "NoSchedule"}]
 """Let a pod run on control planes, too."""

@@ -11,7 +11,7 @@ from oxide_components.engine.component import with_run_error
 from oxide_components.engine.properties import dump, later
 from oxide_components.facts import naming
 from oxide_components.hetzner.images import image_for
-from oxide_components.kubernetes.helm_release import NAMESPACE
+from oxide_components.kubernetes.helm_history import NAMESPACE
 from oxide_components.nodes.cluster_args import ClusterArgs
 from oxide_components.nodes.control_plane import ControlPlane, ControlPlaneArgs
 from oxide_components.nodes.join import JoinArgs
