@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, fields
+from functools import cache
 from types import SimpleNamespace
 from typing import Any, get_type_hints
 
@@ -11,6 +12,7 @@ from oxide_components.engine.properties import dump, load
 from oxide_components.engine.run import Run
 
 _RUN = [Run()]
+_hints = cache(get_type_hints)
 
 
 def this_run() -> Run:
@@ -37,7 +39,7 @@ class Outs(dict[str, Any]):
 
 def whole(kind: type[Any], given: Mapping[str, Any]) -> dict[str, Any]:
     """These properties, and something in place of others that every state has and a test does not care about."""
-    hints = get_type_hints(kind)
+    hints = _hints(kind)
     missing = (
         one.name
         for one in fields(kind)

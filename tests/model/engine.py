@@ -19,7 +19,7 @@ from tests.by_text import LIFE_CYCLES, new_run
 
 from .cloud import REPLACED_FOR, Cloud, CloudError
 from .fakes import in_place
-from .program import OWN, PRIMARY_IP, ROSTER, SERVER, Goal, filled, is_known, with_unknowns
+from .program import IMAGE, OWN, PRIMARY_IP, ROSTER, SERVER, Goal, filled, is_known, with_unknowns
 from .state import Resource, Run, State, resource_of
 from .world import KilledError, World
 
@@ -27,6 +27,7 @@ _OUTPUTS = {
     SERVER: ("id", "public", "private", "serverType"),
     PRIMARY_IP: ("address",),
     ROSTER: ("superseded",),
+    IMAGE: ("image_id",),
 }
 
 
@@ -81,7 +82,8 @@ class Engine:
         """`pulumi refresh --clear-pending-creates`."""
         run = self.last = Run()
         try:
-            self._read_all()
+            with self.in_place():
+                self._read_all()
         except KilledError:
             run.killed = True
         return run
@@ -145,7 +147,7 @@ class Engine:
             except KilledError:
                 self._lose_sight_of([g for g in ready if g is not goal])
                 raise
-            except Exception as error:
+            except (OxideError, CloudError) as error:
                 run.failures[goal.name] = str(error)
                 # Its dependents keep waiting for it.
                 waiting[goal.urn] = goal

@@ -5,8 +5,6 @@ import json
 from collections.abc import Callable, Iterator, Sequence
 from typing import Self
 
-import yaml
-
 from oxide_components.talos.talosctl import NoAnswerError, TalosError
 from tests.components.fake_cluster import _table, service_text
 from tests.components.recording import KUBECONFIG
@@ -92,8 +90,21 @@ class FakeTalosctl:
 
     def _upgrade(self, server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
         assert "--no-reboot" in flags
-        server.installed = flags["--image"].rpartition(":")[2]
+        server.installed, server.installed_schematic = self._pull(server, flags["--image"])
         return ""
+
+    def _image(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
+        assert words[0] == "pull", words
+        self._pull(server, words[-1])
+        return ""
+
+    def _pull(self, server: Server, image: str) -> tuple[str, str]:
+        """Talos version and schematic of an installer."""
+        schematic, _, version = image.rpartition("/")[2].partition(":")
+        if self._world.is_bad_image(server, version, schematic, "installer"):
+            reason = f"rpc error: code = NotFound desc = error pulling image: {image}: not found"
+            raise _failed(["image"], server.private, reason)
+        return version, schematic
 
     def _upgrade_k8s(self, _server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
         world = self._world
@@ -131,13 +142,15 @@ class FakeTalosctl:
         if words == ["machineconfig", "v1alpha1", "json"]:
             return json.dumps({"node": server.private, "spec": server.config}) + "\n"
         if words[0] == "machineconfig":
-            return yaml.safe_dump({"metadata": {"id": "v1alpha1"}, "spec": server.config})
+            # JSON is YAML too, and much faster to write.
+            return json.dumps({"metadata": {"id": "v1alpha1"}, "spec": server.config})
         if words[0] == "extensions":
-            return yaml.safe_dump({"spec": {"metadata": {"name": "schematic", "version": "x"}}})
+            metadata = {"name": "schematic", "version": server.schematic}
+            return json.dumps({"spec": {"metadata": metadata}})
         assert words[0] == "staticpods", words
         mark = {"metadata": {"annotations": {MARK: str(server.config_version)}}}
-        return yaml.safe_dump_all(
-            {"metadata": {"id": component}, "spec": mark} for component in STATIC_PODS
+        return "\n---\n".join(
+            json.dumps({"metadata": {"id": component}, "spec": mark}) for component in STATIC_PODS
         )
 
     def _read(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
@@ -161,7 +174,8 @@ class FakeTalosctl:
         return ""
 
     def _reboot(self, server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
-        what = "reboot" if server.installed == server.talos else "upgrade"
+        is_same = (server.installed, server.installed_schematic) == (server.talos, server.schematic)
+        what = "reboot" if is_same else "upgrade"
         self._world.stop(server, what, for_good=False)
         self._world.boot(server)
         return ""
@@ -224,6 +238,10 @@ class FakeTalosctl:
         return ""
 
     def _service(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
+        if words == ["kubelet", "restart"]:
+            server.registered = False
+        if words == ["kubelet"] and self._world.is_broken(server, "kubelet"):
+            return service_text(waits="Error running kubelet, going to restart forever")
         own = self._world.member_on(server)
         ended = words == ["etcd"] and (own is None or not self._world.started(own))
         return service_text(waits="etcd is to join" if ended else None)

@@ -2,16 +2,22 @@
 
 import contextlib
 import functools
+import pickle
 import sys
 import time
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
 
+from pulumi.runtime.proto import engine_pb2
+
 import oxide_components
+from oxide_components import go_yaml
 from oxide_components.commands import recover
 from oxide_components.engine import lock, progress
+from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
+from oxide_components.hetzner import image_builder
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.talos import config_diff
 from oxide_components.talos.talosctl import Talosctl, client_problem
@@ -23,15 +29,22 @@ from .world import World
 
 _changed_keys = functools.lru_cache(maxsize=4096)(config_diff.changed_keys)
 _with_versions_of = functools.lru_cache(maxsize=4096)(config_diff.with_versions_of)
+_load_all = go_yaml.load_all
+
+
+@functools.lru_cache(maxsize=4096)
+def _parsed(text: str) -> bytes:
+    return pickle.dumps(_load_all(text))
 
 
 @contextlib.contextmanager
 def in_place(world: World) -> Iterator[None]:
     """Put the world in place of talosctl, the Kubernetes API, Hetzner's client and the clock, in every module of Oxide."""
+    world.wake()
     clock = SimpleNamespace(
         **{name: getattr(time, name) for name in dir(time) if not name.startswith("_")}
     )
-    clock.sleep, clock.monotonic, clock.time = world.sleep, world.monotonic, world.monotonic
+    clock.sleep, clock.monotonic, clock.time = world.pause, world.monotonic, world.monotonic
     api = type("Api", (FakeKubernetesApi,), {"world": world})
     instead: dict[int, Any] = {
         id(time): clock,
@@ -39,9 +52,13 @@ def in_place(world: World) -> Iterator[None]:
         id(KubernetesApi): api,
         id(lock.cluster_lock): contextlib.nullcontext,
         # The same few configs are compared over and over, and parsing them is most of the work.
+        id(_load_all): lambda text: pickle.loads(_parsed(text)),  # noqa: S301  a fast deep copy
         id(config_diff.changed_keys): _changed_keys,
         id(config_diff.with_versions_of): _with_versions_of,
         id(hetzner_api.client): lambda *_: Client(world),
+        id(image_builder.talos_snapshot): functools.partial(_snapshot, world),
+        id(image_builder.is_gone): lambda _account, image, *_: image not in world.images,
+        id(image_builder.remove_snapshots): lambda *_, **_options: None,
         id(recover.end_orphans): list,
         id(client_problem): lambda _talos_version: None,
     }
@@ -55,12 +72,27 @@ def in_place(world: World) -> Iterator[None]:
         for name, value in list(vars(module).items()):
             if id(value) in instead:
                 put(module, name, instead[id(value)])
-    put(progress, "_log", lambda *_args, **_options: None)
+    put(progress, "_log", functools.partial(_log, world))
     try:
         yield
     finally:
         for module, name, value in reversed(kept):
             setattr(module, name, value)
+
+
+def _snapshot(world: World, source: image_builder.TalosSource, *_: object) -> str:
+    """The id of a snapshot with this Talos. The model has no server that builds it."""
+    world.call()
+    system = (source.talos_version, source.schematic_id)
+    if any(flaw.part == "installer" and flaw.is_in(*system) for flaw in world.flaws):
+        raise OxideError(f"no Talos image for {source.architecture}: HTTP 404")
+    world.images[id_ := world.new_id()] = system
+    return id_
+
+
+def _log(world: World, _urn: str | None, message: str, *, severity: int, **_: object) -> None:
+    if severity == engine_pb2.WARNING:
+        world.warnings.append(message)
 
 
 def _modules() -> list[Any]:

@@ -7,12 +7,13 @@ from dataclasses import dataclass
 from oxide_components.errors import ConfigError
 
 from .engine import Engine
+from .flaws import TYPES, schematic
 from .machine_config_text import main_document
 from .order import CHANGES, unordered
 from .program import OWN, ROSTER, SERVER, Goal, wanted
 from .state import Run, recovered
 from .things import Server
-from .wish import TYPES, Wish, node_of, pool_of
+from .wish import Wish, node_of, pool_of
 from .world import World
 
 _NODE_KINDS = (SERVER, f"{OWN}Node", f"{OWN}NodeConfig")
@@ -303,6 +304,8 @@ class Life:
                 f"taints of {server.name}"
             )
             assert server.talos == self.wish.talos_version, f"Talos of {server.name}"
+            wanted_schematic = schematic(self.wish.extensions or 0)
+            assert server.schematic == wanted_schematic, f"schematic of {server.name}"
             assert server.type == self._type_of(server.name), f"type of {server.name}"
 
     def _taints_of(self, name: str) -> list[str]:

@@ -29,7 +29,8 @@ SERVER = "hcloud:index/server:Server"
 PRIMARY_IP = "hcloud:index/primaryIp:PrimaryIp"
 OWN = "oxide:index:"
 ROSTER = f"{OWN}Roster"
-_MAKERS = (SERVER, PRIMARY_IP, ROSTER)
+IMAGE = f"{OWN}TalosImage"
+_MAKERS = (SERVER, PRIMARY_IP, ROSTER, IMAGE)
 """Types whose outputs are tokens."""
 
 _TOKEN = re.compile(r"<<([\w-]+\.[\w.]+)>>")
@@ -204,6 +205,8 @@ class _Tokens(recording._ProviderMocks):
             return f"<<{args.name}.id>>", outputs
         if args.typ == PRIMARY_IP:
             outputs["ipAddress"] = f"<<{args.name}.address>>"
+        elif args.typ == IMAGE:
+            outputs["image_id"] = f"<<{args.name}.image_id>>"
         elif args.typ == ROSTER:
             outputs["superseded"] = f"<<{args.name}.superseded>>"
         elif args.typ == "talos:machine/secrets:Secrets":

@@ -3,11 +3,14 @@
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
+from oxide_components.facts.image_factory import schematic_id, schematic_of
+
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 """When the model's clock starts."""
 
 FIRST_TALOS = "v1.13.7"
-"""What the snapshot holds that servers are made from."""
+FIRST_SCHEMATIC = schematic_id(schematic_of([]))
+"""What the user's own snapshot holds, `talos.image`."""
 
 
 @dataclass(kw_only=True)
@@ -38,7 +41,11 @@ class Server:
     config_version: int = 1
     talos: str = FIRST_TALOS
     installed: str = FIRST_TALOS
+    schematic: str = FIRST_SCHEMATIC
+    installed_schematic: str = FIRST_SCHEMATIC
     staged: str | None = None
+    booted_config: str | None = None
+    """The config at its last boot."""
     waits_to_serve: float | None = None
 
     @property

@@ -4,8 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from .flaws import PATCHES, TYPES, extensions, talos_version
+
 CLUSTER = "demo"
-TYPES = ("cx33", "cx43", "cx53")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,17 +30,21 @@ class Wish:
     pools: Mapping[str, Pool] = field(default_factory=lambda: {"worker": Pool(count=2)})
     sysctl: int = 0
     udev: int = 0
+    kubelet_argument: int = 0
     api_argument: int = 0
+    etcd_argument: int = 0
     control_plane_type: int = 0
     max_unavailable: int = 1
     talos: int = 0
+    extensions: int | None = None
+    """None for the user's own image. With a number, Oxide builds the images."""
     kubernetes: int = 0
     skip: frozenset[str] = frozenset()
 
     @property
     def talos_version(self) -> str:
         """What all nodes are to run."""
-        return f"v1.13.{7 + self.talos}"
+        return talos_version(self.talos)
 
     def settings(self) -> dict[str, Any]:
         """The stack values. Only the default pool's size has settings of its own."""
@@ -47,7 +52,11 @@ class Wish:
         return {
             "clusterName": CLUSTER,
             "adminCidrs": ["203.0.113.7/32"],
-            "talos.image": 4711,
+            **(
+                {"talos.image": 4711}
+                if self.extensions is None
+                else {"talos.extensions": extensions(self.extensions)}
+            ),
             "talosVersion": self.talos_version,
             "kubernetesVersion": f"1.35.{2 + self.kubernetes}",
             # Snapshots would be files.
@@ -59,12 +68,8 @@ class Wish:
             "rollout.workersGeneration": default.generation,
             "rollout.skipNodes": sorted(self.skip & self.nodes().keys()),
             "rollout.maxUnavailable": self.max_unavailable,
-            "talos.patches.all": _patches(self.sysctl, self.udev),
-            "talos.patches.controlPlanes": [
-                f"cluster: {{apiServer: {{extraArgs: {{v: '{self.api_argument}'}}}}}}"
-            ]
-            if self.api_argument
-            else [],
+            "talos.patches.all": _patches(self, "sysctl", "udev", "kubelet_argument"),
+            "talos.patches.controlPlanes": _patches(self, "api_argument", "etcd_argument"),
             "workerPools": [
                 {
                     "name": name,
@@ -81,7 +86,7 @@ class Wish:
                     ]
                     if pool.taint
                     else [],
-                    "configPatches": _patches(pool.pool_sysctl, pool.pool_udev, "fs.file-max"),
+                    "configPatches": _patches(pool, "pool_sysctl", "pool_udev"),
                 }
                 for name, pool in self.pools.items()
                 if name != "worker"
@@ -90,12 +95,14 @@ class Wish:
 
     def nodes(self) -> dict[str, tuple[object, ...]]:
         """Every node that is to exist, and all that its machine config and its server hang on."""
-        common = (self.control_planes, self.sysctl, self.udev, self.talos, self.kubernetes)
+        patches = (self.sysctl, self.udev, self.kubelet_argument)
+        common = (self.control_planes, *patches, self.talos, self.extensions, self.kubernetes)
         schedulable = not any(pool.count for pool in self.pools.values())
         nodes: dict[str, tuple[object, ...]] = {
             f"{CLUSTER}-cp-{index}": (
                 *common,
                 self.api_argument,
+                self.etcd_argument,
                 schedulable,
                 self.control_plane_type,
             )
@@ -134,10 +141,5 @@ def node_of(resource: str) -> str | None:
     return f"{CLUSTER}-{name}-{index}" if index.isdigit() and not name.endswith("-group") else None
 
 
-def _patches(sysctl: int, udev: int, key: str = "vm.max_map_count") -> list[str]:
-    patches = []
-    if sysctl:
-        patches.append(f"machine: {{sysctls: {{{key}: '{sysctl}'}}}}")
-    if udev:
-        patches.append(f"machine: {{udev: {{rules: ['rule {udev}']}}}}")
-    return patches
+def _patches(values: Wish | Pool, *settings: str) -> list[str]:
+    return [PATCHES[name] % number for name in settings if (number := getattr(values, name))]

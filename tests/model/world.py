@@ -9,13 +9,17 @@ import random
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from .flaws import Flaw, Part
 from .machine_config_text import kubelet_version, main_document
-from .things import Member, Node, Server
+from .things import FIRST_SCHEMATIC, FIRST_TALOS, Member, Node, Server
 
 KUBELET_SECONDS = 3.0
 API_SECONDS = 15.0
 LEARNER_SECONDS = 4.0
 NODE_GRACE = 40.0
+IDLE_AFTER = 200.0
+IDLE_PAUSE = 25.0
+"""Polling once a second until a timeout would be most of the time of a life with broken nodes."""
 STATIC_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 MARK = "talos.dev/config-version"
 
@@ -34,6 +38,10 @@ class World:
         self.objects: dict[tuple[str, str], dict[str, Any]] = {}
         self.members: dict[str, Member] = {}
         self.nodes: dict[str, Node] = {}
+        self.images = {"4711": (FIRST_TALOS, FIRST_SCHEMATIC)}
+        """Talos version and schematic of each snapshot, by its id."""
+        self.flaws: list[Flaw] = []
+        self.warnings: list[str] = []
         self.founded = False
         self.violations: list[str] = []
         self.touched: list[tuple[str, str]] = []
@@ -45,6 +53,7 @@ class World:
         self.talos_refusals = 0
         self.apply_refusals = 0
         self._ids = 100
+        self._active_at = self.now
         self._event: tuple[int, Callable[[], None]] | None = None
 
     # Time
@@ -56,6 +65,11 @@ class World:
         while self.now < end:
             self.now = min(end, self.now + 5)
             self.settle()
+
+    def pause(self, seconds: float) -> None:
+        """A pause between two polls. It overruns once nothing has happened for minutes."""
+        is_idle = self.now - self._active_at > IDLE_AFTER
+        self.sleep(max(seconds, IDLE_PAUSE) if is_idle else seconds)
 
     def monotonic(self) -> float:
         """The clock."""
@@ -87,11 +101,11 @@ class World:
             if server.is_control_plane:
                 self._join_etcd(server)
                 self._start_api(server)
-            if not server.registered and self.api_serves():
+            if not server.registered and self.runs_kubelet(server) and self.api_serves():
                 self._register(server)
         for name, node in self.nodes.items():
             runs = self.server_named(name)
-            if runs is None or not (self.is_up(runs) and runs.registered):
+            if runs is None or not (self.runs_kubelet(runs) and runs.registered):
                 continue
             node.last_sign = self.now
             node.pods = {
@@ -104,9 +118,34 @@ class World:
 
     def is_up(self, server: Server) -> bool:
         """Whether its Talos API answers."""
-        return (
-            server.on and not server.dead and server.config is not None and self.now >= server.up_at
+        runs = server.on and server.config is not None and self.now >= server.up_at
+        return runs and not self.hangs(server)
+
+    def hangs(self, server: Server) -> bool:
+        """Whether its system reacts to nothing, not even to the power button."""
+        return server.dead or self.is_broken(server, "boot")
+
+    def is_broken(self, server: Server, *parts: Part) -> bool:
+        """Whether a bad value breaks one of these parts of it now."""
+        return bool(self.flaws) and any(f.part in parts and f.breaks(server) for f in self.flaws)
+
+    def is_bad_image(self, server: Server, version: str, schematic: str, part: Part) -> bool:
+        """Whether this server fails to pull a Talos image, or to boot it after an upgrade."""
+        return any(
+            flaw.part == part
+            and flaw.node in (None, server.name)
+            and flaw.is_in(version, schematic)
+            for flaw in self.flaws
         )
+
+    def runs_kubelet(self, server: Server) -> bool:
+        """Whether its kubelet works."""
+        return self.is_up(server) and not self.is_broken(server, "kubelet")
+
+    def write_image(self, server: Server, image: object) -> None:
+        """Put a snapshot on the server's disk."""
+        server.talos, server.schematic = self.images[str(image)]
+        server.installed, server.installed_schematic = server.talos, server.schematic
 
     def server_named(self, name: str) -> Server | None:
         """The server of that name, which is unique."""
@@ -132,7 +171,9 @@ class World:
         server.etcd_left = False
         server.waits_to_serve = None
         server.boot += 1
-        server.talos = server.installed
+        if self.is_bad_image(server, server.installed, server.installed_schematic, "upgrade"):
+            server.installed, server.installed_schematic = server.talos, server.schematic
+        server.talos, server.schematic = server.installed, server.installed_schematic
         server.up_at = self.now + self.random.randint(20, 90)
         if server.config is None:
             # A reset leaves the system on the disk; it finds its first config at Hetzner.
@@ -140,31 +181,42 @@ class World:
         if server.staged is not None:
             server.config, server.staged = server.staged, None
             server.config_version += 1
+        server.booted_config = server.config
         self.settle()
 
     def apply(self, server: Server, config: str) -> None:
         """A config that takes effect at once; the API of a control plane restarts with it."""
         self.touch(server.name, "config applied")
-        before, server.config = server.config, config
+        served, had_quorum = self.api_serves(), self.has_quorum()
+        before, server.config, server.staged = server.config, config, None
         server.config_version += 1
         if server.is_control_plane and server.waits_to_serve is not None:
             if main_document(before or "")["cluster"] != main_document(config)["cluster"]:
                 server.waits_to_serve = self.now + API_SECONDS
-            if len(self.voters()) > 1 and not self.api_serves():
+            if len(self.voters()) > 1 and served and not self.api_serves():
                 self.violations.append(f"nothing served the API when {server.name} got its config")
+        if len(self.voters()) > 1 and had_quorum and not self.has_quorum():
+            self.violations.append(f"the config of {server.name} took etcd's quorum")
         self.apply_labels(server)
 
     def stop(self, server: Server, what: str, *, for_good: bool) -> None:
         """Power off, wipe or delete; a member that its cluster cannot spare is a violation."""
         self.touch(server.name, what)
         member = self.member_on(server)
+        # A member that is down already takes nothing away when it restarts.
+        votes = member is not None and self.started(member) and len(self.voters()) > 1
         server.on = False
-        if member is not None and (for_good or len(self.voters()) > 1) and not self.has_quorum():
+        if member is not None and (for_good or votes) and not self.has_quorum():
             self.violations.append(f"{what} of {server.name} took etcd's quorum")
 
     def touch(self, name: str, what: str) -> None:
         """Note what was done to a node."""
         self.touched.append((name, what))
+        self.wake()
+
+    def wake(self) -> None:
+        """Let polls come at their own pace again: something has happened, or a run begins."""
+        self._active_at = self.now
 
     # etcd
 
@@ -175,7 +227,9 @@ class World:
     def started(self, member: Member) -> bool:
         """Whether its server runs it."""
         server = self.servers.get(member.server)
-        return server is not None and self.is_up(server) and server.etcd_data
+        if server is None or self.is_broken(server, "etcd"):
+            return False
+        return self.is_up(server) and server.etcd_data
 
     def has_quorum(self) -> bool:
         """Whether etcd can decide anything."""
@@ -229,7 +283,7 @@ class World:
     def _join_etcd(self, server: Server) -> None:
         if server.etcd_data or server.etcd_left or not self.founded or not self.has_quorum():
             return
-        if len(self.voters()) < len(self.members):
+        if len(self.voters()) < len(self.members) or self.is_broken(server, "etcd"):
             return
         # Talos removes a member of its own name: its disk is empty, so that one is history.
         for stale in [m for m in self.members.values() if m.name == server.name]:
@@ -244,7 +298,7 @@ class World:
         member = self.member_on(server)
         if member is None or self.now < member.votes_at:
             server.waits_to_serve = None
-        elif server.waits_to_serve is None:
+        elif server.waits_to_serve is None and self.runs_kubelet(server):
             server.waits_to_serve = self.now + API_SECONDS
 
     def serves(self, server: Server) -> bool:
@@ -253,6 +307,7 @@ class World:
             self.is_up(server)
             and server.waits_to_serve is not None
             and self.now >= server.waits_to_serve
+            and not self.is_broken(server, "api", "etcd")
             and self.member_on(server) is not None
             and self.has_quorum()
         )
