@@ -28,14 +28,11 @@ from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from . import departures
 from .cluster_node import ClusterNode, DrainInputs, back_on_failure
+from .etcd_membership import Membership, power_off
 from .reaching import NEVER_UP, answering, working_api
-from .waiting import wait_for
 
 DEAD_AFTER = 20.0
 """Seconds without an answer after which a node counts as dead."""
-
-ETCD_TIMEOUT = 120.0
-"""Seconds that etcd may take to let a member go: it refuses while it sees another member as unhealthy."""
 
 RESET_TIMEOUT = 180.0
 """Seconds that a node may take to wipe its disk and power off."""
@@ -184,15 +181,18 @@ class RemovedNode(ClusterNode):
         super().__init__(api, cluster, planned.name)
         self._planned, self._talosctl, self._staying = planned, talosctl, staying
         self.is_control_plane = planned.role == ROLE_CONTROL_PLANE
+        self._etcd = (
+            Membership(talosctl, planned, staying, self.urn) if self.is_control_plane else None
+        )
         self._address = planned.private_address
         """That of a worker is not planned: its Node object tells it."""
 
     def leave(self, change: Change) -> None:
         """Drain the node, take a control plane out of the load balancer and of etcd, wipe the disk, delete the Node object."""
         node = self.api.node(self.name)
-        if node is None and not (self.is_control_plane and (self._member() or self.answers())):
+        if node is None and not (self._etcd and (self._etcd.member() or self.answers())):
             # A node that is about to join would do so after it was removed.
-            self._power_off()
+            power_off(self.project, self.name, self._etcd)
             log_progress(self.urn, f"{self.name} is no part of the cluster any more")
         else:
             self._address = self._address or (node.internal_address if node else "")
@@ -212,9 +212,9 @@ class RemovedNode(ClusterNode):
         found = wait_for_removal(self.api, [self.name], change, self.urn)
         # A PDB that keeps a pod ends the removal with an error.
         is_drained = has_pods and self.drain(found)
-        if self.is_control_plane:
+        if self._etcd:
             self.set_balancer_target(on=False)
-            self._leave_etcd(by_itself=lives)
+            self._etcd.end(by_itself=lives)
         if not lives:
             what = "etcd and Kubernetes" if self.is_control_plane else "Kubernetes"
             log_warning(
@@ -223,17 +223,7 @@ class RemovedNode(ClusterNode):
         # Graceful, a control plane would try to leave etcd once more and not power off when it cannot.
         if lives and self._reset(graceful=is_drained and not self.is_control_plane):
             self._wait_off()
-        self._power_off()
-
-    def _power_off(self) -> None:
-        """Make sure that the server is off and has no etcd member: a running node joins again."""
-        if self.is_control_plane:
-            # If it has joined again, etcd may need its vote.
-            self._leave_etcd(by_itself=False)
-        stop_if_interrupted("powering it off")
-        if self.project.power(self.name, on=False) and self.is_control_plane:
-            # It may have added itself as a learner in between.
-            self._leave_etcd(by_itself=False)
+        power_off(self.project, self.name, self._etcd)
 
     def _lives(self) -> bool:
         """Whether the node itself answers: Hetzner gives the address of a worker that is gone to the next server."""
@@ -256,24 +246,6 @@ class RemovedNode(ClusterNode):
         text = f"another machine has the address of {self.name} by now: {self._address}"
         log_warning(self.urn, text)
         return False
-
-    def _leave_etcd(self, *, by_itself: bool) -> None:
-        """Take the node's member out of etcd, if it has one. It is asked to leave `by_itself` once at most."""
-
-        def reason() -> str | None:
-            nonlocal by_itself
-            if (member := self._member()) is None:
-                return None
-            if reasons := etcd.unhealthy_reasons(self._talosctl, self._staying):
-                return "; ".join(reasons)
-            if by_itself:
-                by_itself = False
-                self._machine().run("etcd", "leave", timeout=60)
-            else:
-                etcd.remove_member(self._talosctl, self._staying[0], member)
-            return f"{self.name} is still a member" if self._member() else None
-
-        wait_for(f"etcd to let {self.name} go", self.urn, ETCD_TIMEOUT, reason)
 
     def _reset(self, *, graceful: bool) -> bool:
         """Ask the node to wipe its disk and power off, and return whether it has accepted."""
@@ -309,7 +281,7 @@ class RemovedNode(ClusterNode):
             nonlocal has_rejoined
             if self._is_off():
                 return None
-            has_rejoined = self.is_control_plane and self._member() is not None
+            has_rejoined = bool(self._etcd and self._etcd.member())
             return None if has_rejoined else "its server is still on"
 
         try:
@@ -339,6 +311,3 @@ class RemovedNode(ClusterNode):
 
     def _machine(self) -> TalosNode:
         return TalosNode(self._talosctl, self.name, self._address, self._staying)
-
-    def _member(self) -> etcd.Member | None:
-        return etcd.member_of(etcd.members_of_any(self._talosctl, self._staying), self._planned)

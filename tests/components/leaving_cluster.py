@@ -12,7 +12,7 @@ from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import foresight, reaching, removal, roster
+from oxide_components.nodes import etcd_membership, foresight, reaching, removal, roster
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
@@ -83,7 +83,7 @@ def leaving_cluster(
     # The lock of another run of these tests is not meant.
     monkeypatch.setattr("tempfile.tempdir", str(directory))
     monkeypatch.setattr(removal, "DEAD_AFTER", 0.0)
-    monkeypatch.setattr(removal, "ETCD_TIMEOUT", 0.0)
+    monkeypatch.setattr(etcd_membership, "ETCD_TIMEOUT", 0.0)
     monkeypatch.setattr("time.sleep", lambda _seconds: None)
     monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: cluster)
     monkeypatch.setattr(hetzner_api, "_client", cluster.hetzner)

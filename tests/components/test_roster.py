@@ -11,7 +11,7 @@ from pulumi.output import Unknown
 from oxide_components.engine import progress
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.hetzner.project import Project
-from oxide_components.nodes import cluster_node, removal, roster
+from oxide_components.nodes import cluster_node, etcd_membership, removal, roster
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText
@@ -192,7 +192,7 @@ def test_a_member_that_cannot_leave_by_itself_is_removed(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster.leave_refused = True
-    monkeypatch.setattr(removal, "ETCD_TIMEOUT", 5.0)
+    monkeypatch.setattr(etcd_membership, "ETCD_TIMEOUT", 5.0)
     update_roster(roster_props(3, 3), roster_props(2, 3))
 
     assert cluster.done == [

@@ -11,7 +11,7 @@ from hcloud import APIException
 from oxide_components.facts.hetzner_limits import server_type_architecture
 
 from .program import PRIMARY_IP, SERVER
-from .things import Server
+from .things import FIRST_TALOS, Server
 from .world import World, labels_match
 
 SUBNET = "hcloud:index/networkSubnet:NetworkSubnet"
@@ -167,6 +167,7 @@ class Client:
     def __init__(self, world: World) -> None:
         self.servers = _Servers(world)
         self.server_types = SimpleNamespace(get_by_name=_server_type)
+        self.images = SimpleNamespace(get_by_id=_image)
         self.networks = _Objects(world, NETWORK)
         self.firewalls = _Objects(world, "hcloud:index/firewall:Firewall")
         self.placement_groups = _Objects(world, "hcloud:index/placementGroup:PlacementGroup")
@@ -238,6 +239,10 @@ def _server_type(name: str) -> SimpleNamespace:
     return SimpleNamespace(name=name, architecture=architecture, disk=0, locations=[offer])
 
 
+def _image(id_: int) -> SimpleNamespace:
+    return SimpleNamespace(id=id_, architecture="x86", disk_size=0)
+
+
 class _BoundServer:
     """A server as the client hands it out; what it shows is as old as the last look."""
 
@@ -269,7 +274,7 @@ class _BoundServer:
         self.location = _PLACE
         # Somebody has renamed all servers, which the nodes never hear of.
         self.name, self.labels = f"renamed-{self.id}", dict(self._server.labels)
-        self.protection = {"delete": self._server.protected}
+        self.protection = dict.fromkeys(("delete", "rebuild"), self._server.protected)
 
     def shutdown(self) -> "_Action":
         # A dead system hears nothing.
@@ -286,6 +291,21 @@ class _BoundServer:
             self._world.touch(self._server.name, "powered on")
             self._world.boot(self._server)
         return _Action(self._world)
+
+    def rebuild(self, _image: Any, *, user_data: str) -> SimpleNamespace:
+        world, server = self._world, self._server
+        world.call()
+        if server.protected:
+            raise APIException("protected", "server is protected", None)
+        was_on = server.on
+        if server.etcd_data and world.member_on(server):
+            world.violations.append(f"{server.name} was rebuilt while it was a member of etcd")
+        world.stop(server, "rebuilt", for_good=True)
+        server.user_data, server.config, server.staged = user_data, None, None
+        server.etcd_data, server.installed = False, FIRST_TALOS
+        if was_on:
+            world.boot(server)
+        return SimpleNamespace(action=_Action(world))
 
     def change_type(self, server_type: Any, *, upgrade_disk: bool) -> "_Action":
         assert not self._server.on, "Hetzner changes only servers that are off"

@@ -7,7 +7,7 @@ import pytest
 
 from oxide_components.commands import recover
 from oxide_components.hetzner import deletions, server
-from oxide_components.nodes import removal, roster
+from oxide_components.nodes import etcd_membership, removal, roster
 from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.rollout import gates, node_config, order
 from oxide_components.rollout.changing_node import ChangingNode
@@ -57,7 +57,7 @@ def _apply_every_config(patch: pytest.MonkeyPatch) -> None:
 
 BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "a control plane is wiped while it is a member": (
-        lambda patch: patch.setattr(removal.RemovedNode, "_leave_etcd", _nothing),
+        lambda patch: patch.setattr(etcd_membership.Membership, "end", _nothing),
         _SCALE_DOWN,
         "took etcd's quorum",
     ),

@@ -1,0 +1,73 @@
+"""Taking a control plane out of etcd, before its server is deleted or rebuilt."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from oxide_components.engine.progress import stop_if_interrupted
+from oxide_components.facts.nodes import Endpoint, PlannedNode
+from oxide_components.hetzner.project import Project
+from oxide_components.talos import etcd
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl
+
+from .waiting import wait_for
+
+ETCD_TIMEOUT = 120.0
+"""Seconds that etcd may take to remove a member: it refuses while another one is unhealthy."""
+
+
+@dataclass(frozen=True)
+class Membership:
+    """The etcd member of a control plane. All calls go through the `staying` control planes."""
+
+    talosctl: Talosctl
+    node: Endpoint | PlannedNode
+    staying: Sequence[Endpoint]
+    urn: str | None
+
+    def member(self) -> etcd.Member | None:
+        """Return the node's member, or None if it has none."""
+        return etcd.member_of(etcd.members_of_any(self.talosctl, self.staying), self.node)
+
+    def is_healthy(self) -> bool:
+        """Return whether the member runs and votes. A Talos API that answers does not prove it."""
+        name, address = self.node.name, self.node.private_address
+        via = self.staying[0].public_address
+        me = Endpoint(name=name, private_address=address, public_address=via)
+        return not etcd.unhealthy_reasons(self.talosctl, [me])
+
+    def end(self, *, by_itself: bool) -> None:
+        """
+        Remove the member, if there is one.
+
+        Args:
+            by_itself: Whether to ask the node once to leave, which hands over the leadership first.
+        """
+        name = self.node.name
+
+        def reason() -> str | None:
+            nonlocal by_itself
+            if (member := self.member()) is None:
+                return None
+            if reasons := etcd.unhealthy_reasons(self.talosctl, self.staying):
+                return "; ".join(reasons)
+            if by_itself:
+                by_itself = False
+                machine = TalosNode(self.talosctl, name, self.node.private_address, self.staying)
+                machine.run("etcd", "leave", timeout=60)
+            else:
+                etcd.remove_member(self.talosctl, self.staying[0], member)
+            return f"{name} is still a member" if self.member() else None
+
+        wait_for(f"etcd to let {name} go", self.urn, ETCD_TIMEOUT, reason)
+
+
+def power_off(project: Project, name: str, membership: Membership | None) -> None:
+    """Make sure that a server is off and has no etcd member: a running node can join again."""
+    if membership:
+        # If it has joined again, etcd may need its vote.
+        membership.end(by_itself=False)
+    stop_if_interrupted("powering it off")
+    if project.power(name, on=False) and membership:
+        # It may have added itself as a learner in between.
+        membership.end(by_itself=False)

@@ -1,0 +1,176 @@
+"""
+A new system for an existing server, with Hetzner's rebuild. Id, addresses and volumes stay.
+
+The Node object stays too, with its cordon and labels, and so do its VolumeAttachments: the volumes
+remain attached to the same server. Only the etcd member has to go, because its data is erased.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from hcloud.images import BoundImage
+from hcloud.servers import BoundServer
+
+from oxide_components.engine.progress import log_progress, stop_if_interrupted, wait_until
+from oxide_components.errors import OxideError, UntouchedError
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.facts.nodes import Endpoint
+from oxide_components.hetzner.api import HetznerError, explained
+from oxide_components.hetzner.user_data import user_data
+from oxide_components.settings.hetzner_client import by_id
+from oxide_components.talos import etcd
+from oxide_components.talos.config_diff import with_versions_of
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.secret_drift import drift, drift_fix
+from oxide_components.talos.talosctl import Talosctl, TalosError
+
+from .cluster_node import ClusterNode
+from .etcd_membership import Membership, power_off
+
+QUORUM_TIMEOUT = 60.0
+"""Seconds that the other etcd members may take to be healthy, as after an election."""
+
+REBUILD_TIMEOUT = 1800.0
+"""Seconds that Hetzner may take to write the image to the disk."""
+
+_RESTORE = "restore a snapshot of etcd (docs/backups.md, 'All control planes are lost')"
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class _Plan:
+    server: BoundServer
+    image: BoundImage
+    user_data: str
+    membership: Membership | None
+
+
+def refuse_rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str) -> None:
+    """Run only the checks of `rebuild`, before a drain. Raise UntouchedError if one fails."""
+    _plan(node, talosctl, image_id, config)
+
+
+def rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str) -> None:
+    """
+    Erase the disk of a node that is silent, wiped or drained, and boot it from an image.
+
+    This does not need the Kubernetes API, and can be repeated after an interruption at any point.
+    The caller checks for local volumes first, then waits for the node and puts it back in service.
+
+    Args:
+        config: The machine config. Its Kubernetes versions are replaced with the running ones.
+
+    Raises:
+        UntouchedError: A check failed.
+    """
+    plan, name = _plan(node, talosctl, image_id, config), node.name
+    # Hetzner may still work on the rebuild of an interrupted run.
+    _wait_until_idle(node, plan.server)
+    if membership := plan.membership:
+        node.set_balancer_target(on=False)
+        membership.end(by_itself=membership.is_healthy())
+    power_off(node.project, name, membership)
+    stop_if_interrupted(f"rebuilding {name}")
+    log_progress(node.urn, f"{name}: Hetzner rebuilds its server")
+    with explained(f"{name} cannot be rebuilt"):
+        action = plan.server.rebuild(plan.image, user_data=plan.user_data).action
+        # Unlike the client's own wait, this one ends on Ctrl-C.
+        _wait_until_idle(node, plan.server)
+        action.wait_until_finished(max_retries=int(REBUILD_TIMEOUT))
+    node.project.power(name, on=True)
+
+
+def _plan(node: ClusterNode, talosctl: Talosctl, image_id: str, config: str) -> _Plan:
+    me = next((one for one in node.cluster.control_planes if one.name == node.name), None)
+    try:
+        server = _server(node)
+        image = _image(node, server, image_id)
+        staying = _healthy_majority(node, talosctl, me)
+        packed = user_data(_matched(talosctl, config, staying, is_control_plane=me is not None))
+    except OxideError as error:
+        raise UntouchedError(f"{node.name} cannot be rebuilt: {error}") from None
+    membership = Membership(talosctl, me, staying, node.urn) if me else None
+    return _Plan(server=server, image=image, user_data=packed, membership=membership)
+
+
+def _server(node: ClusterNode) -> BoundServer:
+    server = node.project.by_node().get(node.name)
+    if server is None:
+        raise OxideError("it has no server. Run `pulumi up --refresh` to create one")
+    if server.protection.get("rebuild"):
+        # Hetzner changes both kinds of protection only together.
+        command = f"hcloud server disable-protection {server.id} delete rebuild"
+        raise OxideError(f"its server is protected at Hetzner. To allow it, run `{command}`")
+    return server
+
+
+def _image(node: ClusterNode, server: BoundServer, image_id: str) -> BoundImage:
+    with explained(f"image {image_id}"):
+        image = by_id(node.project.client.images, image_id or None)
+    fix = "Check talos.image if it is set, and run `pulumi up` first"
+    if image is None:
+        raise OxideError(f"its image {image_id} does not exist. {fix}")
+    architecture = server.server_type.architecture
+    if image.architecture != architecture or image.disk_size > server.primary_disk_size:
+        raise OxideError(
+            f"its image {image_id} ({image.architecture}, {image.disk_size} GB) does not fit its "
+            f"server ({architecture}, {server.primary_disk_size} GB). {fix}"
+        )
+    return image
+
+
+def _healthy_majority(
+    node: ClusterNode, talosctl: Talosctl, me: Endpoint | None
+) -> Sequence[Endpoint]:
+    """Return the other control planes with a healthy member, if etcd has a quorum with them."""
+    others = [one for one in node.cluster.control_planes if one != me]
+    if not others:
+        raise OxideError(
+            "it is the only control plane, and etcd's data is on its disk. Set controlPlanes to 3 "
+            f"first, or {_RESTORE}"
+        )
+    healthy: list[Endpoint] = []
+
+    def reason() -> str | None:
+        problems = {one: etcd.unhealthy_reasons(talosctl, [one]) for one in others}
+        healthy[:] = [one for one in others if not problems[one]]
+        if healthy:
+            members = etcd.members_of_any(talosctl, healthy)
+            own = etcd.member_of(members, me) if me else None
+            if etcd.quorum_of([one for one in members if one != own], healthy).holds:
+                return None
+        reasons = [text for texts in problems.values() for text in texts]
+        return "; ".join(reasons) or "etcd has members that are not in this stack"
+
+    what = f"etcd's quorum without {node.name}" if me else "etcd's quorum"
+    try:
+        wait_until(what, node.urn, QUORUM_TIMEOUT, reason, silence=(TalosError,))
+    except OxideError as error:
+        stop_if_interrupted("the rebuild")
+        raise OxideError(
+            f"{error}. Check that your address is in adminCidrs, and repair the control planes. "
+            f"If the quorum is lost, {_RESTORE}"
+        ) from None
+    return healthy
+
+
+def _matched(
+    talosctl: Talosctl, config: str, healthy: Sequence[Endpoint], *, is_control_plane: bool
+) -> str:
+    """Return the config with the Kubernetes versions of a healthy control plane."""
+    model = healthy[0]
+    live = TalosNode(talosctl, model.name, model.private_address, healthy).config()
+    # The config must not bring back a CA that someone has replaced.
+    if is_control_plane and (problem := drift(live, config)):
+        fix = drift_fix(ROLE_CONTROL_PLANE, model.private_address)
+        raise OxideError(f"{model.name} {problem}; {fix}")
+    # An upgrade moves the kubelets last, so this one is not newer than any API server.
+    return with_versions_of(live, config)
+
+
+def _wait_until_idle(node: ClusterNode, server: BoundServer) -> None:
+    def reason() -> str | None:
+        with explained(node.name):
+            server.reload()
+        return None if server.status in ("running", "off") else f"its server is {server.status}"
+
+    wait_until(node.name, node.urn, REBUILD_TIMEOUT, reason, interval=5, silence=(HetznerError,))
