@@ -160,8 +160,8 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
     for node in nodes:
         if not node.is_control_plane:
             leave(node)
-    # The dead go first: until then their votes are missing to let others go.
-    for node in sorted((one for one in nodes if one.is_control_plane), key=RemovedNode.answers):
+    # Unhealthy members go first: etcd counts their missing votes until then.
+    for node in sorted((one for one in nodes if one.is_control_plane), key=RemovedNode.votes):
         if not leave(node):
             stop = stop or f"{node.name} did not leave"
     return failures
@@ -214,7 +214,7 @@ class RemovedNode(ClusterNode):
         is_drained = has_pods and self.drain(found)
         if self._etcd:
             self.set_balancer_target(on=False)
-            self._etcd.end(by_itself=lives)
+            self._etcd.end(by_itself=lives and self.votes())
         if not lives:
             what = "etcd and Kubernetes" if self.is_control_plane else "Kubernetes"
             log_warning(
@@ -304,6 +304,10 @@ class RemovedNode(ClusterNode):
             if (node := self.api.node(self.name)) and node.is_cordoned:
                 return "; the node stays cordoned"
         return ""
+
+    def votes(self) -> bool:
+        """Whether it has a healthy etcd member."""
+        return self._etcd is not None and self._etcd.is_healthy()
 
     def answers(self) -> bool:
         """Whether a Talos API answers at its address."""

@@ -91,3 +91,16 @@ def test_a_removed_control_plane_that_was_started_leaves_etcd_again_before_its_d
 
     assert life.up(wish).ok
     life.check_agreement()
+
+
+def test_a_control_plane_whose_etcd_is_down_is_removed_first(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    life = _started(Wish())
+    world, started = life.world, life.world.started
+    monkeypatch.setattr(world, "started", lambda one: started(one) and one.name != "demo-cp-2")
+
+    assert life.up(replace(life.wish, control_planes=1)).ok
+    removed = [name for name, what in world.touched if what == "remove from etcd"]
+    assert removed == ["demo-cp-2", "demo-cp-3"]
+    life.check_agreement()
