@@ -166,7 +166,11 @@ def fault(args: argparse.Namespace) -> int:
         fields = dict(item.partition("=")[::2] for item in args.field)
         api.plan_fault(lab, {"kind": args.kind, **{k: _number(v) for k, v in fields.items()}})
     for planned in api.faults(lab):
-        print("  ".join(f"{name}={value}" for name, value in planned.items() if value != ""))
+        print(
+            "  ".join(
+                f"{name}={value}" for name, value in planned.items() if value not in ("", None)
+            )
+        )
     return 0
 
 

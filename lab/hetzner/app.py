@@ -157,9 +157,6 @@ class Api:
         if route is None:
             raise _unknown(request, path)
         fields = _fields(text)
-        if fault := faults.take("no_stock", method, path, fields):
-            message = fault.message or "server location is currently out of stock"
-            raise ApiError(fault.status or 412, fault.code or "resource_unavailable", message)
         if path.startswith(_READS_POWER):
             await self._project.machines.refresh()
         if path.startswith("/load_balancers"):

@@ -4,27 +4,32 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from lab.hetzner import catalog
+from lab.hetzner import catalog, stock
 from lab.hetzner.api import Call, Handler, Reply, Route
 from lab.hetzner.errors import ApiError, not_found
 from lab.hetzner.paging import Record
+from lab.hetzner.project import Project
 
 _DATACENTERS_GONE = "https://docs.hetzner.cloud/changelog#2026-06-02-datacenters-deprecated"
 
 
-def _pair(path: str, key: str, things: dict[str, Record]) -> list[Route]:
+def _pair(
+    path: str,
+    key: str,
+    things: dict[str, Record],
+    view: Callable[[Project, Record], Record] = lambda _, thing: thing,
+) -> list[Route]:
     plural = path.lstrip("/")
 
     def listed(call: Call) -> Reply:
-        return call.listing(
-            plural, list(things.values()), dict, sort=("id", "name"), exact=("architecture",)
-        )
+        shown = [view(call.project, thing) for thing in things.values()]
+        return call.listing(plural, shown, dict, sort=("id", "name"), exact=("architecture",))
 
     def one(call: Call) -> Reply:
         found = catalog.lookup(things, str(call.params["id"]))
         if found is None:
             raise not_found(key, call.params["id"])
-        return Reply(200, {key: found})
+        return Reply(200, {key: view(call.project, found)})
 
     return [Route("GET", path, listed), Route("GET", path + "/{id:int}", one)]
 
@@ -78,7 +83,7 @@ _no_datacenters: Handler = _gone(_DATACENTERS_GONE)
 
 ROUTES = [
     *_pair("/locations", "location", catalog.LOCATIONS),
-    *_pair("/server_types", "server_type", catalog.SERVER_TYPES),
+    *_pair("/server_types", "server_type", catalog.SERVER_TYPES, stock.listed),
     *_pair("/load_balancer_types", "load_balancer_type", catalog.LOAD_BALANCER_TYPES),
     *_pair("/isos", "iso", catalog.ISOS),
     Route("GET", "/datacenters", _no_datacenters),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from fnmatch import fnmatchcase
 from typing import Any
 
 KINDS = {
@@ -14,7 +15,11 @@ KINDS = {
     "lost_response": "the request is carried out, then the connection is cut",
     "delay": "the request waits for `seconds` first",
     "action_fails": "the first action that the request starts ends with `code`",
-    "no_stock": "412 resource_unavailable; `server_type` and `location` narrow it down",
+    "no_stock": "412 resource_unavailable for an order, although the type is listed as available",
+    "order_vanishes": "an order is accepted, then its action fails and the server disappears",
+    "listed_unavailable": "the type is listed as unavailable, although orders succeed",
+    "sold_out": "only `stock` servers of the type can exist; then it is listed and refused as such",
+    "limit": "403 resource_limit_exceeded beyond `servers`, `cores` or `primary_ips`",
 }
 """The kinds handled here. All others belong to machines and go to the machine daemon."""
 
@@ -40,9 +45,19 @@ class Fault:
     message: str = ""
     """Error message. Default: says that the fault was planned."""
     server_type: str = ""
-    """Server type a `no_stock` is limited to. Default: any."""
+    """Server types that it is limited to, such as `cx33` or `cx*,cax*`. Default: any."""
     location: str = ""
-    """Location a `no_stock` is limited to. Default: any."""
+    """Locations that it is limited to, in the same form. Default: any."""
+    after: int = 0
+    """How many matching requests pass before the first is hit."""
+    stock: int = 0
+    """See KINDS."""
+    servers: int | None = None
+    """See KINDS. Default: no limit."""
+    cores: int | None = None
+    """See KINDS. Default: no limit."""
+    primary_ips: int | None = None
+    """See KINDS. IPv4 and IPv6 both count. Default: no limit."""
     hits: int = 0
     """How many requests it has hit."""
 
@@ -54,14 +69,18 @@ class Fault:
     def _matches(self, method: str, path: str, body: Mapping[str, Any]) -> bool:
         if self.method and self.method.upper() != method:
             return False
-        if self.kind == "no_stock":
-            if (method, path) != ("POST", "/servers"):
-                return False
-            if self.server_type and str(body.get("server_type")) != self.server_type:
-                return False
-            if self.location and str(body.get("location")) != self.location:
+        if self.kind in ("no_stock", "order_vanishes"):
+            is_order = (method, path) == ("POST", "/servers")
+            if not (is_order and self.covers(body["server_type"], body["location"])):
                 return False
         return re.search(self.path, path) is not None
+
+    def covers(self, server_type: str, location: str) -> bool:
+        """Whether it applies to this server type in this location."""
+        return all(
+            any(fnmatchcase(name, one) for one in (patterns or "*").split(","))
+            for name, patterns in ((server_type, self.server_type), (location, self.location))
+        )
 
 
 class Faults:
@@ -84,12 +103,19 @@ class Faults:
         """Forget all faults."""
         self.planned.clear()
 
+    def lasting(self, kind: str) -> list[Fault]:
+        """The faults of a kind that describes a state: they hold until they are cleared."""
+        return [fault for fault in self.planned if fault.kind == kind]
+
     def take(
         self, kind: str, method: str, path: str, body: Mapping[str, Any] | None = None
     ) -> Fault | None:
         """The fault of the kind that hits this request, counted as used."""
         for fault in self.planned:
             if fault.kind == kind and fault._matches(method, path, body or {}):
+                if fault.after:
+                    fault.after -= 1
+                    continue
                 fault.hits += 1
                 if fault.count and fault.hits >= fault.count:
                     self.planned.remove(fault)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from lab.hetzner import addresses, catalog
+from lab.hetzner import addresses, catalog, stock
 from lab.hetzner.actions import now
 from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.bodies import NAME
@@ -123,6 +123,7 @@ def _create(call: Call) -> Reply:
     home = place["name"] if place else server["location"] if server else ""
     if server:
         _require_assignable(call, server, version, home)
+    stock.require_room(call.project, primary_ips=1)
     fields = {"name": name, "labels": labels or {}, "auto_delete": auto_delete}
     record = new(call.project, version or "", home, **fields, assignee_id=assignee)
     action = _rewire(call, "assign_primary_ip", record, server["id"]) if server else None

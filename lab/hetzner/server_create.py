@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from typing import Any
 
-from lab.hetzner import catalog, firewalls, placement_groups, primary_ips
+from lab.hetzner import catalog, firewalls, placement_groups, primary_ips, stock
 from lab.hetzner.actions import now
 from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.bodies import HOSTNAME, Body
@@ -14,6 +14,7 @@ from lab.hetzner.image_seed import system_of
 from lab.hetzner.machines import INITIALIZING
 from lab.hetzner.server_attach import attach
 from lab.hetzner.server_view import view
+from lab.hetzner.servers import forget
 from lab.hetzner.store import Record
 
 MOST_USER_DATA = 32 * 1024
@@ -141,8 +142,9 @@ def _create(call: Call) -> Reply:
     for volume in volumes:
         if volume["location"] != location or volume["server"]:
             raise invalid_field("volumes", f"volume {volume['id']} cannot be attached here")
-    if len(store.all("server")) >= call.project.settings.server_limit:
-        raise limit_exceeded(["server_limit"], "server limit reached")
+    new_ips = len(versions) - len(ips)
+    stock.require_room(call.project, servers=1, cores=kind["cores"], primary_ips=new_ips)
+    stock.require_stock(call.project, kind["name"], location)
 
     fields: dict[str, Any] = {
         "name": name,
@@ -185,13 +187,21 @@ def _create(call: Call) -> Reply:
 
 def _begin(call: Call, server: Record, start: bool, *, with_password: bool) -> Reply:
     key, machines, board = server["id"], call.project.machines, call.project.board
+    refusal = stock.late_refusal(call.project, server["server_type"], server["location"])
+
+    async def create() -> None:
+        if refusal:
+            forget(call.store, key)
+            raise refusal
+        await machines.create(key)
+
     if call.failure:
         server["power"] = "off"
     action, *following = call.begin_several(
         "create_server",
         ("server", key),
         share=1.0,
-        work=lambda: machines.create(key),
+        work=create,
         late=True,
         holds=[("server", key)],
         transition=(server, INITIALIZING),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from lab.hetzner import catalog, placement_groups
+from lab.hetzner import catalog, placement_groups, stock
 from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.errors import protected, refused
 from lab.hetzner.firewall_match import has_public_net
@@ -101,6 +101,8 @@ def _change_type(call: Call) -> Reply:
     ):
         message = f"server type {new['name']} does not fit for server {server['id']}"
         raise refused("invalid_server_type", message)
+    stock.require_room(call.project, cores=new["cores"] - old["cores"])
+    stock.require_stock(call.project, new["name"], server["location"])
     key, machines = server["id"], call.project.machines
 
     async def migrate() -> None:

@@ -9,6 +9,7 @@ from lab.hetzner.errors import protected
 from lab.hetzner.firewall_match import firewalls_of
 from lab.hetzner.images import drop_backups
 from lab.hetzner.server_view import status, view
+from lab.hetzner.store import Store
 
 SHARE = 0.25
 """Length of a deletion, relative to a server creation."""
@@ -35,12 +36,8 @@ def _update(call: Call) -> Reply:
     return Reply(200, {"server": view(call.store, server)})
 
 
-def _delete(call: Call) -> Reply:
-    server, store = call.target("server"), call.store
-    key = server["id"]
-    if server["protection"]["delete"]:
-        raise protected("server")
-    call.project.require_unlocked("server", key)
+def forget(store: Store, key: int) -> None:
+    """Remove a server and everything that refers to it."""
     store.remove("server", key)
     for ip in list(store.where("primary_ip", assignee_id=key)):
         primary_ips.release(store, ip)
@@ -56,6 +53,15 @@ def _delete(call: Call) -> Reply:
     for balancer in store.all("load_balancer"):
         targets = balancer["targets"]
         balancer["targets"] = [t for t in targets if t.get("server") != resource["server"]]
+
+
+def _delete(call: Call) -> Reply:
+    server = call.target("server")
+    key = server["id"]
+    if server["protection"]["delete"]:
+        raise protected("server")
+    call.project.require_unlocked("server", key)
+    forget(call.store, key)
 
     async def destroy() -> None:
         call.project.rescue.end(key)

@@ -1,0 +1,74 @@
+"""Stock and account limits: which orders Hetzner refuses, and what it lists as available."""
+
+from __future__ import annotations
+
+from lab.hetzner import catalog
+from lab.hetzner.actions import ActionFailed
+from lab.hetzner.errors import ApiError, limit_exceeded
+from lab.hetzner.faults import Fault
+from lab.hetzner.project import Project
+from lab.hetzner.store import Record
+
+
+def listed(project: Project, kind: Record) -> Record:
+    """Return a server type with the flag `available` as the planned faults set it."""
+    hidden = project.faults.lasting("listed_unavailable")
+
+    def is_available(location: str) -> bool:
+        is_hidden = any(fault.covers(kind["name"], location) for fault in hidden)
+        return not (is_hidden or _is_sold_out(project, kind["name"], location))
+
+    offers = [
+        {**offer, "available": offer["available"] and is_available(offer["name"])}
+        for offer in kind["locations"]
+    ]
+    return {**kind, "locations": offers}
+
+
+def require_stock(project: Project, server_type: str, location: str) -> None:
+    """Raise `resource_unavailable` if no server can get this type in this location."""
+    message = "server location is currently out of stock"
+    if _is_sold_out(project, server_type, location):
+        raise ApiError(412, "resource_unavailable", message)
+    if fault := _take(project, "no_stock", server_type, location):
+        code = fault.code or "resource_unavailable"
+        raise ApiError(fault.status or 412, code, fault.message or message)
+
+
+def late_refusal(project: Project, server_type: str, location: str) -> ActionFailed | None:
+    """Return the error with which an accepted order fails, if it is to vanish."""
+    fault = _take(project, "order_vanishes", server_type, location)
+    return fault and ActionFailed(
+        fault.code or "resource_unavailable", fault.message or "error during placement"
+    )
+
+
+def require_room(
+    project: Project, *, servers: int = 0, cores: int = 0, primary_ips: int = 0
+) -> None:
+    """Raise `resource_limit_exceeded` unless the project may have this much more."""
+    there, limits = project.store.all("server"), project.faults.lasting("limit")
+    used_cores = sum(catalog.server_type(one["server_type"])["cores"] for one in there)
+    addresses = len(project.store.all("primary_ip"))
+    most_servers = [project.settings.server_limit, *(one.servers for one in limits)]
+    for name, used, more, allowed in (
+        ("server", len(there), servers, most_servers),
+        ("core", used_cores, cores, [one.cores for one in limits]),
+        ("primary_ip", addresses, primary_ips, [one.primary_ips for one in limits]),
+    ):
+        if more > 0 and any(most is not None and used + more > most for most in allowed):
+            raise limit_exceeded([f"{name}_limit"], f"{name.replace('_', ' ')} limit reached")
+
+
+def _is_sold_out(project: Project, server_type: str, location: str) -> bool:
+    # All projects draw from the same stock.
+    sold = project.store.of(None).where("server", server_type=server_type, location=location)
+    faults = [
+        one for one in project.faults.lasting("sold_out") if one.covers(server_type, location)
+    ]
+    return bool(faults) and len(list(sold)) >= min(one.stock for one in faults)
+
+
+def _take(project: Project, kind: str, server_type: str, location: str) -> Fault | None:
+    order = {"server_type": server_type, "location": location}
+    return project.faults.take(kind, "POST", "/servers", order)

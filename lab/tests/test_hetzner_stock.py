@@ -1,0 +1,75 @@
+"""The Hetzner emulator: stock, the flag `available`, orders that vanish, and account limits."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from hcloud import Client
+from hcloud.actions import ActionFailedException
+from hcloud.locations import Location
+from hcloud.server_types import ServerType
+
+from lab.hetzner.testing import ask
+from tests.lab.hetzner_support import finish, new_server, refusal
+
+pytest_plugins = ["tests.lab.hetzner_fixtures"]
+
+
+def plan(root: str, kind: str, **fields: Any) -> None:
+    assert ask("POST", f"{root}/_lab/faults", {"kind": kind, **fields})[0] == 201
+
+
+def listed_in(cloud: Client, name: str) -> set[str]:
+    offers = cloud.server_types.get_by_name(name).locations
+    return {offer.location.name for offer in offers if offer.available}
+
+
+def test_stock_ends_per_type_and_location_and_returns_with_a_deletion(
+    cloud: Client, root: str
+) -> None:
+    plan(root, "sold_out", server_type="cx*,cax*", location="nbg1", stock=1)
+    first = new_server(cloud, "a")
+    assert listed_in(cloud, "cx33") == {"fsn1", "hel1"}
+    assert "nbg1" in listed_in(cloud, "cx23") & listed_in(cloud, "cpx32")
+    assert refusal(new_server, cloud, "b") == "resource_unavailable"
+    new_server(cloud, "b", location=Location("fsn1"))
+    finish(first.delete())
+    new_server(cloud, "c")
+
+
+def test_the_flag_can_be_wrong_in_both_directions(cloud: Client, root: str) -> None:
+    plan(root, "listed_unavailable", server_type="cx33", location="nbg1")
+    plan(root, "no_stock", location="fsn1", count=0, after=1)
+    assert listed_in(cloud, "cx33") == {"fsn1", "hel1"}
+    new_server(cloud, "a")
+    new_server(cloud, "b", location=Location("fsn1"))
+    assert refusal(new_server, cloud, "c", location=Location("fsn1")) == "resource_unavailable"
+
+
+def test_an_accepted_order_vanishes_with_its_addresses(cloud: Client, root: str) -> None:
+    plan(root, "order_vanishes", server_type="cx33")
+    with pytest.raises(ActionFailedException):
+        new_server(cloud, "a")
+    assert cloud.servers.get_all() == cloud.primary_ips.get_all() == []
+    new_server(cloud, "a")
+
+
+@pytest.mark.parametrize("limit", [{"servers": 1}, {"cores": 7}, {"primary_ips": 3}])
+def test_an_order_beyond_a_limit_is_refused(
+    cloud: Client, root: str, limit: dict[str, int]
+) -> None:
+    plan(root, "limit", **limit)
+    new_server(cloud, "a")
+    assert refusal(new_server, cloud, "b") == "resource_limit_exceeded"
+
+
+def test_type_changes_and_addresses_need_stock_and_room(cloud: Client, root: str) -> None:
+    plan(root, "limit", cores=4, primary_ips=2)
+    plan(root, "sold_out", server_type="cpx32")
+    server = new_server(cloud, "a")
+    finish(server.power_off())
+    for name, code in (("cpx32", "resource_unavailable"), ("cx43", "resource_limit_exceeded")):
+        assert refusal(server.change_type, ServerType(name), upgrade_disk=False) == code
+    address = {"type": "ipv4", "name": "b", "location": Location("nbg1")}
+    assert refusal(cloud.primary_ips.create, **address) == "resource_limit_exceeded"
