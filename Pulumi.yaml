@@ -36,6 +36,9 @@ config:
   workerServerType:
     default: cx33
     description: Server type of the default pool, and of pools that name no other. A change drains the nodes.
+  fallbackServerTypes:
+    default: []
+    description: Server types that a new server takes, in this order, if its own is sold out, such as [cpx32]. Each pool uses those with its architecture and at least its memory. A node on a listed type keeps it.
   workerPools:
     default: []
     description: More pools.

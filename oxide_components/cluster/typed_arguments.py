@@ -35,6 +35,8 @@ class WorkerPoolDict(TypedDict, total=False):
     """Lets the cluster autoscaler make and delete the pool's nodes; needs `addons.cloud_controller`. Fixed."""
     server_type: str | None
     """Hetzner server type. Default: `worker_server_type`. A change drains the nodes."""
+    fallback_server_types: Sequence[str] | None
+    """Server types that a new server takes, in this order, if `server_type` is sold out; `[]` for none. Default: `fallback_server_types`."""
     location: str | None
     """Hetzner location, in the cluster's network zone. Default: `location`. For new nodes only."""
     generation: int | None
@@ -292,6 +294,8 @@ class ClusterDict(TypedDict, total=False):
     """Nodes of the default pool, which is named `worker`. Default: `2`."""
     worker_server_type: str | None
     """Server type of the default pool, and of pools that name no other. A change drains the nodes. Default: `cx33`."""
+    fallback_server_types: Sequence[str] | None
+    """Server types that a new server takes, in this order, if its own is sold out, such as `[cpx32]`. Each pool uses those with its architecture and at least its memory. A node on a listed type keeps it."""
     worker_pools: Sequence[WorkerPoolDict] | None
     """More pools."""
     talos_version: str | None

@@ -2,6 +2,7 @@
 
 import gzip
 from base64 import b64encode
+from collections.abc import Iterable
 from typing import Final, Literal
 
 Architecture = Literal["x86", "arm"]
@@ -48,3 +49,11 @@ PRIVATE_NETWORK_MTU = 1450
 def server_type_architecture(server_type: str) -> Architecture:
     """Architecture of a server type: `cax` types are Arm, all others x86."""
     return "arm" if server_type.startswith("cax") else "x86"
+
+
+def alternatives(server_type: str, listed: Iterable[str]) -> tuple[str, ...]:
+    """Return the listed types, other than `server_type`, that boot the same image."""
+    own = server_type_architecture(server_type)
+    return tuple(
+        one for one in listed if one != server_type and server_type_architecture(one) == own
+    )

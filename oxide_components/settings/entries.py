@@ -54,6 +54,8 @@ class WorkerPoolConfig(Part):
     """Lets the cluster autoscaler make and delete the pool's nodes (docs/operations.md); needs `addons.cloudController`. Fixed."""
     server_type: kinds.ServerType = ""
     """Hetzner server type. Default: `workerServerType`. A change drains the nodes."""
+    fallback_server_types: tuple[kinds.FallbackType, ...] | None = None
+    """Server types that a new server takes, in this order, if `serverType` is sold out; `[]` for none. Default: `fallbackServerTypes`."""
     location: kinds.Location = ""
     """Hetzner location, in the cluster's network zone. Default: `location`. For new nodes only."""
     generation: kinds.Generation = 1
@@ -82,6 +84,11 @@ class WorkerPoolConfig(Part):
     @property
     def architecture(self) -> hetzner_limits.Architecture:
         return hetzner_limits.server_type_architecture(self.server_type)
+
+    @property
+    def fallback_types(self) -> tuple[str, ...]:
+        """The listed fall-back types that its nodes can have."""
+        return hetzner_limits.alternatives(self.server_type, self.fallback_server_types or ())
 
     @property
     def takes_any_pod(self) -> bool:

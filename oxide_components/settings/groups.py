@@ -40,6 +40,7 @@ def groups(settings: Settings) -> Iterator[Group]:
             name=CONTROL_PLANE_POOL,
             count=len(names),
             server_type=settings.given("control_plane_server_type"),
+            fallback_server_types=settings.given("fallback_server_types"),
             location=location,
         )
         yield Group("", pool, names, settings.network.public_control_planes)

@@ -182,6 +182,7 @@ Location = Annotated[
     str, Form(location, "is not a location", f"use one of {', '.join(sorted(ZONES))}")
 ]
 ServerType = Annotated[str, _server_type]
+FallbackType = Annotated[str, _server_type, UNIQUE]
 LoadBalancerType = Annotated[str, _load_balancer_type]
 TalosVersion = Annotated[str, *_version(versions.DEFAULT_TALOS_VERSION, versions.TALOS_RELEASES)]
 KubernetesVersion = Annotated[

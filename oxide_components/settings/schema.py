@@ -10,7 +10,11 @@ from typing import Annotated, Final, Literal
 
 from oxide_components.facts.addressing import AddressPlan
 from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
-from oxide_components.facts.hetzner_limits import Architecture, server_type_architecture
+from oxide_components.facts.hetzner_limits import (
+    Architecture,
+    alternatives,
+    server_type_architecture,
+)
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 
 from . import kinds
@@ -202,6 +206,8 @@ class Settings(Part):
     """Nodes of the default pool, which is named `worker`."""
     worker_server_type: kinds.ServerType = "cx33"
     """Server type of the default pool, and of pools that name no other. A change drains the nodes."""
+    fallback_server_types: tuple[kinds.FallbackType, ...] = ()
+    """Server types that a new server takes, in this order, if its own is sold out, such as `[cpx32]`. Each pool uses those with its architecture and at least its memory. A node on a listed type keeps it."""
     worker_pools: Annotated[tuple[WorkerPoolConfig, ...], SECRET] = ()
     """More pools."""
     talos_version: kinds.TalosVersion = ""
@@ -239,7 +245,7 @@ class Settings(Part):
 
     @property
     def pools(self) -> tuple[WorkerPoolConfig, ...]:
-        """The default pool `worker` first, even with count 0, then `worker_pools`, each with its server type and location."""
+        """The default pool `worker` first, even with count 0, then `worker_pools`, each with its server types and location."""
         server_type, location = self.given("worker_server_type"), self.given("location")
         default = WorkerPoolConfig(
             name=DEFAULT_WORKER_POOL,
@@ -248,13 +254,25 @@ class Settings(Part):
             location=location,
             generation=self.rollout.given("workers_generation"),
         )
-        return default, *(
+        others = (
             pool.but(
                 server_type=pool.given("server_type") or server_type,
                 location=pool.given("location") or location,
             )
             for pool in self.worker_pools
         )
+        shared = self.given("fallback_server_types")
+        return tuple(
+            pool.but(fallback_server_types=shared)
+            if pool.given("fallback_server_types") is None
+            else pool
+            for pool in (default, *others)
+        )
+
+    @property
+    def control_plane_fallback_types(self) -> tuple[str, ...]:
+        """The listed fall-back types that a control plane can have."""
+        return alternatives(self.control_plane_server_type, self.fallback_server_types)
 
     @property
     def worker_count(self) -> int:
