@@ -15,18 +15,40 @@ from .progress import comes_true, log_progress
 PATIENCE = 1800.0
 """Seconds that a process waits for another one: as long as two nodes may take to join or to restart."""
 
+_held = threading.local()
+"""`keys` has the keys of the clusters that the thread has locked."""
+
 _guard = threading.Lock()
 """Held for a moment only, never while anybody waits: others need it to release theirs."""
 
 
 @contextlib.contextmanager
 def cluster_lock(key: str) -> Iterator[None]:
-    """Keep other processes on this machine away from a cluster; one process may hold it several times."""
+    """
+    Keep other processes on this machine away from a cluster. The threads of one process share it.
+
+    A process that waits holds a second lock, the queue, which every thread has to pass. Otherwise
+    threads that overlap would never release the cluster.
+    """
+    keys: set[str] = vars(_held).setdefault("keys", set())
+    if key in keys:
+        yield
+        return
+    digest = hashlib.sha256(key.encode()).hexdigest()[:16]
+    path = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{digest}"
+    with contextlib.ExitStack() as held:
+        with _file_lock(path.with_suffix(".queue")):
+            held.enter_context(_file_lock(path.with_suffix(".lock")))
+        keys.add(key)
+        held.callback(keys.remove, key)
+        yield
+
+
+@contextlib.contextmanager
+def _file_lock(path: Path) -> Iterator[None]:
     # Its import takes longer than what a preview needs of this module.
     from filelock import FileLock, Timeout
 
-    digest = hashlib.sha256(key.encode()).hexdigest()[:16]
-    path = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{digest}.lock"
     with _guard:
         lock = FileLock(path, mode=0o600, thread_local=False, is_singleton=True)
 

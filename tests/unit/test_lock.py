@@ -114,3 +114,35 @@ def test_clusters_of_one_name_in_two_networks_do_not_wait_for_each_other(
             pass
 
     assert len(keys) == locks
+
+
+OVERLAP = f"""
+import os, threading, time
+from oxide_components.engine.lock import cluster_lock
+
+def change_nodes():
+    while True:
+        with cluster_lock("{TESTED}"):
+            os.write(1, b".")
+            time.sleep(0.2)
+            with cluster_lock("{TESTED}"):
+                pass
+
+for _ in range(2):
+    threading.Thread(target=change_nodes).start()
+    time.sleep(0.1)
+"""
+
+
+def test_a_process_whose_threads_overlap_lets_a_waiting_one_in(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(lock, "PATIENCE", 10.0)
+    with subprocess.Popen([sys.executable, "-c", OVERLAP], stdout=subprocess.PIPE) as process:
+        try:
+            assert process.stdout is not None
+            assert process.stdout.read(4) == b"...."
+            with lock.cluster_lock(TESTED):
+                assert process.poll() is None
+        finally:
+            process.kill()
