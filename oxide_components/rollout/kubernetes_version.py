@@ -47,6 +47,8 @@ class KubernetesVersionProps(ChangeInputs):
     """Whether the cluster does not run the version yet."""
     left_out: Sequence[str] | None = None
     """Names of nodes that were skipped and have an older kubelet."""
+    has_failed: bool | None = None
+    """Whether talosctl has failed. Its last step, the manifests, leaves no version to compare."""
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
@@ -90,15 +92,19 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
     def update(
         self, olds: KubernetesVersionProps, news: KubernetesVersionProps
     ) -> KubernetesVersionProps:
-        unfinished = replace(news, version=olds.version, pending=True)
+        unfinished = replace(news, version=olds.version, pending=True, has_failed=olds.has_failed)
+        # A killed run records nothing, so the old version is still in the state.
+        is_due = olds.version != news.version or bool(olds.has_failed)
         try:
-            behind = _upgrade(news)
+            behind = _upgrade(news, is_due=is_due)
         except OxideError as error:
+            if isinstance(error, _TalosctlError):
+                unfinished = replace(unfinished, has_failed=True)
             reason = f"{error}. Components that have moved stay so. Repair what is named and run `pulumi up` again, which resumes from there"
             raise UnfinishedError(reason, unfinished) from None
         left_out = [name for name in behind if name in news.skip_nodes]
-        if left_out != behind:
-            # One that waits has reached nothing, and may be reverted.
+        if left_out != behind or (news.held and is_due):
+            # Paused: keep the old version in the state, so that it can be set again.
             return replace(unfinished, left_out=left_out)
         return replace(news, pending=False, left_out=left_out)
 
@@ -117,13 +123,21 @@ class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesV
     """The Kubernetes version that a cluster runs."""
 
 
-def _upgrade(props: KubernetesVersionProps) -> list[str]:
-    """Upgrade, and return what does not run the version afterwards: what waits, and nodes that are skipped."""
-    version, first, skipped = props.version, props.control_planes[0], set(props.skip_nodes)
+class _TalosctlError(OxideError):
+    """`talosctl upgrade-k8s` has started and not finished."""
+
+
+def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
+    """
+    Upgrade, and return what does not run the version afterwards: paused or skipped nodes.
+
+    If the upgrade `is_due`, talosctl runs even if all components have the version already.
+    """
+    version, skipped = props.version, set(props.skip_nodes)
     api = KubernetesApi(props.kubeconfig)
     nodes = api.list_nodes()
     behind = _others(api, props, nodes)
-    if set(behind) <= skipped or props.held:
+    if props.held or (set(behind) <= skipped and not is_due):
         return behind
     # An unfinished upgrade can be reverted until the last of them has moved. talosctl then refuses, and names no fix.
     tags = set().union(*_control_plane(api, nodes).values())
@@ -139,23 +153,31 @@ def _upgrade(props: KubernetesVersionProps) -> list[str]:
     with props.locked() as talosctl:
         if problem := talosctl_problem(talosctl.client_version(), props.talos_version):
             raise OxideError(problem)
-        every_node = replace(props, skip_nodes=())
-        Gate(talosctl, api, every_node).before_control_plane("", goes_down=False)
+        # talosctl upgrades every node that Kubernetes lists, whether it is skipped or not.
+        absent = skipped - {node.name for node in nodes}
+        present = [one for one in props.control_planes if one.name not in absent]
+        if not present:
+            raise OxideError("rollout.skipNodes lists all control planes; remove a healthy one")
+        gate = Gate(talosctl, api, replace(props, skip_nodes=sorted(absent)))
+        gate.before_control_plane("", goes_down=False)
         # There is no way back to an older minor.
-        etcd_snapshot.take_once(talosctl, props)
+        etcd_snapshot.take_once(talosctl, replace(props, control_planes=present))
         stop_if_interrupted("the Kubernetes upgrade")
-        talosctl.run(
-            "upgrade-k8s",
-            f"--to={version}",
-            # By default, talosctl deletes the objects of removed manifests, namespaces included.
-            "--manifests-no-prune",
-            # Talos' own kubeconfig names an endpoint that only nodes reach.
-            f"--endpoint={server_url(first.public_address)}",
-            node=first.private_address,
-            endpoint=first.public_address,
-            timeout=float(UPGRADE_TIMEOUT_PER_NODE * len(nodes)),
-            progress=_progress_without_manifests(props.urn),
-        )
+        try:
+            talosctl.run(
+                "upgrade-k8s",
+                f"--to={version}",
+                # By default, talosctl deletes the objects of removed manifests, even namespaces.
+                "--manifests-no-prune",
+                # Talos' own kubeconfig names an endpoint that only nodes reach.
+                f"--endpoint={server_url(present[0].public_address)}",
+                node=present[0].private_address,
+                endpoint=present[0].public_address,
+                timeout=float(UPGRADE_TIMEOUT_PER_NODE * len(nodes)),
+                progress=_progress_without_manifests(props.urn),
+            )
+        except OxideError as error:
+            raise _TalosctlError(str(error)) from None
     behind = _others(api, props, api.list_nodes())
     if missed := [name for name in behind if name not in skipped]:
         raise OxideError(f"not at Kubernetes {version} after the upgrade: {', '.join(missed)}")

@@ -208,7 +208,7 @@ def test_without_a_snapshot_of_etcd_nothing_is_upgraded(
 def test_an_upgrade_that_was_paused_on_its_way_can_be_taken_back(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kubernetes_version, "_upgrade", lambda _props: ["demo-worker-2"])
+    monkeypatch.setattr(kubernetes_version, "_upgrade", lambda _props, **_: ["demo-worker-2"])
     before = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     provider = ByText(KubernetesVersionLifeCycle())
 
@@ -230,7 +230,7 @@ def test_a_node_that_was_left_out_is_upgraded_once_it_is_back(
     )
     provider = ByText(KubernetesVersionLifeCycle())
 
-    recorded = provider.update("demo", {**skipping, "version": "1.35.3"}, skipping).outs
+    recorded = provider.update("demo", {**skipping, "pending": True}, skipping).outs
 
     assert not provider.diff("demo", recorded, skipping).changes
     assert provider.diff("demo", recorded, {**skipping, "skip_nodes": []}).changes

@@ -1,0 +1,109 @@
+"""Kubernetes upgrades that fail or wait, and the version of servers that are created meanwhile."""
+
+from typing import Any
+
+import pytest
+
+from oxide_components.talos.talosctl import TalosError
+
+from .fake_talosctl import FakeTalosctl
+from .life import Life
+from .program import wanted
+from .state import Run
+from .wish import Pool, Wish
+from .world import KilledError
+
+OLD, NEW = "1.35.4", "1.36.1"
+SMALL = Wish(control_planes=1, pools={"worker": Pool(count=1)})
+
+
+def _up(life: Life, version: str, wish: Wish = SMALL, **settings: Any) -> Run:
+    values = {**wish.settings(), "kubernetesVersion": version, "cilium.version": "1.20.5"}
+    return life.engine.up(wanted(values | settings))
+
+
+def _started(wish: Wish = SMALL) -> Life:
+    life = Life(1)
+    assert _up(life, OLD, wish).ok
+    life.world.sleep(100)
+    return life
+
+
+def _kubelets(life: Life) -> dict[str, str]:
+    return {name: node.kubelet.removeprefix("v") for name, node in life.world.nodes.items()}
+
+
+class Upgrades:
+    """Counts the calls of `talosctl upgrade-k8s`, and ends the next one with `error`."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.calls = 0
+        self.error: BaseException | None = None
+        real = FakeTalosctl._upgrade_k8s
+
+        def upgrade(*args: Any) -> str:
+            self.calls += 1
+            output = real(*args)
+            error, self.error = self.error, None
+            if error:
+                raise error
+            return output
+
+        monkeypatch.setattr(FakeTalosctl, "_upgrade_k8s", upgrade)
+
+
+@pytest.fixture
+def upgrades(monkeypatch: pytest.MonkeyPatch) -> Upgrades:
+    return Upgrades(monkeypatch)
+
+
+MANIFESTS_FAIL = TalosError("talosctl upgrade-k8s: applying manifests: failed")
+
+
+@pytest.mark.parametrize("error", [MANIFESTS_FAIL, KilledError()], ids=["failed", "killed"])
+def test_an_upgrade_that_ends_in_its_last_step_runs_again(
+    upgrades: Upgrades, error: BaseException
+) -> None:
+    life = _started()
+    upgrades.error = error
+    assert not _up(life, NEW).ok
+    with life.engine.in_place():
+        life.engine.refresh()
+
+    assert _up(life, NEW).ok
+    assert upgrades.calls == 2
+    assert _up(life, NEW).ops == []
+
+
+def test_a_pause_does_not_finish_a_failed_upgrade(upgrades: Upgrades) -> None:
+    life = _started()
+    upgrades.error = MANIFESTS_FAIL
+    assert not _up(life, NEW).ok
+
+    assert _up(life, NEW, **{"rollout.pause": True}).ok
+    assert upgrades.calls == 1
+    assert _up(life, NEW).ok
+    assert upgrades.calls == 2
+
+
+def test_a_revert_that_fails_in_its_last_step_runs_again(upgrades: Upgrades) -> None:
+    life = _started()
+    for version in ("1.35.3", OLD):
+        upgrades.error = MANIFESTS_FAIL
+        assert not _up(life, version).ok
+
+    assert _up(life, OLD).ok
+    assert upgrades.calls == 3
+
+
+def test_the_advice_for_a_dead_first_control_plane_lets_the_upgrade_finish() -> None:
+    life = _started(Wish())
+    life.world.server_named("demo-cp-1").dead = True
+    life.world.sleep(400)
+    wish = Wish(skip=frozenset({"demo-cp-1"}))
+    assert "kubectl delete node demo-cp-1" in str(_up(life, NEW, wish).failures)
+
+    del life.world.nodes["demo-cp-1"]
+
+    assert _up(life, NEW, wish).failures == {}
+    assert set(_kubelets(life).values()) == {NEW}
