@@ -4,16 +4,19 @@ import hashlib
 import json
 import re
 import shlex
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from oxide_components import go_yaml
 from oxide_components.engine.private_files import scratch_directory
+from oxide_components.errors import OxideError
+from oxide_components.facts.certificates import RENEWAL, expiry_notice, has_expired
 from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
 
-from .stack import PulumiCli, exported, identities_of
+from .stack import PulumiCli, exported, for_stack, identities_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """Outputs of the stack, and the variables by which kubectl and talosctl find their files."""
@@ -33,6 +36,7 @@ def access(pulumi: PulumiCli) -> str:
     it, which have the stack's name alone. They lead to the stack's cluster, unless stacks in several backends have that name.
     """
     outputs = pulumi.outputs(*_FILES)
+    _check_dates({name: outputs[name] for name in _FILES}, pulumi.stack)
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")
     own = stack / _identity(pulumi, outputs)
     files = {**{name: outputs[name] for name in _FILES}, _BACKEND: _backend(pulumi)}
@@ -54,6 +58,15 @@ def access(pulumi: PulumiCli) -> str:
     return "\n".join(
         f"export {variable}={shlex.quote(str(own / name))}" for name, variable in _FILES.items()
     )
+
+
+def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
+    """Warn of credentials that expire soon, and refuse them if none is valid any more."""
+    if notice := expiry_notice(**configs):
+        text = f"the stack's {notice}; {for_stack(RENEWAL, stack)}"
+        if all(map(has_expired, configs.values())):
+            raise OxideError(text)
+        print(f"oxide: warning: {text}", file=sys.stderr)
 
 
 def _identity(pulumi: PulumiCli, outputs: Mapping[str, Any]) -> str:

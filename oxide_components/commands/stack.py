@@ -74,8 +74,8 @@ class PulumiCli:
 
 def for_stack(advice: str, stack: str | None) -> str:
     """Advice whose commands act on this stack when they are pasted, whichever is selected."""
-    commands = r"`(pulumi config set|pulumi up|oxide recover)"
-    return re.sub(commands, rf"`\1 --stack {stack}", advice) if stack else advice
+    commands = r"(`pulumi config set|`pulumi up|`oxide recover|`oxide replace|\$\(bin/oxide access)"
+    return re.sub(commands, rf"\1 --stack {stack}", advice) if stack else advice
 
 
 def outputs_of(

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
 import grpc
-from google.protobuf import any_pb2, empty_pb2
+from google.protobuf import any_pb2, empty_pb2, struct_pb2
 from pulumi import RunError
 from pulumi.provider import Provider
 from pulumi.provider.server import ProviderServicer
@@ -25,7 +25,7 @@ from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
 from .resource import FOR_RESOURCES, PROTECTED, configured_account
 from .run import Run
-from .shared_credentials import NOT_RECORDED, SharedCredentials
+from .shared_credentials import CREDENTIALS, NOT_RECORDED, SharedCredentials, expired
 
 THREADS: Final = 64
 """Calls at a time. Each may wait for minutes; the SDK's server has one event loop, which none of them may stop."""
@@ -155,10 +155,9 @@ class Servicer(ProviderServicer):
         known = self._loaded(life_cycle, request, outputs, request.inputs)
         self._credentials.find(known)
         if not life_cycle.reads_inputs:
-            known = self._loaded(life_cycle, request, outputs)
-            if life_cycle.shares_credentials:
-                known = self._credentials.with_credentials(known)
-        found = life_cycle.read(known)
+            known = self._loaded(life_cycle, request, outputs, _credentials_in(request.inputs))
+        lacking = CREDENTIALS if life_cycle.shares_credentials else expired(known)
+        found = life_cycle.read(self._credentials.with_credentials(known, lacking))
         return proto.ReadResponse(id=request.id, properties=_recorded(life_cycle, found))
 
     async def Cancel(self, request: Any, context: Any) -> Any:
@@ -185,7 +184,8 @@ class Servicer(ProviderServicer):
     def _both(self, life_cycle: LifeCycle[P], request: Any) -> tuple[P, P]:
         """What is recorded and what is wanted."""
         news = self._credentials.restored(self._loaded(life_cycle, request, request.news))
-        return self._loaded(life_cycle, request, request.olds), news
+        renewed = _credentials_in(request.old_inputs)
+        return self._loaded(life_cycle, request, request.olds, renewed), news
 
     def _loaded(self, life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
         """Properties of the request's resource; later ones take precedence."""
@@ -194,6 +194,12 @@ class Servicer(ProviderServicer):
             values |= rpc.deserialize_properties(one, keep_unknowns=True)
         found: P = load(life_cycle.kind, {**values, "urn": request.urn, "run": self._run})
         return found
+
+
+def _credentials_in(inputs: Any) -> Any:
+    """Select the credentials. Each run records them in the inputs, but only a change in the outputs."""
+    given = {name: value for name, value in inputs.fields.items() if name in CREDENTIALS}
+    return struct_pb2.Struct(fields={name: one for name, one in given.items() if one.string_value})
 
 
 def _message(error: Exception) -> str:

@@ -7,8 +7,11 @@ resources that the cluster has once.
 """
 
 import threading
+from collections.abc import Set
 from dataclasses import replace
 from typing import Any, Final
+
+from oxide_components.facts.certificates import has_expired
 
 from .life_cycle import P
 from .properties import Properties
@@ -43,16 +46,22 @@ class SharedCredentials:
         return replace(inputs, **{name: getattr(given, name) for name in NOT_RECORDED})
 
     def find(self, recorded: Properties) -> None:
-        """Keep what a resource records of its cluster."""
-        known = {name: text for name in CREDENTIALS if (text := getattr(recorded, name, None))}
+        """Keep the valid credentials that a resource records of its cluster."""
+        valid = CREDENTIALS - expired(recorded)
+        known = {name: text for name in valid if (text := getattr(recorded, name, None))}
         if known and (cluster := getattr(recorded, "cluster_name", None)):
             with self._change:
                 self._found.setdefault(cluster, {}).update(known)
                 self._change.notify_all()
 
-    def with_credentials(self, node: P) -> P:
-        """A node with the credentials that are recorded of its cluster; after `PATIENCE` with as many as there are."""
+    def with_credentials(self, props: P, names: Set[str]) -> P:
+        """Fill in these credentials from the cluster's other resources, waiting up to `PATIENCE`."""
         with self._change:
-            found = self._found.setdefault(getattr(node, "cluster_name", ""), {})
-            self._change.wait_for(lambda: found.keys() >= CREDENTIALS, PATIENCE)
-            return replace(node, **found)
+            found = self._found.setdefault(getattr(props, "cluster_name", ""), {})
+            self._change.wait_for(lambda: found.keys() >= names, PATIENCE)
+            return replace(props, **{name: found[name] for name in found.keys() & names})
+
+
+def expired(props: Properties) -> set[str]:
+    """Return the names of expired credentials. A failed run renews them in some resources only."""
+    return {name for name in CREDENTIALS if has_expired(getattr(props, name, None) or "")}

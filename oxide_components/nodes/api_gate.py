@@ -4,8 +4,10 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 
 from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
+from oxide_components.facts.certificates import RENEWAL, expiry_notice
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, switch_off_refusals
 from oxide_components.kubernetes.api import ATTACHMENTS, KubernetesApi
@@ -53,6 +55,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         """Refuse to switch an add-on off that something in the cluster lives on, in the preview already."""
         if olds is None:
             return []
+        _announce_renewal(olds, news)
         # Unknown in a preview that changes the control planes; the old one still gets there.
         kubeconfig = news.kubeconfig if is_known(news.kubeconfig) else olds.kubeconfig
         return switch_off_refusals(olds.addons, news.addons, kubeconfig) if kubeconfig else []
@@ -93,6 +96,20 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         reason, cause = partial(api.not_ready_reason, server), partial(_obstacle, news)
         wait_for(what, news.urn, API_TIMEOUT, reason, cause=cause)
         return news
+
+    def read(self, props: ApiGateProps) -> ApiGateProps:
+        """Explain why other resources fail to refresh, or are going to."""
+        if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
+            log_warning(props.urn, f"the stack's {notice}; {RENEWAL}")
+        return props
+
+
+def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
+    """The providers renew credentials before the notice begins, so unchanged ones are not read."""
+    old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
+    if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):
+        fix = 'Afterwards, run `eval "$(bin/oxide access)"`'
+        log_warning(news.urn, f"the stack's {notice}; this update renews them. {fix}")
 
 
 def _obstacle(props: ApiGateProps) -> str:

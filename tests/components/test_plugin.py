@@ -20,6 +20,7 @@ from oxide_components.engine.properties import SECRET, load
 from oxide_components.engine.resource import Resource
 from oxide_components.plugin import LIFE_CYCLES, RESOURCES
 from tests.by_text import whole
+from tests.certificates import kubeconfig
 
 from .recording import record
 
@@ -67,6 +68,12 @@ class Node(LifeCycle[ThingProps]):
 class Gate(LifeCycle[ThingProps]):
     pass
 
+class Version(LifeCycle[ThingProps]):
+    def read(self, props):
+        return replace(props, size=props.kubeconfig)
+    def diff(self, olds, news):
+        return olds.kubeconfig != news.kubeconfig
+
 class Newest(LifeCycle[ThingProps]):
     reads_inputs = True
 
@@ -74,6 +81,7 @@ plugin.main({
     "toy:index:Thing": Thing(),
     "toy:index:Node": Node(),
     "toy:index:Gate": Gate(),
+    "toy:index:Version": Version(),
     "toy:index:Newest": Newest(),
 })
 """
@@ -193,6 +201,29 @@ def test_a_refresh_finds_them_with_the_cluster(toy: Any) -> None:
     found = reading.result(30)
 
     assert dict(found.properties) == {"cluster_name": "demo", "size": "newt"}
+
+
+def test_renewed_credentials_replace_those_of_the_last_change(toy: Any) -> None:
+    urn, old, new = _urn("Version"), _struct(kubeconfig="old"), _struct(kubeconfig="new")
+    read = provider_pb2.ReadRequest(id="1", urn=urn, inputs=new, properties=old)
+    diff = provider_pb2.DiffRequest(id="1", urn=urn, olds=old, old_inputs=new, news=new)
+
+    assert toy.Read(read, timeout=30).properties["size"] == "new"
+    assert toy.Diff(diff, timeout=30).changes == provider_pb2.DiffResponse.DIFF_NONE
+
+
+def test_a_resource_that_a_failed_renewal_did_not_reach_gets_valid_credentials(toy: Any) -> None:
+    def read(kind: str, text: str) -> Any:
+        recorded = _struct(cluster_name="renewed", kubeconfig=text)
+        return toy.Read.future(
+            provider_pb2.ReadRequest(id="1", urn=_urn(kind), inputs=recorded, properties=recorded)
+        )
+
+    valid = kubeconfig(365)
+    reading = read("Version", kubeconfig(-1))
+    read("Gate", valid).result(30)
+
+    assert reading.result(30).properties["size"] == valid
 
 
 @pytest.mark.parametrize(("kind", "seen"), [("Gate", 1), ("Newest", 3)])

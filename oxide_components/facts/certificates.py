@@ -1,0 +1,53 @@
+"""The dates on which the certificates in a kubeconfig or a talosconfig expire."""
+
+import base64
+import re
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+NOTICE: Final = timedelta(days=28)
+"""Time before the expiry in which Oxide warns. The providers renew within the last month."""
+
+RENEWAL: Final = 'run `pulumi up` without `--refresh`, then `eval "$(bin/oxide access)"`'
+"""A refresh comes before the renewal, so it would still use the old certificates."""
+
+_CLIENT: Final = re.compile(r"\b(?:client-certificate-data|crt)\W+([\w+/=]+)")
+_AUTHORITY: Final = re.compile(r"\b(?:certificate-authority-data|ca)\"?:\W+([\w+/=]+)")
+
+
+def client_expiry(config: str) -> datetime | None:
+    """Return when the client certificate of a kubeconfig or talosconfig expires, if it has one."""
+    return _expiry(_CLIENT, config)
+
+
+def authority_expiry(config: str) -> datetime | None:
+    """Return the same for its CA."""
+    return _expiry(_AUTHORITY, config)
+
+
+def has_expired(config: str) -> bool:
+    """Whether the cluster rejects the client certificate because of its date."""
+    end = client_expiry(config)
+    return end is not None and end <= datetime.now(UTC)
+
+
+def expiry_notice(**configs: str) -> str | None:
+    """Describe the client certificates that have expired or expire soon, by the given names."""
+    now, groups = datetime.now(UTC), dict[str, list[str]]()
+    for name, config in configs.items():
+        if (end := client_expiry(config)) and end < now + NOTICE:
+            verb = "expired" if end <= now else "will expire"
+            groups.setdefault(f"{verb} on {end:%Y-%m-%d}", []).append(name)
+    return "; ".join(f"{' and '.join(names)} {when}" for when, names in groups.items()) or None
+
+
+def _expiry(pattern: re.Pattern[str], config: str) -> datetime | None:
+    if not (found := pattern.search(config)):
+        return None
+    # The import is slow, and most runs read no date.
+    from cryptography import x509
+
+    try:
+        return x509.load_pem_x509_certificate(base64.b64decode(found[1])).not_valid_after_utc
+    except ValueError:
+        return None
