@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from oxide_components.facts.nodes import PlannedNode
+from oxide_components.facts.nodes import PlannedNode, WantedNode
 from oxide_components.settings.account import Account
 
 
@@ -16,6 +16,8 @@ class ClusterRun:
     """Names of the control planes whose servers this run replaces."""
     staying: list[PlannedNode] = field(default_factory=list)
     """Nodes that should exist already and remain, as far as their rosters have reported them."""
+    wanted: dict[str, WantedNode] = field(default_factory=dict)
+    """What each node is meant to be, by its name. It is known before any node or server changes."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")

@@ -118,6 +118,18 @@ class TalosNode:
             raise TalosError(f"{self.name} has not answered with its version")
         return found[1]
 
+    def schematic(self) -> str:
+        """Return the schematic of the node's image. Empty if it is not from the Image Factory."""
+        try:
+            documents = go_yaml.load_all(self.ask("get", "extensions", "-o", "yaml"))
+        except go_yaml.YAMLError:
+            raise TalosError(f"{self.name} has not answered with its extensions") from None
+        for document in documents:
+            metadata = ((document or {}).get("spec") or {}).get("metadata") or {}
+            if metadata.get("name") == "schematic":
+                return str(metadata.get("version", ""))
+        return ""
+
     def reboot(self) -> None:
         """Ask the node to restart. A lost answer is no error: a node that restarts may not get to it."""
         try:

@@ -1,0 +1,115 @@
+"""What Hetzner, Talos, etcd and Kubernetes report of one node."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from typing import Self
+
+from hcloud.servers import BoundServer
+
+from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import TalosError
+
+from .health import Health
+
+
+class Power(StrEnum):
+    """The state of a node's server."""
+
+    ON = "on"
+    OFF = "off"
+    GONE = "gone"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Observed:
+    """
+    One node at one moment. None means unknown, which is neither unchanged nor gone.
+
+    Each `with_` method adds what one source reports, and records in `silent` if it does not answer.
+    """
+
+    name: str
+    is_control_plane: bool
+
+    power: Power | None = None
+    server_type: str | None = None
+
+    config: str | None = field(default=None, repr=False)
+    """The machine config that the node runs with. It has the cluster's secrets."""
+    talos_version: str | None = None
+    schematic: str | None = None
+    """Empty for an image that is not from the Image Factory."""
+
+    is_voting: bool | None = None
+    """Whether a control plane is a healthy, voting member of etcd."""
+    serves_api: bool | None = None
+
+    is_registered: bool | None = None
+    """Whether the node has a Node object. None if the Kubernetes API does not answer."""
+    node: KubeNode | None = None
+    """Has the Ready condition, the cordon, the Kubernetes version and Oxide's marks."""
+    lease: str | None = None
+    """When the kubelet last renewed its lease."""
+
+    silent: Mapping[str, str] = field(default_factory=dict)
+    """The error of each source that did not answer: Talos or Kubernetes."""
+
+    @property
+    def down_reason(self) -> str | None:
+        """Why the node is known to be out of service. None does not mean that it is healthy."""
+        if self.power in (Power.OFF, Power.GONE):
+            return f"its server is {self.power}"
+        if self.is_voting is False:
+            return "its etcd member is not healthy"
+        if self.serves_api is False:
+            return "its API server does not answer"
+        return None if self.is_registered is None else not_ready_reason(self.node)
+
+    @property
+    def is_down(self) -> bool:
+        return self.down_reason is not None
+
+    def with_server(self, server: BoundServer | None) -> Self:
+        """Add the server as Hetzner has listed it. None if Hetzner has confirmed that it is gone."""
+        if server is None:
+            return replace(self, power=Power.GONE, server_type=None)
+        power = Power.OFF if server.status == "off" else Power.ON
+        return replace(self, power=power, server_type=server.server_type.name)
+
+    def with_node(self, node: KubeNode | None) -> Self:
+        """Add the Node object as the API has listed it. None if there is none."""
+        return replace(self, is_registered=node is not None, node=node)
+
+    def with_kubernetes(self, api: KubernetesApi) -> Self:
+        """Add the Node object."""
+        return self._asked("Kubernetes", lambda: self.with_node(api.node(self.name)))
+
+    def with_lease(self, api: KubernetesApi) -> Self:
+        return self._asked("Kubernetes", lambda: replace(self, lease=api.last_report(self.name)))
+
+    def with_control_plane(self, health: Health) -> Self:
+        """Add the API server and the etcd member of a control plane."""
+        if not self.is_control_plane:
+            return self
+        serves, votes = health.api_reason(self.name) is None, not health.etcd_reason(self.name)
+        return replace(self, serves_api=serves, is_voting=votes)
+
+    def with_config(self, machine: TalosNode) -> Self:
+        return self._asked("Talos", lambda: replace(self, config=machine.config()))
+
+    def with_version(self, machine: TalosNode) -> Self:
+        return self._asked("Talos", lambda: replace(self, talos_version=machine.version()))
+
+    def with_schematic(self, machine: TalosNode) -> Self:
+        return self._asked("Talos", lambda: replace(self, schematic=machine.schematic()))
+
+    def _asked(self, source: str, ask: Callable[[], Self]) -> Self:
+        if source in self.silent:
+            return self
+        try:
+            return ask()
+        except (ApiUnavailableError, TalosError) as error:
+            return replace(self, silent={**self.silent, source: str(error)})

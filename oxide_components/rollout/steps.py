@@ -1,0 +1,106 @@
+"""The steps that bring a node from what is observed to what is wanted. A pure function."""
+
+from collections.abc import Sequence
+from enum import StrEnum
+
+from oxide_components.facts.nodes import WantedNode
+from oxide_components.nodes.observation import Observed, Power
+from oxide_components.talos.config_diff import changed_keys, reboot_keys, with_versions_of
+from oxide_components.talos.volume_changes import waits_for_boot
+
+
+class Step(StrEnum):
+    """One thing that the executor in `turn` does to a node."""
+
+    WAIT = "wait for the node to answer"
+    START = "start the server"
+    RESET = "reset the server"
+    REBUILD = "rebuild the server"
+    APPLY = "apply the config"
+    DRAIN = "drain the node"
+    INSTALL = "install Talos"
+    STAGE = "stage the config"
+    CHANGE_TYPE = "change the server type"
+    REBOOT = "reboot the node"
+
+
+def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) -> list[Step]:
+    """
+    Return the steps for a node, with at most one drain and one restart. Empty if it is as wanted.
+
+    If the node does not answer, the steps only bring it up. The caller then observes it again.
+
+    Args:
+        was_reset: Whether the caller has tried `Step.RESET` already.
+    """
+    new_type = [Step.CHANGE_TYPE] if needs_type(observed, wanted) else []
+    if observed.power == Power.OFF:
+        return new_type or [Step.START]
+    if observed.config is None:
+        return _steps_for_silent(observed, wanted, was_reset=was_reset)
+    needed = [observed.power, observed.server_type, observed.talos_version]
+    if None in needed or (wanted.needs_schematic and observed.schematic is None):
+        return [Step.WAIT]
+
+    keys = config_changes(observed, wanted)
+    needs_reboot = bool(keys_for_reboot(keys, is_control_plane=observed.is_control_plane))
+    # An unfinished change may have staged a config. Only another config replaces that.
+    has_config = bool(keys) or wanted.is_unfinished
+    install = [Step.INSTALL] if needs_system(observed, wanted) else []
+    if not (needs_reboot or install or new_type):
+        return [Step.APPLY] * has_config
+    # On a node that is down, the old config may be what keeps the installer from being pulled.
+    is_applied = has_config and observed.is_down and not needs_reboot
+    return [
+        *[Step.APPLY] * is_applied,
+        Step.DRAIN,
+        *install,
+        *[Step.STAGE] * (has_config and not is_applied),
+        *(new_type or [Step.REBOOT]),
+    ]
+
+
+def _steps_for_silent(observed: Observed, wanted: WantedNode, *, was_reset: bool) -> list[Step]:
+    """Without the Talos API, only Hetzner can change a node. That needs proof that it is down."""
+    if observed.power != Power.ON or not observed.is_down:
+        return [Step.WAIT]
+    if needs_type(observed, wanted):
+        return [Step.DRAIN, Step.CHANGE_TYPE]
+    if wanted.reverts_change:
+        return [Step.REBUILD] if was_reset else [Step.RESET]
+    return [Step.WAIT]
+
+
+def needs_type(observed: Observed, wanted: WantedNode) -> bool:
+    """Whether the server is known to have a type that is neither wanted nor a fall-back."""
+    return observed.server_type not in (None, wanted.server_type, *wanted.fallback_types)
+
+
+def needs_system(observed: Observed, wanted: WantedNode) -> bool:
+    """Whether the node is known to run another Talos version or schematic, and is not held."""
+    if wanted.is_held:
+        return False
+    if observed.talos_version not in (None, wanted.talos_version):
+        return True
+    return wanted.needs_schematic and observed.schematic not in (None, wanted.schematic_id)
+
+
+def config_changes(observed: Observed, wanted: WantedNode) -> list[str]:
+    """Return the keys that are known to differ. Kubernetes versions move by their own upgrade."""
+    live = observed.config
+    if live is None or not wanted.config or live == wanted.config:
+        return []
+    return changed_keys(live, with_versions_of(live, wanted.config))
+
+
+def keys_for_reboot(keys: Sequence[str], *, is_control_plane: bool) -> list[str]:
+    """
+    Return the keys that take effect with a reboot.
+
+    Talos accepts changes of etcd and of volumes without one, but reads them only when it boots.
+    Since 1.14 it does the same with all other keys that need a reboot.
+    """
+    found = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
+    if is_control_plane:
+        found += [key for key in keys if f"{key}.".startswith("cluster.etcd.")]
+    return found
