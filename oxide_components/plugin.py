@@ -26,7 +26,7 @@ from .engine.progress import report_to
 from .engine.resource import Resource
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
-from .hetzner import talos_image
+from .hetzner import ssh_key, talos_image
 from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config
 
@@ -47,6 +47,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     random_secrets.Passphrase,
     replaced_workers.ReplacedWorkers,
     roster.Roster,
+    ssh_key.SshKey,
     talos_image.TalosImage,
 )
 """Everything that the plugin serves."""

@@ -102,6 +102,7 @@ def autoscaler(
     groups: Sequence[NodeGroup],
     *,
     firewall_id: pulumi.Input[int] | None,
+    ssh_key_id: pulumi.Input[str],
     credentials: Credentials,
     opts: pulumi.ResourceOptions,
 ) -> pulumi.Resource:
@@ -118,6 +119,9 @@ def autoscaler(
         "HCLOUD_CLUSTER_CONFIG_FILE": "/config/cluster.json",
         "HCLOUD_PUBLIC_IPV4": str(public).lower(),
         "HCLOUD_PUBLIC_IPV6": str(public and config.network.ipv6).lower(),
+        "HCLOUD_SSH_KEY": ssh_key_id,
+        # Minutes. The autoscaler deletes a server that takes longer, by default after five.
+        "HCLOUD_SERVER_CREATION_TIMEOUT": "10",
         **credentials.endpoint_variable,
     }
     if firewall_id is not None:

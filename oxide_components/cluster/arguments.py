@@ -104,6 +104,7 @@ def facts(base: Foundation) -> ClusterArgs:
         config_contract=identity.contract,
         machine_secrets=base.secrets.machine_secrets,
         uid=identity.uid,
+        ssh_key_id=base.ssh_key.key_id,
         # Those of a role and of a pool follow, see `patches_of`.
         config_patches=config.talos.patches.all,
     )

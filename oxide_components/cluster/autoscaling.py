@@ -51,6 +51,7 @@ def autoscaled_pools(
         config,
         groups,
         firewall_id=base.firewalls[0].worker_id if has_firewall else None,
+        ssh_key_id=fact(base.ssh_key.key_id),
         credentials=credentials,
         opts=options_after(in_cluster, waits_for(after)),
     )

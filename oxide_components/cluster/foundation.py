@@ -1,4 +1,4 @@
-"""What a cluster has before its first server: network, firewalls, load balancer, images and secrets."""
+"""What a cluster has before its first server: network, firewalls, load balancer, images and keys."""
 
 import pulumi
 
@@ -9,6 +9,7 @@ from oxide_components.hetzner.firewall import Firewall, FirewallArgs
 from oxide_components.hetzner.images import Images, given_images
 from oxide_components.hetzner.load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
 from oxide_components.hetzner.network import Network, NetworkArgs
+from oxide_components.hetzner.ssh_key import SshKey, SshKeyProps
 from oxide_components.hetzner.talos_image import TalosImage, TalosImageProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.exposure import NO_LOAD_BALANCER, PUBLIC
@@ -65,6 +66,13 @@ class Foundation:
                 type=config.api.load_balancer_type,
             )
             self.balancer = ApiLoadBalancer(scope.name("api"), balancer, after_identity)
+
+        self.ssh_key = SshKey(
+            scope.name("ssh-key"),
+            SshKeyProps(cluster_name=config.cluster_name, uid=later(identity.uid)),
+            after_identity,
+        )
+        unknown_if_skipped(self.ssh_key, "key_id")
 
         self.own_images: dict[str, TalosImage] = {}
         self.images = (

@@ -27,6 +27,7 @@ from oxide_components.facts.versions import (
 )
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.image_builder import remove_snapshots
+from oxide_components.hetzner.ssh_key import remove_ssh_key
 from oxide_components.settings.upgrade_steps import deadline, newer_versions
 from oxide_components.settings.version_skew import UNTESTED, skew_problems
 from oxide_components.talos.config_validation import (
@@ -184,8 +185,9 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return recorded
 
     def delete(self, props: IdentityProps) -> None:
-        """Remove what a killed run may have left of the making of an image."""
+        """Remove what a killed run may have created without recording it."""
         remove_snapshots(props.run.account, props.cluster_name, uid=props.uid, urn=props.urn)
+        remove_ssh_key(props.run.account, props.cluster_name, props.uid)
 
     def update(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
         """Record the versions, and what was not recorded before."""

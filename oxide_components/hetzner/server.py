@@ -54,6 +54,7 @@ class ServerPool:
     cluster: pulumi.Input[str]
     uid: pulumi.Input[str | None]
     """Uid of the cluster. New servers have it as a label already: see `ownership`."""
+    ssh_key_id: pulumi.Input[str | None] = None
     generation: int = 1
     server_type: pulumi.Input[str]
     image: pulumi.Input[str]
@@ -104,6 +105,7 @@ class ServerPool:
             location=node.location,
             image=fact(self.image),
             user_data=fact(config.apply(with_run_error(user_data))),
+            ssh_keys=computed(lambda key: [key] if key else None, fact(self.ssh_key_id)),
             networks=[hcloud.ServerNetworkArgs(subnet_id=self.subnet_id, ip=address)],
             public_nets=[public_net],
             firewall_ids=self._firewalls(),

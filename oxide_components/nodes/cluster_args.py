@@ -35,6 +35,8 @@ class ClusterArgs(ClusterFacts):
     """Machine secrets, as TalosSecrets returns them."""
     uid: NotRequired[pulumi.Input[str | None]]
     """Text that no other cluster has, for the labels of servers. Default: None, servers have no such label."""
+    ssh_key_id: NotRequired[pulumi.Input[str | None]]
+    """SSH key for new servers. Default: none, and Hetzner emails a root password for each."""
     config_patches: NotRequired[pulumi.Input[Sequence[str]]]
     """Strategic merge patches that come before those of the role or the pool, as YAML. Default: none."""
 

@@ -160,6 +160,7 @@ class ControlPlane(pulumi.ComponentResource):
             opts=opts,
             cluster=cluster["name"],
             uid=cluster.get("uid"),
+            ssh_key_id=cluster.get("ssh_key_id"),
             server_type=args["server_type"],
             image=args["image_id"],
             subnet_id=args["subnet_id"],

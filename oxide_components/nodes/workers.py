@@ -127,6 +127,7 @@ def declare_workers(
         opts=opts,
         cluster=join["name"],
         uid=join.get("uid"),
+        ssh_key_id=join.get("ssh_key_id"),
         generation=pool.generation,
         server_type=pool.server_type,
         image=image_for(join["images"], pool.server_type),

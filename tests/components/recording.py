@@ -213,6 +213,8 @@ class _ProviderMocks(mocks.Mocks):
             outputs |= IDENTITY | {"admin_cidrs": ["203.0.113.7/32"]}
         elif args.typ == "oxide:index:Roster":
             outputs |= {"superseded": [], "leaving": []}
+        elif args.typ == "oxide:index:SshKey":
+            outputs["key_id"] = "77"
         elif args.typ == "oxide:index:TalosImage":
             (outputs["image_id"],) = (
                 str(one["id"]) for one in IMAGES if one["architecture"] == outputs["architecture"]

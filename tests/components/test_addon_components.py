@@ -139,6 +139,7 @@ def test_the_autoscaler_learns_how_servers_are_made_from_a_secret_alone() -> Non
     assert config["serverLabels"].items() >= {"cluster": "x", "pool": "batch"}.items()
     (container,) = deployment.inputs["spec"]["template"]["spec"]["containers"]
     assert f"--nodes=1:5:cax21:nbg1:{group}" in container["command"]
+    assert {"name": "HCLOUD_SSH_KEY", "value": "77"} in container["env"]
     assert "planted" not in str(deployment.inputs)
 
 

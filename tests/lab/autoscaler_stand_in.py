@@ -314,7 +314,7 @@ def _create(program: Program, stack: Stack, group: str) -> None:
     kind = hetzner.server_types.get_by_name(server_type)
     assert kind is not None
     architecture = {"arm": "arm64", "x86": "amd64"}[str(kind.architecture)]
-    firewall = environment.get("HCLOUD_FIREWALL")
+    firewall, key = environment.get("HCLOUD_FIREWALL"), environment.get("HCLOUD_SSH_KEY")
     if hetzner.servers.get_by_name(program.host) is None:
         return
     made = hetzner.servers.create(
@@ -330,6 +330,7 @@ def _create(program: Program, stack: Stack, group: str) -> None:
             enable_ipv6=environment["HCLOUD_PUBLIC_IPV6"] == "true",
         ),
         firewalls=[Firewall(id=int(firewall))] if firewall else [],
+        ssh_keys=[hetzner.ssh_keys.get_by_id(int(key))] if key else [],
     )
     for action in (made.action, *made.next_actions):
         action.wait_until_finished()

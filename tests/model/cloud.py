@@ -175,6 +175,8 @@ class Client:
         self.load_balancers = _Objects(world, "hcloud:index/loadBalancer:LoadBalancer")
         # The cluster's own controllers make none here.
         self.volumes = _Objects(world, "hcloud:index/volume:Volume")
+        # Nothing in the model depends on the key.
+        self.ssh_keys = SimpleNamespace(get_all=list, create=lambda *_: SimpleNamespace(id=77))
 
 
 class _Objects:

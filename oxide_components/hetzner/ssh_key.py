@@ -1,0 +1,121 @@
+"""An SSH key that nobody can log in with.
+
+Talos has no SSH, but Hetzner emails a root password for each server that is created without a key.
+"""
+
+import hashlib
+import struct
+from base64 import b64encode
+from dataclasses import replace
+from typing import Final
+
+import pulumi
+from hcloud import Client
+from hcloud.ssh_keys import BoundSSHKey
+
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.progress import log_warning
+from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.facts import naming
+from oxide_components.settings.account import Account
+from oxide_components.settings.hetzner_client import ERRORS, by_id
+
+from .api import client, explained, look, unless_gone
+from .ownership import with_uid
+from .project import Project
+
+_TYPE: Final = "ssh-ed25519"
+
+# The field and the constant of the curve edwards25519 (RFC 8032).
+_P: Final = 2**255 - 19
+_D: Final = -121665 * pow(121666, -1, _P) % _P
+
+
+def public_key(cluster_name: str, uid: str | None) -> str:
+    """Return the cluster's key in OpenSSH's format. It is a hash, so no private key is known."""
+    point = hashlib.sha256(f"oxide {cluster_name} {uid}".encode()).digest()
+    while not _is_on_curve(point):
+        point = hashlib.sha256(point).digest()
+    blob = b"".join(struct.pack(">I", len(part)) + part for part in (_TYPE.encode(), point))
+    return f"{_TYPE} {b64encode(blob).decode()}"
+
+
+def _is_on_curve(point: bytes) -> bool:
+    """Whether the encoded y has an x. A strict parser rejects other keys."""
+    y = int.from_bytes(point, "little") % 2**255
+    return y < _P and pow((y * y - 1) * (_D * y * y + 1), (_P - 1) // 2, _P) == 1
+
+
+def _find(hetzner: Client, key: str) -> BoundSSHKey | None:
+    """Find a key by its content, which is unique in a project and cannot be edited."""
+    return next((one for one in hetzner.ssh_keys.get_all() if one.public_key.startswith(key)), None)
+
+
+def remove_ssh_key(account: Account, cluster_name: str, uid: str | None) -> None:
+    """Delete the cluster's key if it exists. Servers that were created with it are unaffected."""
+    with explained(f"SSH key of {cluster_name}"), unless_gone():
+        if key := _find(client(account), public_key(cluster_name, uid)):
+            key.delete()
+
+
+@record
+class SshKeyProps(Properties):
+    """Whose key it is, and its id."""
+
+    cluster_name: str
+    uid: str | None = None
+    key_id: str = ""
+    """Empty if Hetzner has not accepted the key."""
+
+    @property
+    def id(self) -> str:
+        return self.cluster_name
+
+
+class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
+    """Keeps the key in the project: Hetzner rejects an order that names a deleted one."""
+
+    def diff(self, olds: SshKeyProps, _news: SshKeyProps) -> bool:
+        """Whether the key is missing. No answer, or another project's token, does not prove it."""
+        if not olds.key_id:
+            return True
+        try:
+            project = Project(olds.cluster_name, look(olds.run.account), olds.uid)
+            if by_id(project.client.ssh_keys, olds.key_id):
+                return False
+            return any(project.owns(one) for _, one in project.namesakes())
+        except (*ERRORS, OxideError):
+            return False
+
+    def previewed(self, olds: SshKeyProps, news: SshKeyProps) -> SshKeyProps:
+        """The recorded id: a preview of new servers needs one."""
+        return replace(news, key_id=olds.key_id)
+
+    def create(self, props: SshKeyProps) -> SshKeyProps:
+        """Create the key, or find that of a killed run. The cluster also works without it."""
+        hetzner, text = client(props.run.account), public_key(props.cluster_name, props.uid)
+        name = f"{props.cluster_name}-no-login-{props.uid or ''}".rstrip("-")
+        labels = with_uid(naming.labels(props.cluster_name), props.uid)
+        try:
+            key = _find(hetzner, text) or hetzner.ssh_keys.create(name, text, labels)
+        except ERRORS as error:
+            log_warning(
+                props.urn,
+                f"cannot create the SSH key {name}: Hetzner: {error}. Hetzner emails a root "
+                "password for each new server, which Talos ignores. The next run tries again",
+            )
+            return replace(props, key_id="")
+        return replace(props, key_id=str(key.id))
+
+    def delete(self, props: SshKeyProps) -> None:
+        """Delete the key."""
+        remove_ssh_key(props.run.account, props.cluster_name, props.uid)
+
+
+class SshKey(Resource[SshKeyProps], life_cycle=SshKeyLifeCycle):
+    """The key that new servers of a cluster are ordered with."""
+
+    key_id: pulumi.Output[str]
+    """Id of the key at Hetzner; empty if there is none."""
