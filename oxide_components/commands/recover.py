@@ -12,14 +12,13 @@ import json
 import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
 from typing import Any
 
 from hcloud import APIException
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.engine.orphans import end_orphans
-from oxide_components.engine.progress import wait_until
+from oxide_components.engine.progress import comes_true
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api
 from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
@@ -30,6 +29,7 @@ from oxide_components.hetzner.pending_creates import (
     existing_ids,
     pending_resources,
 )
+from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.settings.account import Account
 
 from .accounts import Accounts, token_fix, token_source
@@ -44,6 +44,12 @@ from .stack import (
 
 RESTART_TIMEOUT = 600.0
 """Seconds that a control plane may take to restart, with the pull of its images on a slow day."""
+
+API_PATIENCE = 20.0
+"""Seconds to wait for the Kubernetes API if the state shows no interrupted operation."""
+
+_KUBERNETES_OBJECTS = "**kubernetes:*/*:**"
+"""Matches the URNs of Helm releases and Kubernetes objects."""
 
 _HCLOUD_PREFIX = "hcloud:index/"
 
@@ -90,10 +96,10 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
         deployment = taken_over(current, begun)
         pulumi.write(json.dumps(deployment), "stack", "import")
     _find_lost(pulumi, accounts, deployment)
-    wait_for_api(deployment)
+    left_out = [] if wait_for_api(deployment) else ["--exclude", _KUBERNETES_OBJECTS]
     yes = ["--yes"] if confirmed else []
     unseen = ["--skip-preview"] if confirmed else []
-    code = pulumi.show("refresh", *yes, *unseen, "--clear-pending-creates")
+    code = pulumi.show("refresh", *yes, *unseen, "--clear-pending-creates", *left_out)
     # Its preview refuses what must not begin, such as new control planes for an etcd that has lost its quorum.
     code = code or pulumi.show("up", *yes)
     # These runs have left kubeconfig files, too.
@@ -282,15 +288,37 @@ def with_lost(
     return {**deployment, "deployment": {**deployment["deployment"], "resources": resources}}
 
 
-def wait_for_api(deployment: Mapping[str, Any]) -> None:
-    """Wait for the control plane through which Pulumi reaches the cluster: without it a refresh fails, and it may be restarting."""
-    for _, kubernetes in apis_of(deployment):
-        reason = partial(kubernetes.not_ready_reason, kubernetes.servers[0])
-        if why := reason():
-            print(f"waiting for the Kubernetes API at {kubernetes.servers[0]}: {why}", flush=True)
-            # Where it stays silent, the refresh says what that means.
-            with contextlib.suppress(OxideError):
-                wait_until("the Kubernetes API", None, RESTART_TIMEOUT, reason)
+def wait_for_api(deployment: Mapping[str, Any]) -> bool:
+    """
+    Wait for the API of each cluster, and return whether the objects in it can be refreshed.
+
+    A provider knows one control plane, and fails to read its objects if that one is down.
+    """
+    was_killed = bool(deployment.get("deployment", {}).get("pending_operations"))
+    seconds = RESTART_TIMEOUT if was_killed else API_PATIENCE
+    reasons = [why for _, one in apis_of(deployment) for why in _wait_for_one(one, seconds)]
+    if reasons:
+        print(
+            "Helm releases and Kubernetes objects stay in the state as they are, without a "
+            f"refresh: the Kubernetes API is not ready at {'; '.join(reasons)}",
+            flush=True,
+        )
+    return not reasons
+
+
+def _wait_for_one(kubernetes: KubernetesApi, seconds: float) -> list[str]:
+    """Wait until one control plane serves, and return why the others do not."""
+    reasons: list[str] = []
+
+    def serves() -> bool:
+        found = ((one, kubernetes.not_ready_reason(one)) for one in kubernetes.servers)
+        reasons[:] = [f"{server}: {why}" for server, why in found if why]
+        return len(reasons) < len(kubernetes.servers)
+
+    if not serves():
+        print(f"waiting up to {seconds:.0f} s for the Kubernetes API at {reasons[0]}", flush=True)
+        comes_true(serves, seconds, interval=2)
+    return reasons
 
 
 def _agreed(stack: str) -> bool:

@@ -336,7 +336,9 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     return now
 
 
-def _with_gate(monkeypatch: pytest.MonkeyPatch, api: _RestartingApi) -> dict[str, Any]:
+def _with_gate(
+    monkeypatch: pytest.MonkeyPatch, api: _RestartingApi, *, killed: bool = True
+) -> dict[str, Any]:
     def client(kubeconfig: str, _timeout: float) -> _RestartingApi:
         assert kubeconfig == "planted-kubeconfig"
         return api
@@ -345,37 +347,49 @@ def _with_gate(monkeypatch: pytest.MonkeyPatch, api: _RestartingApi) -> dict[str
     kubeconfig = {"plaintext": '"planted-kubeconfig"'}
     inputs = {"cluster_name": "prod", "kubeconfig": kubeconfig}
     gate = {"type": "oxide:index:ApiGate", "inputs": inputs}
-    return {"deployment": {"resources": [{"type": SERVER}, gate]}}
+    pending = [{"type": "updating"}] if killed else []
+    return {"deployment": {"resources": [{"type": SERVER}, gate], "pending_operations": pending}}
 
 
-def test_the_control_plane_that_pulumi_goes_through_is_waited_for(
+def test_an_api_that_restarts_after_a_killed_run_is_waited_for(
     monkeypatch: pytest.MonkeyPatch, clock: list[float], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    api = _RestartingApi(refusals=50)
-    wait_for_api(_with_gate(monkeypatch, api))
+    assert wait_for_api(_with_gate(monkeypatch, _RestartingApi(refusals=100)))
 
-    assert api.asked == ["https://192.0.2.1:6443"] * 51
-    (line,) = capsys.readouterr().out.splitlines()
-    assert line == "waiting for the Kubernetes API at https://192.0.2.1:6443: Connection refused"
+    assert clock[0] > 60
+    assert capsys.readouterr().out == (
+        "waiting up to 600 s for the Kubernetes API at https://192.0.2.1:6443: Connection refused\n"
+    )
 
 
 def test_a_control_plane_that_serves_costs_one_question(
     monkeypatch: pytest.MonkeyPatch, clock: list[float], capsys: pytest.CaptureFixture[str]
 ) -> None:
     api = _RestartingApi(refusals=0)
-    wait_for_api(_with_gate(monkeypatch, api))
 
-    assert len(api.asked) == 1
+    assert wait_for_api(_with_gate(monkeypatch, api))
+    assert api.asked == list(api.servers)
     assert clock == [0.0]
     assert capsys.readouterr().out == ""
 
 
-def test_a_dead_control_plane_is_not_waited_for_for_ever(
-    monkeypatch: pytest.MonkeyPatch, clock: list[float]
+def test_the_first_control_plane_is_not_waited_for_if_another_serves(
+    monkeypatch: pytest.MonkeyPatch, clock: list[float], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    wait_for_api(_with_gate(monkeypatch, _RestartingApi(refusals=10**6)))
+    assert not wait_for_api(_with_gate(monkeypatch, _RestartingApi(refusals=1)))
 
-    assert 300 < clock[0] < 900
+    assert clock == [0.0]
+    assert "not ready at https://192.0.2.1:6443: Connection refused" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("killed", "seconds"), [(True, 600), (False, 20)])
+def test_a_dead_api_is_waited_for_long_only_after_a_killed_run(
+    monkeypatch: pytest.MonkeyPatch, clock: list[float], killed: bool, seconds: int
+) -> None:
+    api = _RestartingApi(refusals=10**6)
+
+    assert not wait_for_api(_with_gate(monkeypatch, api, killed=killed))
+    assert clock == [seconds]
 
 
 @pytest.mark.parametrize("resources", [None, [], [{"type": SERVER}]])
