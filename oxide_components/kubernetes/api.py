@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 from urllib3 import PoolManager, ProxyManager, make_headers
 from urllib3.exceptions import HTTPError, ProtocolError
+from urllib3.exceptions import TimeoutError as RequestTimeoutError
 
 from oxide_components.engine.private_files import private_file
 from oxide_components.errors import OxideError, listed
@@ -28,6 +29,9 @@ _Body = Mapping[str, Any] | None
 
 _KEPT = 30.0
 """Seconds without a request after which connections are made anew: a network on the way may have forgotten them."""
+
+_timed_out: set[str] = set()
+"""Servers whose last request timed out. All clients try them last, to wait for them only once."""
 
 
 class ApiUnavailableError(OxideError):
@@ -65,17 +69,20 @@ class KubernetesApi:
         """
         reasons = []
         failed = None
-        for server in self.servers:
+        for server in sorted(self.servers, key=lambda one: one in _timed_out):
             try:
                 answer = self.request_to(server, method, path, body, content_type)
+                _timed_out.discard(server)
                 if answer[0] < HTTPStatus.INTERNAL_SERVER_ERROR:
                     return answer
                 failed = answer
             except (OSError, HTTPError) as error:
+                if isinstance(error, RequestTimeoutError):
+                    _timed_out.add(server)
                 reasons.append(f"{server}: {_reason(error)}")
         if failed is not None:
             return failed
-        raise ApiUnavailableError("; ".join(reasons))
+        raise ApiUnavailableError("; ".join(sorted(reasons)))
 
     def request_to(
         self, server: str, method: str, path: str, body: _Body = None, content_type: str = _JSON
@@ -124,7 +131,7 @@ class KubernetesApi:
         if status == HTTPStatus.NOT_FOUND:
             return None
         if status >= HTTPStatus.MULTIPLE_CHOICES:
-            raise ApiUnavailableError(f"{method} {path}: {_refusal(status, answer)}")
+            raise ApiUnavailableError(f"{method} {path}: {refusal_text(status, answer)}")
         try:
             found: dict[str, Any] = json.loads(answer)
         except ValueError:
@@ -198,7 +205,7 @@ class KubernetesApi:
         status, body = self.request("POST", path, eviction)
         if status < HTTPStatus.MULTIPLE_CHOICES or status == HTTPStatus.NOT_FOUND:
             return None
-        return _refusal(status, body)
+        return refusal_text(status, body)
 
 
 def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
@@ -229,7 +236,7 @@ def _reason(error: BaseException) -> str:
     return str(getattr(error, "strerror", None) or error)
 
 
-def _refusal(status: int, body: bytes) -> str:
+def refusal_text(status: int, body: bytes) -> str:
     """A Status object in one line; its causes say more than its message."""
     try:
         parsed = json.loads(body)

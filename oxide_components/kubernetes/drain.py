@@ -38,8 +38,13 @@ def is_evictable(pod: Mapping[str, Any]) -> bool:
     return not (
         _MIRROR in (metadata.get("annotations") or {})
         or any(owner.get("kind") == "DaemonSet" for owner in owners)
-        or pod.get("status", {}).get("phase") in _FINISHED
+        or is_finished(pod)
     )
+
+
+def is_finished(pod: Mapping[str, Any]) -> bool:
+    """Whether all containers of a pod have ended and will not restart."""
+    return pod.get("status", {}).get("phase") in _FINISHED
 
 
 def has_controller(pod: Mapping[str, Any]) -> bool:
@@ -67,19 +72,23 @@ def drain(
     If the node `comes_back` from a restart, pods without a controller stay: they end with it, but can still be looked at. When time is up,
     the error names the pods and what holds them.
     """
-    at_first: set[str] | None = None
+    moving: set[str] | None = None
+    had_late_pods: set[str] = set()
     due: dict[str, float] = {}
     volumes: set[str] = set()
 
     def remaining() -> str | None:
-        nonlocal at_first, volumes
+        nonlocal moving, volumes
         pods = [pod for pod in pods_to_move(api, node, comes_back=comes_back) if not stays(pod)]
         pods = _still_there(api, node, pods, due)
-        if at_first is None:
-            volumes, at_first = api.volumes_of(pods), set(map(_uid, pods))
-        # Where there is no better place, the successor of such a pod comes back at once, and would be evicted for ever.
-        pods = [pod for pod in pods if _uid(pod) in at_first or not tolerations_of(pod, CORDON)]
-        return _evicted(api, pods)
+        if moving is None:
+            volumes, moving = api.volumes_of(pods), set(map(_uid, pods))
+        # A late pod may have been scheduled just before the cordon. But the successors of a pod
+        # that tolerates the cordon, or is pinned by nodeName, return after every eviction.
+        late = [pod for pod in pods if _uid(pod) not in moving and not tolerations_of(pod, CORDON)]
+        moving.update(_uid(pod) for pod in late if _owner(pod) not in had_late_pods)
+        had_late_pods.update(map(_owner, late))
+        return _evicted(api, [pod for pod in pods if _uid(pod) in moving])
 
     def are_free() -> bool:
         with suppress(ApiUnavailableError):
@@ -143,3 +152,9 @@ def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | Non
 
 def _uid(pod: Mapping[str, Any]) -> str:
     return str(pod["metadata"].get("uid", ""))
+
+
+def _owner(pod: Mapping[str, Any]) -> str:
+    """The uid of the object that creates a pod's successors. Without an owner, the pod's name."""
+    owners = pod["metadata"].get("ownerReferences")
+    return str(owners[0].get("uid", "")) if owners else pod_name(pod)

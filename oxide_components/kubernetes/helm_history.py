@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from oxide_components.errors import OxideError
 
-from .api import MERGE_PATCH, KubernetesApi
+from .api import MERGE_PATCH, KubernetesApi, refusal_text
 
 NAMESPACE = "kube-system"
 """Namespace of all add-ons; the only one whose pods Talos lets use the host's network."""
@@ -161,9 +161,12 @@ class HelmHistory:
         self, revision: Revision, method: str, change: Mapping[str, Any] | None = None
     ) -> None:
         path = f"{_SECRETS}/{revision.metadata['name']}"
-        status, _ = self._api.request(method, path, change, MERGE_PATCH)
+        status, answer = self._api.request(method, path, change, MERGE_PATCH)
         if status not in (200, 202):
+            reason, fix = refusal_text(status, answer), "; run"
+            if "webhook" in reason:
+                fix = ". Repair that webhook, or exempt the namespace kube-system from it, then run"
             raise OxideError(
-                f"revision {revision.number} of {self._release} in Helm's history cannot be read or changed: HTTP {status}; "
-                "run `pulumi up` again"
+                f"revision {revision.number} of {self._release} in Helm's history cannot be "
+                f"changed: {reason}{fix} `pulumi up` again"
             )

@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from oxide_components.facts.naming import CLUSTER_AUTOSCALER
 from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.drain import is_finished
 from oxide_components.nodes.waiting import wait_for
 
 _STOP_TIMEOUT: Final = 120.0
@@ -36,7 +37,8 @@ def dismiss(api: KubernetesApi, before: Sequence[str], group: str, urn: str | No
         start(api, before, replicas=0)
 
     def reason() -> str | None:
-        old = [pod for pod in api.items(_PODS) if _serves(_command(pod), group)]
+        running = [pod for pod in api.items(_PODS) if not is_finished(pod)]
+        old = [pod for pod in running if _serves(_command(pod), group)]
         return "its pod is still there" if old else None
 
     wait_for("the cluster autoscaler to end", urn, _STOP_TIMEOUT, reason)

@@ -384,6 +384,15 @@ def test_an_autoscaler_that_does_not_end_in_time_goes_on(pool: Pool) -> None:
     assert pool.cluster.done == ["the autoscaler serves nothing", f"the autoscaler serves {GROUP}"]
 
 
+@pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
+def test_a_finished_pod_of_the_autoscaler_does_not_keep_its_pool(pool: Pool, phase: str) -> None:
+    pool.serves = [GROUP]
+    pool.autoscalers = [{**autoscaler(3, [GROUP]), "status": {"phase": phase}}]
+    ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
+
+    assert pool.servers == []
+
+
 def test_an_empty_pool_makes_the_autoscaler_forget_what_its_nodes_were_like(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

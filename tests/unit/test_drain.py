@@ -172,6 +172,24 @@ def test_a_late_pod_that_does_not_belong_on_a_cordoned_node_goes_too() -> None:
     assert api.evicted == ["one", "late"]
 
 
+def test_the_successors_of_a_pod_that_is_pinned_by_node_name_are_not_evicted_for_ever() -> None:
+    pinned = [_pod(f"pinned-{number}", uid=str(number)) for number in range(1, 50)]
+    api = FakeApi(pinned[0])
+    api.successors = pinned[:0:-1]
+
+    _drain(api)
+
+    assert api.evicted == ["pinned-1", "pinned-2"]
+
+
+def test_a_late_pod_that_a_budget_holds_is_waited_for() -> None:
+    api = FakeApi(_pod("one", uid="1"), held={"late": "budget"})
+    api.successors = [_pod("late", uid="2")]
+
+    with pytest.raises(OxideError, match=r"pod default/late \(budget\)"):
+        _drain(api)
+
+
 def test_a_pod_that_a_budget_holds_is_named_with_its_budget() -> None:
     api = FakeApi(_pod("free"), _pod("held"), held={"held": "The disruption budget web needs 3."})
 

@@ -194,3 +194,13 @@ def test_an_install_forgets_a_release_that_the_state_does_not_know() -> None:
         "forgot revision 1 of cilium (pending-install)"
     ]
     assert storage.secrets == {}
+
+
+def test_a_webhook_that_blocks_the_history_is_named() -> None:
+    storage = Storage("deployed")
+    cause = 'failed calling webhook "secrets.policy.example.com": service "policy" not found'
+    answer = 500, json.dumps({"details": {"causes": [{"message": cause}]}}).encode()
+    storage.request = lambda *_: answer  # type: ignore[method-assign]
+
+    with pytest.raises(OxideError, match=r"secrets\.policy\.example\.com.*Repair that webhook"):
+        _clear(storage)

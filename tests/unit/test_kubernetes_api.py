@@ -5,10 +5,11 @@ from http.client import RemoteDisconnected
 from typing import Any
 
 import pytest
+from urllib3.exceptions import ConnectTimeoutError
 
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 
-_Answer = tuple[int, bytes] | OSError
+_Answer = tuple[int, bytes] | Exception
 
 
 class _Api(KubernetesApi):
@@ -22,7 +23,7 @@ class _Api(KubernetesApi):
     def request_to(self, server: str, *_arguments: Any, **_options: Any) -> tuple[int, bytes]:
         self.asked.append(server)
         answer = self._answers[server]
-        if isinstance(answer, OSError):
+        if isinstance(answer, Exception):
             raise answer
         return answer
 
@@ -52,3 +53,17 @@ def test_servers_that_do_not_answer_are_named_with_their_reasons() -> None:
 
     with pytest.raises(ApiUnavailableError, match="one: refused; two: no response"):
         api.request("GET", "/api")
+
+
+def test_a_server_that_timed_out_is_asked_last_by_all_clients_until_it_answers() -> None:
+    def asked(**answers: _Answer) -> list[str]:
+        api = _Api(answers)
+        assert api.request("GET", "/api") == ok
+        return api.asked
+
+    ok, silent = (200, b"{}"), ConnectTimeoutError("timed out")
+
+    assert asked(cp1=silent, cp2=ok) == ["cp1", "cp2"]
+    assert asked(cp1=silent, cp2=ok) == ["cp2"]
+    assert asked(cp1=ok, cp2=silent) == ["cp2", "cp1"]
+    assert asked(cp1=ok, cp2=ok) == ["cp1"]
