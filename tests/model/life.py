@@ -4,6 +4,7 @@ import dataclasses
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from oxide_components.engine import progress
 from oxide_components.errors import ConfigError
 
 from .engine import Engine
@@ -24,6 +25,7 @@ class Trouble:
     """What disturbs one `up`. Nothing by default."""
 
     interrupt_after: int | None = None
+    ctrl_c_at: int | None = None
     kill_at: int | None = None
     worker_dies_at: int | None = None
     no_stock: int = 0
@@ -65,7 +67,11 @@ class Life:
         held = self._protected() - set(wish.nodes())
         has_no_place = self._has_no_place(wish)
         self._bring_on(trouble)
-        run = self._run(wish, trouble, replace)
+        self.world.warnings.clear()
+        try:
+            run = self._run(wish, trouble, replace)
+        finally:
+            progress._interrupted.clear()
         self._end_trouble()
         self.cordoned_by_hand &= set(self.world.nodes)
         self.runs += 1
@@ -104,11 +110,27 @@ class Life:
             for node in resource.outputs["nodes"]
         }
 
+    def refresh(self) -> Run:
+        """`pulumi refresh`, which changes no node."""
+        while self.killed:
+            self.recover()
+        started = len(self.world.touched)
+        self.world.warnings.clear()
+        run = self.engine.refresh()
+        assert len(self.world.touched) == started, "a refresh touched a node"
+        return run
+
+    @property
+    def messages(self) -> list[str]:
+        """The errors and warnings of the last command."""
+        return [*self.engine.last.failures.values(), *self.world.warnings]
+
     def recover(self, kill_at: int | None = None) -> bool:
         """The recovery command, for the values of the killed run; it may be killed as well."""
         concerned = self._concerned(self.wish)
         started = len(self.world.touched)
         self.world.calls_until_kill = kill_at
+        self.world.warnings.clear()
         done = recovered(self.engine, self._goals(self.wish))
         self.world.calls_until_kill = None
         self.runs += 1
@@ -325,6 +347,8 @@ class Life:
             "apply_refusals",
         ):
             setattr(world, fault, getattr(trouble, fault))
+        if trouble.ctrl_c_at is not None:
+            world.at_call(trouble.ctrl_c_at, progress.interrupt)
         if trouble.worker_dies_at is not None:
             world.at_call(trouble.worker_dies_at, self._lose_a_worker)
 
