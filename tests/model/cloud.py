@@ -11,7 +11,7 @@ from hcloud import APIException
 from oxide_components.facts.hetzner_limits import server_type_architecture
 
 from .program import PRIMARY_IP, SERVER
-from .things import FIRST_TALOS, Server
+from .things import Server
 from .world import World, labels_match
 
 SUBNET = "hcloud:index/networkSubnet:NetworkSubnet"
@@ -142,9 +142,11 @@ class Cloud:
             placement_group=inputs["placementGroupId"],
             user_data=inputs["userData"],
             config=inputs["userData"],
+            booted_config=inputs["userData"],
             made_at=world.now,
             up_at=world.now + world.random.randint(20, 90),
         )
+        world.write_image(server, inputs["image"])
         world.servers[id_] = server
         world.touch(server.name, "server created")
         return server
@@ -280,7 +282,7 @@ class _BoundServer:
 
     def shutdown(self) -> "_Action":
         # A dead system hears nothing.
-        if not self._server.dead:
+        if not self._world.hangs(self._server):
             self._world.stop(self._server, "shut down", for_good=False)
         return _Action(self._world)
 
@@ -294,7 +296,7 @@ class _BoundServer:
             self._world.boot(self._server)
         return _Action(self._world)
 
-    def rebuild(self, _image: Any, *, user_data: str) -> SimpleNamespace:
+    def rebuild(self, image: Any, *, user_data: str) -> SimpleNamespace:
         world, server = self._world, self._server
         world.call()
         if server.protected:
@@ -304,7 +306,8 @@ class _BoundServer:
             world.violations.append(f"{server.name} was rebuilt while it was a member of etcd")
         world.stop(server, "rebuilt", for_good=True)
         server.user_data, server.config, server.staged = user_data, None, None
-        server.etcd_data, server.installed = False, FIRST_TALOS
+        server.etcd_data = False
+        world.write_image(server, image.id)
         if was_on:
             world.boot(server)
         return SimpleNamespace(action=_Action(world))

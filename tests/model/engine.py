@@ -12,6 +12,8 @@ import random
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
+from pulumi.output import UNKNOWN
+
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
@@ -42,6 +44,7 @@ class Engine:
         self.world = world
         self.state = State()
         self.last = Run()
+        self._goals: Sequence[Goal] = ()
         self.cloud = Cloud(world)
         self._random = random.Random(seed)  # noqa: S311  a test repeats itself
 
@@ -60,6 +63,7 @@ class Engine:
             replace: URNs of `--replace`.
         """
         run = self.last = Run()
+        self._goals = goals
         with self.in_place():
             try:
                 new_run().has_program = True
@@ -233,6 +237,7 @@ class Engine:
         }
         if replace or changed & REPLACED_FOR.get(goal.type, frozenset()):
             assert goal.delete_before_replace, f"{goal.name}: a name cannot exist twice"
+            self._ask_before_deletion(old)
             run.ops.append(("replace", goal.type, goal.name))
             self.cloud.delete(goal.type, old.id)
             del self.state.resources[goal.urn]
@@ -248,6 +253,16 @@ class Engine:
             self._record(goal, old.id, inputs, {**old.outputs, **inputs})
         else:
             old.follow(goal, inputs)
+
+    def _ask_before_deletion(self, replaced: Resource) -> None:
+        """Before it deletes a server to replace it, the engine asks its dependents for a diff."""
+        for goal in self._goals:
+            old = self.state.resources.get(goal.urn)
+            if goal.type == f"{OWN}Bootstrap" and old and replaced.urn in goal.dependencies:
+                # A property that depends on the server is unknown as a whole.
+                token = f"<<{replaced.name}.id>>"
+                unknown = {key: UNKNOWN for key, one in goal.inputs.items() if token in str(one)}
+                LIFE_CYCLES[goal.type].diff(old.id, dict(old.outputs), old.inputs | unknown)
 
     def _create(self, goal: Goal, inputs: dict[str, Any]) -> None:
         try:
