@@ -38,9 +38,10 @@ def require_stock(project: Project, server_type: str, location: str) -> None:
 def late_refusal(project: Project, server_type: str, location: str) -> ActionFailed | None:
     """Return the error with which an accepted order fails, if it is to vanish."""
     fault = _take(project, "order_vanishes", server_type, location)
-    return fault and ActionFailed(
-        fault.code or "resource_unavailable", fault.message or "error during placement"
-    )
+    if fault is None:
+        return None
+    message = fault.message or "error during placement"
+    return ActionFailed(fault.code or "resource_unavailable", message)
 
 
 def require_room(

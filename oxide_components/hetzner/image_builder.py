@@ -1,42 +1,33 @@
 """Makes Talos snapshots: a small server boots its rescue system, writes the image to its own disk, and goes again."""
 
 import shlex
-import time
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
 from hcloud import APIException, Client
-from hcloud.actions import ActionFailedException, BoundAction
-from hcloud.images import BoundImage, Image
-from hcloud.locations import Location
-from hcloud.server_types import ServerType
+from hcloud.images import BoundImage
 from hcloud.servers import BoundServer
 from hcloud.ssh_keys import BoundSSHKey
 
-from oxide_components.engine.progress import is_interrupted, log_progress, log_warning, wait_until
+from oxide_components.engine.progress import log_progress, log_warning
 from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.image_factory import SCHEMATICS, disk_image, schematic_of
 from oxide_components.settings.account import Account
-from oxide_components.settings.hetzner_client import ERRORS, by_id, is_refusal
+from oxide_components.settings.hetzner_client import ERRORS, by_id
 
-from .api import CLEANING, HetznerError, cleaner, client, explained, look
+from .api import HetznerError, cleaner, client, explained, look
 from .ownership import with_uid
 from .project import Project
-
-_BASE: Final = "debian-13"
-"""A server has to be made from something; nothing of it ever boots."""
+from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order, wait_for_action
 
 _SNAPSHOT_TIMEOUT = 1200.0
 """Seconds that Hetzner may take for the snapshot."""
 
-_STEP_TIMEOUT = 120.0
-"""Seconds that Hetzner may take to start or stop the server."""
-
 _OFFERS = 5
-"""Server types that are tried: Hetzner may have sold the last one of a type a moment ago."""
+"""Offers that are tried of those that Hetzner lists as available, and then of the others."""
 
 _REGISTER: Final = """
 curl --fail --silent --show-error --retry 5 --output /dev/null --data-binary {schematic} {address}
@@ -197,47 +188,10 @@ def _remove_helpers(
     """Remove the servers and SSH keys that make a snapshot, those of a killed run as well."""
     # Hetzner locks a server as long as it copies the disk.
     hetzner = cleaner(account, _SNAPSHOT_TIMEOUT)
-    end = time.monotonic() + _SNAPSHOT_TIMEOUT
     selector = owned_by(cluster_name, architecture)
     kinds = (hetzner.servers, hetzner.ssh_keys)
     there = [one for kind in kinds for one in kind.get_all(label_selector=selector)]
-    refusals = []
-    for helper in Project(cluster_name, hetzner, uid).certain(there):
-        try:
-            _delete(helper, end)
-        except ERRORS as error:
-            refusals.append(error)
-    if refusals:
-        raise refusals[0]
-
-
-def _delete(helper: BoundServer | BoundSSHKey, end: float) -> None:
-    """Delete it, again where Hetzner has begun to and failed."""
-    while True:
-        try:
-            deletion = helper.delete()
-            if isinstance(deletion, BoundAction):
-                deletion.wait_until_finished()
-        except ERRORS as error:
-            if getattr(error, "code", None) == "not_found":
-                return
-            if is_refusal(error) or time.monotonic() >= end or is_interrupted(CLEANING):
-                raise
-        else:
-            return
-        time.sleep(2)
-
-
-def _wait(action: BoundAction, what: str, urn: str | None, timeout: float = _STEP_TIMEOUT) -> None:
-    """Wait until Hetzner has done something. The client's own wait would not hear Ctrl-C."""
-    wait_until(what, urn, timeout, lambda: _unfinished(action))
-
-
-def _unfinished(action: BoundAction) -> str | None:
-    action.reload()
-    if action.status == action.STATUS_ERROR:
-        raise ActionFailedException(action=action)
-    return None if action.status == action.STATUS_SUCCESS else f"{action.progress} %"
+    delete_all(Project(cluster_name, hetzner, uid).certain(there), _SNAPSHOT_TIMEOUT)
 
 
 def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
@@ -250,15 +204,17 @@ def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
     try:
         key = hetzner.ssh_keys.create(source.name, public_key, source.labels)
         server = _small_server(hetzner, source, location, key)
-        _wait(server.enable_rescue("linux64", [key.id]).action, "the rescue system", source.urn)
-        _wait(server.power_on(), "the server to start", source.urn)
+        wait_for_action(
+            server.enable_rescue("linux64", [key.id]).action, "the rescue system", source.urn
+        )
+        wait_for_action(server.power_on(), "the server to start", source.urn)
         _write(server, private_key, source)
-        _wait(server.power_off(), "the server to stop", source.urn)
+        wait_for_action(server.power_off(), "the server to stop", source.urn)
         source.tell("Hetzner copies the disk")
         description = f"Talos {source.talos_version} for {source.cluster_name}"
         copied = server.create_image(description, "snapshot", source.labels)
         # Until then the server is locked.
-        _wait(copied.action, "the snapshot", source.urn, _SNAPSHOT_TIMEOUT)
+        wait_for_action(copied.action, "the snapshot", source.urn, _SNAPSHOT_TIMEOUT)
         return copied.image
     finally:
         # Whatever happened: a forgotten server costs money.
@@ -275,31 +231,34 @@ def _small_server(
     hetzner: Client, source: TalosSource, location: str, key: BoundSSHKey
 ) -> BoundServer:
     """A server that is off: with the smallest disk, because no server with a smaller one boots from the snapshot."""
-    offers = sorted(
-        (kind.disk, offer.location.name != location, kind.memory, kind.name, offer.location.name)
+    offers = [
+        (kind, offer)
         for kind in hetzner.server_types.get_all()
         if kind.architecture == source.architecture
         for offer in kind.locations or ()
-        if offer.available is not False and not offer.deprecation
+        if not offer.deprecation
+    ]
+    listed, unlisted = (
+        sorted(
+            (kind.disk, one.location.name != location, kind.memory, kind.name, one.location.name)
+            for kind, one in offers
+            if (one.available is not False) == is_available
+        )[:_OFFERS]
+        for is_available in (True, False)
     )
-    for *_, kind_name, location_name in offers[:_OFFERS]:
+    for *_, kind_name, location_name in (*listed, *unlisted):
         try:
-            created = hetzner.servers.create(
-                source.name,
-                ServerType(name=kind_name),
-                Image(name=_BASE),
-                # Without a key Hetzner mails a password.
-                ssh_keys=[key],
-                location=Location(name=location_name),
-                labels=source.labels,
-                start_after_create=False,
-            )
+            created = order(hetzner, source.name, kind_name, location_name, source.labels, [key])
         except APIException as error:
-            if error.code != "resource_unavailable":
+            if error.code != LIMIT_EXCEEDED:
                 raise
-            continue
-        _wait(created.action, "a small server", source.urn)
-        return created.server
+            raise OxideError(
+                f"no Talos image for {source.architecture}: it takes one more server for a few "
+                f"minutes, and the project is at a limit ({error}); request a higher limit in "
+                "Hetzner's console, or set talos.image to a snapshot of yours"
+            ) from None
+        if created and is_delivered(created, source.urn):
+            return created.server
     raise OxideError(
         f"no Talos image for {source.architecture}: Hetzner has no small server of that architecture right now; try again "
         "later, or set talos.image to a snapshot of yours"

@@ -14,7 +14,7 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.engine import progress
 from oxide_components.errors import OxideError
-from oxide_components.hetzner import image_builder
+from oxide_components.hetzner import image_builder, temporary_servers
 from oxide_components.hetzner.image_builder import TalosSource
 from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.settings.account import Account
@@ -98,18 +98,49 @@ def test_ctrl_c_ends_the_wait_for_the_small_server(monkeypatch: pytest.MonkeyPat
     progress.interrupt()
 
     with pytest.raises(OxideError, match="the server to start: interrupted while waiting: 40 %"):
-        image_builder._wait(runs, "the server to start", None)
+        temporary_servers.wait_for_action(runs, "the server to start", None)
 
 
 def test_a_server_that_hetzner_has_locked_is_left_to_the_next_run_after_ctrl_c(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It costs money, and so gets a minute; copying its disk may take Hetzner twenty."""
-    monkeypatch.setattr(image_builder, "is_interrupted", lambda seconds: seconds == 60)
+    monkeypatch.setattr(temporary_servers, "is_interrupted", lambda seconds: seconds == 60)
 
     def delete() -> None:
         raise APIException("locked", "server is locked", details=None)
 
     helper: Any = SimpleNamespace(delete=delete)
     with pytest.raises(APIException, match="server is locked"):
-        image_builder._delete(helper, float("inf"))
+        temporary_servers.delete_all([helper], float("inf"))
+
+
+def _build(monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any]) -> tuple[str, list[str]]:
+    """Build an image under a fault. Return the type that built it, and the servers left."""
+    types: list[str] = []
+    monkeypatch.setattr(image_builder, "_write", lambda one, *_: types.append(one.server_type.name))
+    with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
+        ask("POST", f"{url}/_lab/faults", fault)
+        Engine(TalosImage).up({**WANTED, "architecture": "arm"})
+        return types[0], ask("GET", f"{url}/v1/servers")[1]["servers"]
+
+
+@pytest.mark.parametrize(
+    ("fault", "server_type"),
+    [
+        ({"kind": "listed_unavailable"}, "cax11"),
+        ({"kind": "listed_unavailable", "server_type": "cax11"}, "cax21"),
+        ({"kind": "order_vanishes", "server_type": "cax11", "count": 0}, "cax21"),
+        ({"kind": "action_fails", "path": "^/servers$"}, "cax11"),
+    ],
+)
+def test_the_builder_tries_offers_until_hetzner_delivers_one(
+    monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], server_type: str
+) -> None:
+    assert _build(monkeypatch, fault) == (server_type, [])
+
+
+def test_a_full_project_is_named_with_its_fix(monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(FailedError, match=r"one more server .* request a higher limit"):
+        _build(monkeypatch, {"kind": "limit", "servers": 0})
