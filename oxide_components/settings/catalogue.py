@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Set
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
@@ -55,7 +55,11 @@ class Catalogue:
     server_types: Mapping[str, Mapping[str, datetime | None]]
     """Of each server type the locations that have it, with the time after which no more can be made there."""
     sold_out: Set[tuple[str, str]] = frozenset()
-    """Server types with the locations in which none is free right now."""
+    """Server types and locations that Hetzner lists as unavailable. An order may still succeed."""
+    cores: Mapping[str, int] = field(default_factory=dict)
+    """Cores of each server type."""
+    memory: Mapping[str, float] = field(default_factory=dict)
+    """Memory of each server type, in GB."""
     prices: Mapping[tuple[str, str], float] = field(default_factory=dict)
     """List price of a server type in a location: a month, without VAT, in the project's currency."""
     currency: str = ""
@@ -64,12 +68,30 @@ class Catalogue:
     """Empty where nobody has asked for one."""
     servers: frozenset[str] = frozenset()
     """Names of the nodes that have a server."""
+    types_in_use: Mapping[str, str] = field(default_factory=dict)
+    """Server type of each of them."""
+    unused_addresses: Mapping[str, str] = field(default_factory=dict)
+    """Location of the primary IP of each control plane that has one and no server."""
     without_ipv6: Set[str] = frozenset()
     """Those of them that have no IPv6 network."""
     network: ExistingNetwork | None = None
     """None where there is no network of that id, or none was asked for."""
     image: ExistingImage | None = None
     """None where there is no image of that id, or none was asked for."""
+
+    def is_offered(self, server_type: str, location: str) -> bool:
+        """Whether a location sells a server type, with or without stock."""
+        ends = self.server_types.get(server_type, {})
+        return location in ends and not ((end := ends[location]) and end <= datetime.now(UTC))
+
+    def is_available(self, server_type: str, location: str) -> bool:
+        """Whether a location sells a server type and lists it as in stock."""
+        is_listed = (server_type, location) not in self.sold_out
+        return is_listed and self.is_offered(server_type, location)
+
+    def can_stand_in(self, fallback: str, server_type: str) -> bool:
+        """Whether a fall-back type has at least the memory of a server type."""
+        return self.memory.get(fallback, 0) >= self.memory.get(server_type, 0)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -101,6 +123,8 @@ def _look(client: Client, settings: Settings) -> Catalogue:
     # Only the price list names the currency, and Hetzner's client has no call for that.
     has_new = own - nodes.keys()
     pricing = client.request(method="GET", url="/pricing")["pricing"] if has_new else {}
+    selector = f"{LABEL_CLUSTER}={cluster}"
+    addresses = client.primary_ips.get_all(label_selector=selector) if has_new else ()
     balancers = client.load_balancer_types.get_all() if has_balancer else ()
     return Catalogue(
         locations={one.name: one.network_zone for one in locations},
@@ -112,6 +136,8 @@ def _look(client: Client, settings: Settings) -> Catalogue:
             for one in server_types
         },
         sold_out={(name, one.location.name) for name, one in offers if one.available is False},
+        cores={one.name: one.cores for one in server_types},
+        memory={one.name: one.memory for one in server_types},
         prices={
             (one.name, price["location"]): float(price["price_monthly"]["net"])
             for one in server_types
@@ -120,6 +146,12 @@ def _look(client: Client, settings: Settings) -> Catalogue:
         currency=str(pricing.get("currency", "")),
         load_balancer_types={one.name for one in balancers},
         servers=frozenset(nodes),
+        types_in_use={name: one.server_type.name for name, one in nodes.items()},
+        unused_addresses={
+            name: one.location.name
+            for one in addresses
+            if one.assignee_id is None and (name := node_name(one.name, one.labels)) in has_new
+        },
         without_ipv6={
             name for name, one in nodes.items() if not (one.public_net and one.public_net.ipv6)
         },

@@ -10,6 +10,7 @@ from math import inf, isnan, nan
 from string import digits
 
 from oxide_components.errors import WARNING, Level, Problem
+from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 
 from .catalogue import Catalogue, ExistingNetwork
@@ -40,7 +41,7 @@ def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
     told = set()
     for group in _new_groups(settings, catalogue):
         with suppress(UnreadError):
-            offer = group.pool.server_type, group.pool.location
+            offer = group.pool.server_type, group.pool.location, group.pool.fallback_types
             if offer not in told:
                 told.add(offer)
                 yield from _problems_of_offer(group, catalogue)
@@ -101,13 +102,36 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
     elif end and end <= datetime.now(UTC):
         yield problem(f"can no longer be ordered in {location} since {end:%Y-%m-%d}", use)
     elif (server_type, location) in catalogue.sold_out:
-        # The run may have other things to do than to create servers.
-        level: Level = WARNING if catalogue.servers else "refused"
-        fix = f"{'wait, or ' if catalogue.servers else ''}{use}{elsewhere}"
-        yield problem(f"is sold out in {location} right now", fix, level=level)
+        yield _sold_out_warning(group, catalogue, f"{use}{elsewhere}")
     elif end:
         reason = f"can be ordered in {location} until {end:%Y-%m-%d} only"
         yield problem(reason, f"for later nodes, {use}", level=WARNING)
+
+
+def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Problem:
+    """Hetzner's flag is only an indicator, so it refuses nothing."""
+    server_type, location = group.pool.server_type, group.pool.location
+    reason = f"is listed as sold out in {location}"
+    usable = [one for one in group.pool.fallback_types if catalogue.can_stand_in(one, server_type)]
+    if free := [one for one in usable if catalogue.is_available(one, location)]:
+        reason += f", so new servers get {free[0]} if Hetzner has it"
+        fix = f"to wait for {server_type} instead, remove {group.fallback_path}"
+        return Problem(group.type_path, server_type, reason, fix, level=WARNING)
+    reason += ", so Hetzner may refuse new servers"
+    offered = [
+        one
+        for one in alternatives(server_type, catalogue.server_types)
+        if catalogue.can_stand_in(one, server_type) and catalogue.is_available(one, location)
+    ]
+    if not offered:
+        return Problem(group.type_path, server_type, reason, f"wait, or {other_fix}", level=WARNING)
+    best = min(offered, key=lambda one: (catalogue.prices.get((one, location), inf), one))
+    fix = f"wait, or let them fall back to {best}"
+    price, usual = (catalogue.prices.get((one, location)) for one in (best, server_type))
+    if price and usual:
+        fix += f" ({price:.2f} a month instead of {usual:.2f})"
+    entry = f"{group.fallback_path}[{len(group.pool.fallback_server_types or ())}]"
+    return Problem(group.type_path, server_type, reason, fix, (entry, best), level=WARNING)
 
 
 def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalogue) -> list[str]:

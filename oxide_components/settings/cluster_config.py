@@ -52,6 +52,8 @@ class ClusterConfig(Settings):
     """What new servers will cost, as a sentence; empty for none."""
     prices: Mapping[str, float] = field(default_factory=dict)
     """Hetzner's list prices a month by server type and location, such as `cx33 fsn1`."""
+    unused_addresses: Mapping[str, str] = field(default_factory=dict)
+    """Location of the primary IP of each control plane that has one and no server."""
 
     def stored(self, key: str, address: str) -> "pulumi.Input[str]":
         """An address in the setting `key`, for the state: a secret if it may contain credentials."""
@@ -184,6 +186,7 @@ class ClusterConfig(Settings):
             network_zone=(catalogue.locations if catalogue else ZONES)[settings.location],
             secret_keys=frozenset(secret_keys),
             warnings=warnings,
+            unused_addresses=catalogue.unused_addresses if catalogue else {},
             cost=cost(settings, catalogue) if catalogue else "",
             prices={" ".join(key): price for key, price in prices.items()},
         )

@@ -20,6 +20,8 @@ class Group(NamedTuple):
     pool: WorkerPoolConfig
     names: Set[str]
     is_public: bool
+    fallback_path: str = "fallbackServerTypes"
+    """Setting from which they have their fall-back types."""
 
     @property
     def type_path(self) -> str:
@@ -30,7 +32,7 @@ class Group(NamedTuple):
 def groups(settings: Settings) -> Iterator[Group]:
     """Control planes first, then the default pool, even with count 0."""
     cluster, locations = settings.cluster_name, settings.control_plane_locations
-    for location in locations:
+    for location in dict.fromkeys(locations):
         names = {
             server_name(cluster, CONTROL_PLANE_POOL, index)
             for index in range(1, settings.control_planes + 1)
@@ -48,7 +50,9 @@ def groups(settings: Settings) -> Iterator[Group]:
         numbers = range(1, pool.size + 1)
         names = {server_name(cluster, pool.name, one, pool.generation) for one in numbers}
         entry = f"workerPools[{index}]" if index >= 0 else ""
-        yield Group(entry, pool, names, settings.network.public_workers)
+        group = Group(entry, pool, names, settings.network.public_workers)
+        has_own = entry and settings.worker_pools[index].given("fallback_server_types") is not None
+        yield group._replace(fallback_path=f"{entry}.{group.fallback_path}") if has_own else group
 
 
 def server_names(settings: Settings) -> frozenset[str]:
@@ -82,7 +86,7 @@ def generation_problems(settings: Settings) -> Iterator[Problem]:
 
 def long_name_problems(settings: Settings) -> Iterator[Problem]:
     cluster = settings.cluster_name
-    for entry, pool, names, _ in groups(settings):
+    for entry, pool, names, *_ in groups(settings):
         first = server_name(cluster, pool.name, 1, pool.generation)
         longest = max(sorted(names), key=len, default=first)
         if pool.autoscale:
@@ -113,11 +117,7 @@ def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> 
     """Locations that are none, or not in the cluster's network zone; `offered` are Hetzner's zones by location, if it answered."""
     locations, own = {"location": settings.location}, settings.control_plane_locations
     for index, location in enumerate(own if own != (settings.location,) else ()):
-        path = f"controlPlaneLocations[{index}]"
-        if location in own[:index]:
-            yield Problem(path, location, "is listed twice", "remove one of them")
-        else:
-            locations[path] = location
+        locations[f"controlPlaneLocations[{index}]"] = location
     for index, pool in enumerate(settings.worker_pools):
         locations[f"workerPools[{index}].location"] = pool.location or settings.location
     zones = hetzner_limits.ZONES if offered is None else offered

@@ -21,6 +21,7 @@ from . import (
 from .catalogue import Catalogue
 from .catalogue_checks import catalogue_problems
 from .etcd_snapshots import snapshot_source
+from .fallback_types import fallback_problems
 from .profile_checks import node_problems
 from .schema import BackupSettings, Settings, TalosSettings
 from .unread import check, known
@@ -41,6 +42,7 @@ def problems(
         worker_pools.pool_problems,
         partial(groups.location_problems, offered=catalogue.locations if catalogue else None),
         groups.quorum_warning,
+        partial(fallback_problems, catalogue=catalogue),
         ranges.address_problems,
         version_skew.version_problems,
         talos.extension_problems,

@@ -10,6 +10,7 @@ from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POO
 from oxide_components.facts.versions import AUTOSCALER_SINCE, parse
 
 from .declaration import from_program
+from .fallback_types import architecture_problem
 from .machine_config_patches import user_patch_problems
 from .reader import Reader
 from .schema import Settings, WorkerPoolConfig
@@ -32,6 +33,7 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
 
 def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterator[Problem]:
     yield from _pool_problems("", pool, taken=())
+    yield from _fallback_problems(pool)
     yield from user_patch_problems("configPatches", known(lambda: pool.config_patches, ()), "")
     if join.get("public", True) is True and join.get("firewall_ids") in (None, [], ()):
         reason = "leaves every port of public servers open to everybody"
@@ -40,6 +42,14 @@ def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterat
     if pool.given("autoscale"):
         fix = "give the pool a count, or put it into the cluster's workerPools"
         yield Problem("autoscale", "a mapping", "is for the pools of a cluster itself", fix)
+
+
+@check
+def _fallback_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
+    types = [pool.server_type or Settings.worker_server_type]
+    for index, fallback in enumerate(pool.fallback_server_types or ()):
+        if problem := architecture_problem(f"fallbackServerTypes[{index}]", fallback, types):
+            yield problem
 
 
 def pool_problems(settings: Settings) -> Iterator[Problem]:

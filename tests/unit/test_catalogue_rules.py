@@ -147,14 +147,79 @@ def test_the_way_out_names_types_of_the_same_kind_and_the_cheap_ones(typed: str)
     assert {"cx23", "cx33"} <= set(named)
 
 
-def test_a_sold_out_type_is_refused_for_new_servers_with_what_would_do() -> None:
-    offers = replace(OFFERS, sold_out=frozenset({("cx33", "nbg1")}))
-    values = {"controlPlaneServerType": "cpx41", "workers": 1}
+STOCK = replace(
+    OFFERS,
+    server_types={name: {"nbg1": None} for name in ("cx33", "cx43", "cpx22", "cpx32", "ccx13")}
+    | {"cax21": {"nbg1": None}, "cpx31": {"nbg1": PAST}},
+    sold_out=frozenset({("cx33", "nbg1"), ("cx43", "nbg1")}),
+    memory={"cx33": 8, "cx43": 16, "cpx22": 4, "cpx31": 8, "cpx32": 8, "ccx13": 8, "cax21": 8},
+    prices={
+        (name, "nbg1"): price
+        for name, price in {"cx33": 8.49, "cpx22": 19.49, "cpx32": 35.49, "cax21": 10.49}.items()
+    },
+)
 
-    (problem,) = _problems(values, offers)
-    assert problem.endswith(
-        "cx33 is sold out in nbg1 right now; use one that nbg1 has: cpx41, or fsn1 or new1, where it is free"
+
+def test_a_type_that_is_listed_as_sold_out_gets_a_warning_with_a_fix_that_works() -> None:
+    (warning,) = _config({}, STOCK).warnings
+    assert warning.endswith(
+        "cx33 is listed as sold out in nbg1, so Hetzner may refuse new servers; wait, or let them "
+        "fall back to cpx32 (35.49 a month instead of 8.49): "
+        "`pulumi config set --path 'fallbackServerTypes[0]' cpx32`"
     )
+    (warning,) = _config({"fallbackServerTypes": ["cpx32"]}, STOCK).warnings
+    assert "so new servers get cpx32 if Hetzner has it" in warning
+
+
+def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
+    values = {
+        "fallbackServerTypes": ["cpx32"],
+        "workerPools": [pool(fallbackServerTypes=["cx43"])],
+    }
+    assert _config(values, STOCK).warnings[-1].endswith("[0].fallbackServerTypes[1]' cpx32`")
+
+
+@pytest.mark.parametrize(
+    ("values", "said"),
+    [
+        ({"fallbackServerTypes": ["cpx99"]}, "fallbackServerTypes[0]: cpx99 does not exist"),
+        (
+            {"fallbackServerTypes": ["cpx32", "cpx22"]},
+            "fallbackServerTypes[1]: cpx22 has less memory than cx33; use a type with at least 8 GB",
+        ),
+        (
+            {"workerPools": [pool(serverType="cax21", fallbackServerTypes=["cpx32"])]},
+            "workerPools[0].fallbackServerTypes[0]: cpx32 is for x86 and cannot stand in for cax21",
+        ),
+    ],
+)
+def test_a_fallback_type_that_no_node_can_get_is_refused(values: dict[str, Any], said: str) -> None:
+    (problem,) = _problems(values, STOCK)
+    assert said in problem
+
+
+def test_each_pool_takes_the_listed_types_of_its_architecture_or_its_own_list() -> None:
+    pools = [pool(serverType="cax21"), pool(name="b", fallbackServerTypes=[]), pool(name="c")]
+    config = _config({"fallbackServerTypes": ["cpx32", "cx33"], "workerPools": pools}, STOCK)
+    assert config.control_plane_fallback_types == ("cpx32",)
+    assert [one.fallback_types for one in config.pools] == [("cpx32",), (), (), ("cpx32",)]
+
+
+@pytest.mark.parametrize(
+    ("values", "said"),
+    [
+        ({"fallbackServerTypes": ["cpx31"]}, "cpx31 cannot be ordered in nbg1"),
+        (
+            {"fallbackServerTypes": ["cpx32"], "controlPlaneServerType": "cx43"},
+            "cpx32 has less memory than cx43, and stays on oxide-cp-1 while it is listed",
+        ),
+    ],
+)
+def test_a_fallback_type_that_has_lost_its_use_gets_a_warning(
+    values: dict[str, Any], said: str
+) -> None:
+    running = replace(STOCK, types_in_use={"oxide-cp-1": "cpx32"})
+    assert any(said in warning for warning in _config(values, running).warnings)
 
 
 def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None:
@@ -178,6 +243,8 @@ def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None
 def test_no_way_out_restarts_the_nodes_that_there_are(values: dict[str, Any], fix: str) -> None:
     names = {f"oxide-{one}" for one in ("cp-1", "cp-2", "cp-3", "worker-1", "worker-2")}
     living = replace(OFFERS, servers=frozenset(names), sold_out=frozenset({("cx33", "nbg1")}))
+    # No type can stand in.
+    living = replace(living, memory={"cx33": 8, "cpx41": 4})
     (warning,) = [one for one in _config(values, living).warnings if "sold out" in one]
     assert "; wait, or " in warning
     assert fix in warning
@@ -461,10 +528,14 @@ class _Project:
         self.placement_groups = SimpleNamespace(get_all=self._get_groups)
         nothing = SimpleNamespace(get_all=list)
         self.locations = self.server_types = self.load_balancer_types = nothing
+        self.primary_ips = SimpleNamespace(get_all=lambda **_: [])
 
     @staticmethod
     def _attached(name: str, link: SimpleNamespace, **labels: str) -> SimpleNamespace:
-        return SimpleNamespace(name=name, labels=labels, private_net=[link], public_net=None)
+        kind = SimpleNamespace(name="cx33")
+        return SimpleNamespace(
+            name=name, labels=labels, private_net=[link], public_net=None, server_type=kind
+        )
 
     def _get_servers(self, label_selector: str = "") -> list[SimpleNamespace]:
         self.asked.append(f"servers {label_selector}".strip())

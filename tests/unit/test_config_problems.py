@@ -198,13 +198,7 @@ BAD = [
         "us-east",
         "one zone",
     ),
-    Bad(
-        {"controlPlaneLocations": ["fsn1", "fsn1"]},
-        "controlPlaneLocations[1]",
-        "fsn1",
-        "listed twice",
-        "remove one",
-    ),
+    Bad({"fallbackServerTypes": ["cax21"]}, "fallbackServerTypes[0]", "cax21", "for arm", "x86"),
     Bad({"location": ""}, "location", '""', "is empty", "nbg1"),
     Bad(
         {"controlPlaneServerType": "t3.large"},
