@@ -29,6 +29,7 @@ from oxide_components.talos.talosctl import Talosctl, TalosError
 from . import departures
 from .cluster_node import ClusterNode, DrainInputs, back_on_failure
 from .etcd_membership import Membership, power_off
+from .health import Health
 from .reaching import NEVER_UP, answering, working_api
 
 DEAD_AFTER = 20.0
@@ -117,13 +118,38 @@ def _ready_to_leave(
     if control_planes := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]:
         # etcd can spare a member only if every one that stays is there.
         reachable += [node for node in staying if node not in reachable]
-        if reasons := etcd.unhealthy_reasons(talosctl, reachable):
-            raise UntouchedError(
-                f"{', '.join(control_planes)} cannot leave, etcd would lose its quorum: {'; '.join(reasons)}. Nothing was touched. "
-                "Repair or replace that control plane first (docs/troubleshooting.md), then run `pulumi up` again"
-            )
+        _refuse_unhealthy(talosctl, api, control_planes, reachable)
     refuse_left_behind(api, names, change, cluster.urn)
     return [RemovedNode(api, cluster, node, talosctl, reachable) for node in removed]
+
+
+def _refuse_unhealthy(
+    talosctl: Talosctl, api: KubernetesApi, removed: Sequence[str], staying: Sequence[Endpoint]
+) -> None:
+    """Keep the removed control planes if the cluster needs them, because others are unhealthy."""
+    health, names = Health(talosctl, api, staying), [node.name for node in staying]
+    problem = ""
+
+    def are_healthy() -> bool:
+        nonlocal problem
+        problem = ""
+        if reason := health.etcd_reason(*names):
+            problem = f"etcd would lose its quorum: {reason.removeprefix('etcd: ')}"
+        # If none of the removed ones is Ready, as before Cilium is installed, nothing is lost.
+        elif any(node.is_ready for node in api.list_nodes() if node.name in removed):
+            reasons = [f"{name} {why}" for name in names if (why := health.unhealthy_reason(name))]
+            problem = "; ".join(reasons)
+        return not problem
+
+    try:
+        comes_true(are_healthy, DEAD_AFTER, silence=(ApiUnavailableError, TalosError))
+    except OxideError as error:
+        problem = str(error)
+    if problem:
+        raise UntouchedError(
+            f"{', '.join(removed)} cannot leave, {problem}. Nothing was touched. Repair or replace "
+            "that control plane first (docs/troubleshooting.md), then run `pulumi up` again"
+        )
 
 
 def _cordon_all(nodes: Sequence["RemovedNode"], urn: str | None) -> None:

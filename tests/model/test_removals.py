@@ -104,3 +104,18 @@ def test_a_control_plane_whose_etcd_is_down_is_removed_first(
     removed = [name for name, what in world.touched if what == "remove from etcd"]
     assert removed == ["demo-cp-2", "demo-cp-3"]
     life.check_agreement()
+
+
+def test_control_planes_are_not_removed_while_the_one_that_stays_is_unhealthy(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    life = _started(Wish())
+    world, first = life.world, life.world.server_named("demo-cp-1")
+    world.touched.clear()
+    # Its etcd member and its API server work.
+    monkeypatch.setattr(world, "node_is_ready", lambda node: node.name != first.name)
+
+    run = _up(life, replace(life.wish, control_planes=1))
+
+    assert "demo-cp-1 not ready" in run.failures["cluster-cp-roster"]
+    assert world.touched == []
