@@ -33,6 +33,9 @@ config:
   workers:
     default: 2
     description: Nodes of the default pool, which is named worker.
+  workersWithout:
+    default: []
+    description: 'Numbers of the nodes to remove from the default pool: workers: 3 with [2] keeps workers 1 and 3.'
   workerServerType:
     default: cx33
     description: Server type of the default pool, and of pools that name no other. A change drains the nodes.

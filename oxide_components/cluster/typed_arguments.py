@@ -31,6 +31,8 @@ class WorkerPoolDict(TypedDict, total=False):
     """Required and unique: lower-case letters, digits, inner hyphens; not `cp` and not `worker`. A change replaces the nodes."""
     count: int | None
     """Number of nodes; 0 keeps the pool without any. Required, unless the pool has `autoscale`."""
+    without: Sequence[int] | None
+    """Numbers of the nodes to remove: `count: 3` with `[2]` keeps nodes 1 and 3."""
     autoscale: AutoscaleDict | None
     """Lets the cluster autoscaler make and delete the pool's nodes; needs `addons.cloud_controller`. Fixed."""
     server_type: str | None
@@ -292,6 +294,8 @@ class ClusterDict(TypedDict, total=False):
     """Hetzner server type of the control planes. `cax` types are Arm, all others x86. A change drains the nodes. Default: `cx33`."""
     workers: int | None
     """Nodes of the default pool, which is named `worker`. Default: `2`."""
+    workers_without: Sequence[int] | None
+    """Numbers of the nodes to remove from the default pool: `workers: 3` with `[2]` keeps workers 1 and 3."""
     worker_server_type: str | None
     """Server type of the default pool, and of pools that name no other. A change drains the nodes. Default: `cx33`."""
     fallback_server_types: Sequence[str] | None

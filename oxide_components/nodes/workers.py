@@ -38,6 +38,8 @@ class WorkerPoolArgs(TypedDict):
     """The cluster that the workers join, as `Cluster.join` gives it."""
     count: int
     """Number of workers; 0 keeps an empty pool."""
+    without: NotRequired[Sequence[int]]
+    """Numbers of the workers to remove: count 3 with [2] keeps workers 1 and 3. Default: none."""
     server_type: NotRequired[str]
     """Hetzner server type of new workers. Default: cx33."""
     name: NotRequired[str]
@@ -109,7 +111,7 @@ class PlannedPool:
                 index=index,
                 location=pool.location or later(self.join["location"]),
             )
-            for index in range(1, pool.size + 1)
+            for index in pool.numbers
         ]
 
 

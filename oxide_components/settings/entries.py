@@ -50,6 +50,8 @@ class WorkerPoolConfig(Part):
     """Required and unique: lower-case letters, digits, inner hyphens; not `cp` and not `worker`. A change replaces the nodes."""
     count: kinds.Count | None = None
     """Number of nodes; 0 keeps the pool without any. Required, unless the pool has `autoscale`."""
+    without: tuple[kinds.NodeNumber, ...] = ()
+    """Numbers of the nodes to remove: `count: 3` with `[2]` keeps nodes 1 and 3."""
     autoscale: Autoscale | None = None
     """Lets the cluster autoscaler make and delete the pool's nodes (docs/operations.md); needs `addons.cloudController`. Fixed."""
     server_type: kinds.ServerType = ""
@@ -70,11 +72,16 @@ class WorkerPoolConfig(Part):
     """Machine config patches, applied after `talos.patches.workers`. A change may drain the nodes."""
 
     @property
-    def size(self) -> int:
-        """Number of fixed nodes; an autoscaled pool has none."""
+    def numbers(self) -> list[int]:
+        """The numbers in the names of the fixed nodes; an autoscaled pool has none."""
         if self.count is None and self.autoscale is None:
             raise UnreadError("count")
-        return self.count or 0
+        return [one for one in range(1, (self.count or 0) + 1) if one not in self.without]
+
+    @property
+    def size(self) -> int:
+        """Number of fixed nodes."""
+        return len(self.numbers)
 
     @property
     def most(self) -> int:

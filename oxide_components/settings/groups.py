@@ -47,8 +47,7 @@ def groups(settings: Settings) -> Iterator[Group]:
         )
         yield Group("", pool, names, settings.network.public_control_planes)
     for index, pool in enumerate(settings.pools, start=-1):
-        numbers = range(1, pool.size + 1)
-        names = {server_name(cluster, pool.name, one, pool.generation) for one in numbers}
+        names = {server_name(cluster, pool.name, one, pool.generation) for one in pool.numbers}
         entry = f"workerPools[{index}]" if index >= 0 else ""
         group = Group(entry, pool, names, settings.network.public_workers)
         has_own = entry and settings.worker_pools[index].given("fallback_server_types") is not None

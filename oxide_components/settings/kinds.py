@@ -174,6 +174,7 @@ _EFFECT: Final = Form(
 )
 
 Count = Annotated[int, Between(0, MAX_SERVERS_PER_NETWORK)]
+NodeNumber = Annotated[int, Between(1, MAX_SERVERS_PER_NETWORK), UNIQUE]
 Generation = Annotated[int, Between(1, 999)]
 """Bounded, because it becomes part of the names of servers."""
 Id = Annotated[int, Between(1, 2**53)]

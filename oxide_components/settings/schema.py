@@ -204,6 +204,8 @@ class Settings(Part):
     """Hetzner server type of the control planes. `cax` types are Arm, all others x86. A change drains the nodes."""
     workers: kinds.Count = 2
     """Nodes of the default pool, which is named `worker`."""
+    workers_without: tuple[kinds.NodeNumber, ...] = ()
+    """Numbers of the nodes to remove from the default pool: `workers: 3` with `[2]` keeps workers 1 and 3."""
     worker_server_type: kinds.ServerType = "cx33"
     """Server type of the default pool, and of pools that name no other. A change drains the nodes."""
     fallback_server_types: tuple[kinds.FallbackType, ...] = ()
@@ -250,6 +252,7 @@ class Settings(Part):
         default = WorkerPoolConfig(
             name=DEFAULT_WORKER_POOL,
             count=self.given("workers"),
+            without=self.given("workers_without"),
             server_type=server_type,
             location=location,
             generation=self.rollout.given("workers_generation"),

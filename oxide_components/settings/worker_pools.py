@@ -54,6 +54,7 @@ def _fallback_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
 
 def pool_problems(settings: Settings) -> Iterator[Problem]:
     """What Hetzner or Kubernetes would refuse of a pool, names that are taken, and what the autoscaler needs."""
+    yield from _without_problems("workersWithout", "workers", settings.pools[0])
     taken, scaled = {DEFAULT_WORKER_POOL}, []
     for index, pool in enumerate(settings.worker_pools):
         path = f"workerPools[{index}]."
@@ -86,6 +87,7 @@ def _pool_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) ->
     """`path` leads to the pool's settings, and `taken` are the names of other pools."""
     yield from _name_problems(f"{path}name", pool, taken)
     yield from _size_problems(path, pool)
+    yield from _without_problems(f"{path}without", f"{path}count", pool)
     yield from _label_problems(path, pool)
     yield from _taint_problems(path, pool)
 
@@ -115,6 +117,17 @@ def _size_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
     elif scale and scale.min > scale.max:
         reason = f"is more than autoscale.max, which is {scale.max}"
         yield Problem(f"{path}autoscale.min", str(scale.min), reason, "raise max or lower min")
+
+
+@check
+def _without_problems(path: str, count_path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
+    for index, number in enumerate(pool.without):
+        if pool.autoscale:
+            reason = "names no node, because the nodes of an autoscaled pool have no numbers"
+            yield Problem(f"{path}[{index}]", str(number), reason, "remove it")
+        elif pool.count is not None and number > pool.count:
+            reason = f"names no node, because {count_path} is {pool.count}"
+            yield Problem(f"{path}[{index}]", str(number), reason, "correct or remove it")
 
 
 @check

@@ -45,6 +45,14 @@ def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) 
     assert eleventh.dependencies == ["db-config-check", "db-group-2"]
 
 
+def test_a_pool_without_one_worker_keeps_the_names_of_the_others(join: JoinArgs) -> None:
+    args = WorkerPoolArgs(join=join, count=3, without=[2])
+    recorder = record(lambda: WorkerPool("db", args) and None)
+
+    servers = {one.name: one.inputs["name"] for one in recorder.of_type(SERVER)}
+    assert servers == {"db-1": "demo-db-1", "db-3": "demo-db-3"}
+
+
 def test_an_empty_pool_makes_nothing(join: JoinArgs) -> None:
     assert _pool(join, 0).children_of("db") == []
 

@@ -237,6 +237,18 @@ BAD = [
     Bad(pools(count=-1), "workerPools[0].count", "-1", "less than 0", "0 to 100"),
     Bad(pools(count=True), "workerPools[0].count", "true", "whole number", "0 to 100"),
     Bad(scaled(count=2), "workerPools[0].count", "2", "beside autoscale", "remove one"),
+    Bad({"workersWithout": [3]}, "workersWithout[0]", "3", "workers is 2", "remove it"),
+    Bad(
+        {"workersWithout": "demo-worker-2"}, "workersWithout[0]", "demo-worker-2", "number", "1 to"
+    ),
+    Bad(pools(count=2, without=[1, 3]), "workerPools[0].without[1]", "3", "count is 2", "remove"),
+    Bad(
+        {**scaled(), **pools(count=None, autoscale={"max": 3}, without=[1])},
+        "workerPools[0].without[0]",
+        "1",
+        "autoscaled pool",
+        "remove it",
+    ),
     Bad(scaled(min=4), "workerPools[0].autoscale.min", "4", "more than autoscale.max", "raise max"),
     Bad(scaled(max=0), "workerPools[0].autoscale.max", "0", "less than 1", "1 to 100"),
     Bad(
