@@ -39,6 +39,7 @@ class Wish:
     extensions: int | None = None
     """None for the user's own image. With a number, Oxide builds the images."""
     kubernetes: int = 0
+    kubernetes_minor: int = 35
     skip: frozenset[str] = frozenset()
 
     @property
@@ -58,7 +59,7 @@ class Wish:
                 else {"talos.extensions": extensions(self.extensions)}
             ),
             "talosVersion": self.talos_version,
-            "kubernetesVersion": f"1.35.{2 + self.kubernetes}",
+            "kubernetesVersion": f"1.{self.kubernetes_minor}.{2 + self.kubernetes}",
             # Snapshots would be files.
             "backup.directory": "",
             "controlPlanes": self.control_planes,
@@ -96,7 +97,8 @@ class Wish:
     def nodes(self) -> dict[str, tuple[object, ...]]:
         """Every node that is to exist, and all that its machine config and its server hang on."""
         patches = (self.sysctl, self.udev, self.kubelet_argument)
-        common = (self.control_planes, *patches, self.talos, self.extensions, self.kubernetes)
+        versions = (self.talos, self.extensions, self.kubernetes, self.kubernetes_minor)
+        common = (self.control_planes, *patches, *versions)
         schedulable = not any(pool.count for pool in self.pools.values())
         nodes: dict[str, tuple[object, ...]] = {
             f"{CLUSTER}-cp-{index}": (
