@@ -8,7 +8,7 @@ from functools import cache
 from itertools import groupby, zip_longest
 from shutil import get_terminal_size
 from textwrap import wrap
-from typing import Final
+from typing import Any, Final
 
 from oxide_components.cluster.identity import ClusterIdentity, IdentityProps
 from oxide_components.errors import OxideError, listed
@@ -20,6 +20,7 @@ from oxide_components.kubernetes.drain import pods_to_move
 from oxide_components.kubernetes.places import placement
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.node import Node, NodeProps
+from oxide_components.settings.cost import Span
 
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
@@ -54,7 +55,10 @@ class Plan:
     others: Sequence[str] = ()
     """Changes beside the nodes."""
     monthly_price: Sequence[float | None] = ()
-    """What the servers cost before and after: Hetzner's list price, without VAT. None where it is not known."""
+    """The cost now, and the lowest after the update: list prices without VAT. None if unknown."""
+    highest_monthly_price: float | None = None
+    """The cost after the update with the dearest fall-back types and full autoscaled pools."""
+    currency: str = ""
     versions: Sequence[str] = ()
     """What each cluster is set to, and until when Kubernetes gets security fixes."""
     notes: Sequence[str] = ()
@@ -72,6 +76,8 @@ def plan_of(preview: Preview) -> Plan:
         minutes += _IMAGE_MINUTES
     if not any(old for old, _ in nodes):
         minutes += _BIRTH_MINUTES
+    costs = [facts["cost"] for facts in preview.facts.values() if "cost" in facts]
+    now, lowest, highest = _amounts(preview, costs, nodes)
     return Plan(
         refused=(),
         has_changes=bool(changed),
@@ -82,7 +88,9 @@ def plan_of(preview: Preview) -> Plan:
             for urn, step in changed.items()
             if step.kind not in {*READERS, SERVER, ClusterIdentity.type_token}
         ],
-        monthly_price=[_price(preview, found) for found in zip(*nodes, strict=True)],
+        monthly_price=[now, lowest] if nodes else [],
+        highest_monthly_price=highest,
+        currency=", ".join(dict.fromkeys(one["currency"] for one in costs if one)),
         versions=list(_versions(preview)),
         notes=list(dict.fromkeys(_notes(preview, steps))),
     )
@@ -97,14 +105,40 @@ def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
             yield " ".join(text.split())
 
 
-def _price(preview: Preview, nodes: Iterable[NodeProps | None]) -> float | None:
+def _amounts(
+    preview: Preview,
+    costs: Sequence[Mapping[str, Any] | None],
+    nodes: Sequence[tuple[NodeProps | None, NodeProps | None]],
+) -> Sequence[float | None]:
+    """The cost now, and the lowest and the highest after the update, of all clusters."""
+    known = [one for one in costs if one]
+    if len(known) < len(costs):
+        return None, None, None
     prices = {k: v for facts in preview.facts.values() for k, v in facts.get("prices", {}).items()}
+    counted = {name for one in known for name in one["nodes"]}
+
+    def extra(node: NodeProps | None) -> float:
+        """The settings know nothing of removed pools, and of a `WorkerPool` in the program."""
+        if node is None or node.node_name in counted:
+            return 0
+        server = preview.steps[node.server_urn]
+        return float(prices[f"{node.server_type} {(server.wanted or server.recorded)['location']}"])
+
     try:
-        servers = [(node.server_type, preview.steps[node.server_urn]) for node in nodes if node]
-        offers = [f"{kind} {(one.wanted or one.recorded)['location']}" for kind, one in servers]
-        return round(sum(prices[offer] for offer in offers), 2)
+        rows = [(extra(old), extra(new), extra(new)) for old, new in nodes]
     except KeyError:
-        return None
+        return None, None, None
+    columns = zip((0, 0, 0), *rows, *(one["amounts"] for one in known), strict=True)
+    return [round(sum(column), 2) for column in columns]
+
+
+def _cost(plan: Plan) -> str:
+    (now, lowest), highest = plan.monthly_price, plan.highest_monthly_price
+    if now is None or lowest is None or highest is None:
+        return "Monthly cost: unknown"
+    change = " -> ".join(dict.fromkeys([f"{now:.2f}", str(Span(lowest, highest))]))
+    amount = f"{change} {plan.currency}".rstrip()
+    return f"Monthly cost: {amount} (Hetzner's list prices, without VAT)"
 
 
 def _versions(preview: Preview) -> Iterator[str]:
@@ -135,9 +169,7 @@ def as_text(plan: Plan, *, markdown: bool, width: int = _WIDTH) -> str:
     if plan.others:
         items.append(f"Beside the nodes: {listed(plan.others, 8)}")
     if plan.monthly_price:
-        prices = ("unknown" if one is None else f"{one:.2f}" for one in plan.monthly_price)
-        price = " -> ".join(dict.fromkeys(prices))
-        items.append(f"Servers a month: {price} (Hetzner's list price, without VAT and addresses)")
+        items.append(_cost(plan))
     items += [*plan.versions, *plan.notes]
     return "\n".join([*lines, *(f"- {inline(one) if markdown else one}" for one in items)])
 

@@ -7,8 +7,8 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
-from oxide_components.engine.progress import FACTS
 from oxide_components.engine.properties import load
+from oxide_components.facts.naming import FACTS
 
 from .stack import PulumiCli, PulumiError
 

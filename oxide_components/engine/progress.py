@@ -6,15 +6,13 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import Any
 
 import grpc
 from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
 
 from oxide_components.errors import OxideError
-
-FACTS: Final = "OXIDE_FACTS"
-"""Variable with which `oxide plan` asks a preview for what no property tells, and the beginning of the messages with it."""
+from oxide_components.facts.naming import FACTS
 
 _engine: list[str] = []
 """Address of the engine; none outside the plugin, as in tests."""

@@ -19,6 +19,12 @@ MAX_PLACEMENT_GROUPS: Final = 50
 MAX_EFFECTIVE_RULES: Final = 500
 """Effective rules of one firewall: each rule counts once for each of its ranges."""
 
+MIN_CONTROL_PLANE: Final = (2, 4)
+"""Cores and GB of memory that a control plane should have for etcd, Kubernetes and Cilium."""
+
+MIN_WORKER: Final = (1, 2)
+"""The same for a worker. With less memory, Talos, the kubelet and Cilium leave none for pods."""
+
 SERVICE_LABEL: Final = "hcloud-ccm/service-uid"
 """Label of load balancers that the cloud controller has made (LabelServiceUID in internal/hcops of its source)."""
 

@@ -65,6 +65,9 @@ AUTOSCALER_SUFFIX: Final = 16
 LABEL_CONFIG: Final = "config"
 """On autoscaled servers: text that another machine config or server type makes different."""
 
+FACTS: Final = "OXIDE_FACTS"
+"""Variable with which `oxide plan` asks a preview for more data, and the prefix of the answers."""
+
 NOT_A_LOAD_BALANCER_TARGET = "node.kubernetes.io/exclude-from-external-load-balancers"
 """Kubernetes node label that keeps a node out of the load balancers of Services."""
 

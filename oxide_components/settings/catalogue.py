@@ -1,5 +1,6 @@
 """What Hetzner offers right now, as a preview needs to know it: one look, time-boxed."""
 
+import os
 from collections.abc import Mapping, Set
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -9,11 +10,12 @@ from typing import Any
 
 from hcloud import Client
 
-from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.facts.naming import LABEL_CLUSTER, node_name
+from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, SERVICE_LABEL
+from oxide_components.facts.naming import FACTS, LABEL_CLUSTER, LABEL_POOL, node_name
 
 from .account import Account
-from .groups import server_names
+from .billing import Billing, look_up_billing
+from .groups import groups, server_names
 from .hetzner_client import by_id, hetzner_client
 from .schema import Settings
 from .unread import known
@@ -62,8 +64,10 @@ class Catalogue:
     """Memory of each server type, in GB."""
     prices: Mapping[tuple[str, str], float] = field(default_factory=dict)
     """List price of a server type in a location: a month, without VAT, in the project's currency."""
-    currency: str = ""
-    """That currency, such as EUR; asked for only where new servers have a price."""
+    has_orders: bool = False
+    """Whether the settings ask for more servers, or for other types."""
+    billing: Billing | None = None
+    """Looked up only with `has_orders`, or for `oxide plan`."""
     load_balancer_types: Set[str] = frozenset()
     """Empty where nobody has asked for one."""
     servers: frozenset[str] = frozenset()
@@ -88,6 +92,12 @@ class Catalogue:
         """Whether a location sells a server type and lists it as in stock."""
         is_listed = (server_type, location) not in self.sold_out
         return is_listed and self.is_offered(server_type, location)
+
+    def is_large_enough(self, server_type: str, *, is_control_plane: bool) -> bool:
+        """Whether a server type has the recommended size for a role. An unknown size passes."""
+        cores, memory = MIN_CONTROL_PLANE if is_control_plane else MIN_WORKER
+        has_cores = self.cores.get(server_type, cores) >= cores
+        return has_cores and self.memory.get(server_type, memory) >= memory
 
     def can_stand_in(self, fallback: str, server_type: str) -> bool:
         """Whether a fall-back type has at least the memory of a server type."""
@@ -120,9 +130,11 @@ def _look(client: Client, settings: Settings) -> Catalogue:
     nodes = {node_name(one.name, one.labels): one for one in servers}
     image = by_id(client.images, known(lambda: settings.talos.image_id, None))
     network = by_id(client.networks, known(lambda: settings.network.id, None))
-    # Only the price list names the currency, and Hetzner's client has no call for that.
     has_new = own - nodes.keys()
-    pricing = client.request(method="GET", url="/pricing")["pricing"] if has_new else {}
+    has_orders = known(lambda: _has_orders(settings, nodes), False)
+    billing = None
+    if has_orders or FACTS in os.environ:
+        billing = known(lambda: look_up_billing(client, settings, servers), None)
     selector = f"{LABEL_CLUSTER}={cluster}"
     addresses = client.primary_ips.get_all(label_selector=selector) if has_new else ()
     balancers = client.load_balancer_types.get_all() if has_balancer else ()
@@ -143,7 +155,8 @@ def _look(client: Client, settings: Settings) -> Catalogue:
             for one in server_types
             for price in one.prices or ()
         },
-        currency=str(pricing.get("currency", "")),
+        has_orders=has_orders,
+        billing=billing,
         load_balancer_types={one.name for one in balancers},
         servers=frozenset(nodes),
         types_in_use={name: one.server_type.name for name, one in nodes.items()},
@@ -158,6 +171,17 @@ def _look(client: Client, settings: Settings) -> Catalogue:
         network=network and _network(client, network, cluster, begun=bool(servers)),
         image=image and ExistingImage(status=image.status, architecture=image.architecture),
     )
+
+
+def _has_orders(settings: Settings, nodes: Mapping[str, Any]) -> bool:
+    for _, pool, names, *_ in groups(settings):
+        types = (pool.server_type, *pool.fallback_types)
+        if any(name not in nodes or nodes[name].server_type.name not in types for name in names):
+            return True
+        members = sum(one.labels.get(LABEL_POOL) == pool.name for one in nodes.values())
+        if pool.autoscale and members < pool.autoscale.min:
+            return True
+    return False
 
 
 def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> ExistingNetwork:

@@ -1,12 +1,11 @@
 """Checks of a stack against what Hetzner offers and what exists there."""
 
-from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from ipaddress import IPv4Network
-from math import inf, isnan, nan
+from math import inf
 from string import digits
 
 from oxide_components.errors import WARNING, Level, Problem
@@ -14,7 +13,7 @@ from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 
 from .catalogue import Catalogue, ExistingNetwork
-from .groups import Group, groups, server_names
+from .groups import Group, groups
 from .schema import Settings
 from .unread import UnreadError, check
 
@@ -229,27 +228,6 @@ def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Pr
             level: Level = WARNING if network.begun else "refused"
             fix = "let whoever made it move it" if network.begun else _ELSEWHERE
             yield Problem(key, str(cidr), reason, fix, level=level)
-
-
-def cost(settings: Settings, catalogue: Catalogue) -> str:
-    """What the servers cost that a run will make, as a sentence. Empty where there are none, or no prices."""
-    types: Counter[str] = Counter()
-    monthly = 0.0
-    for group in groups(settings):
-        kind, count = group.pool.server_type, len(group.names - catalogue.servers)
-        if count:
-            types[kind] += count
-            monthly += count * catalogue.prices.get((kind, group.pool.location), nan)
-    if not types or isnan(monthly):
-        return ""
-    listed = ", ".join(f"{count} {kind}" for kind, count in types.items())
-    addresses = len(_public_servers(settings) - catalogue.servers)
-    is_first = not server_names(settings) & catalogue.servers
-    balancer = is_first and settings.api.load_balancer != "none"
-    return (
-        f"new servers: {listed}; together {monthly:.2f} {catalogue.currency} a month at Hetzner's list price, without VAT and {addresses} public "
-        f"addresses. The limits of the Hetzner project have to allow them{' and a load balancer' if balancer else ''}"
-    )
 
 
 def _public_servers(settings: Settings) -> frozenset[str]:

@@ -20,8 +20,8 @@ from oxide_components.private_names import require
 
 from .account import Account, account_of
 from .catalogue import Hetzner
-from .catalogue_checks import cost
 from .charts import OFFICIAL
+from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
 from .declaration import SECRET, from_program
 from .groups import server_names
 from .hetzner_client import ERRORS, way_out
@@ -49,9 +49,10 @@ class ClusterConfig(Settings):
     warnings: tuple[str, ...] = ()
     """What works but deserves attention, one line each."""
     cost: str = ""
-    """What new servers will cost, as a sentence; empty for none."""
+    """The preview's message about the cost; empty if no servers are ordered."""
+    monthly_cost: MonthlyCost | None = None
     prices: Mapping[str, float] = field(default_factory=dict)
-    """Hetzner's list prices a month by server type and location, such as `cx33 fsn1`."""
+    """Monthly price of a worker with its address, by server type and location, such as `cx33 fsn1`."""
     unused_addresses: Mapping[str, str] = field(default_factory=dict)
     """Location of the primary IP of each control plane that has one and no server."""
 
@@ -176,7 +177,7 @@ class ClusterConfig(Settings):
         )
         if refused:
             raise ConfigError(refused)
-        prices = catalogue.prices if catalogue else {}
+        cost = monthly_cost(settings, catalogue) if catalogue else None
         # Where it is None, the operator's public address is looked up. Without public nodes there is no firewall to admit anybody.
         admin_cidrs = None if settings.admin_cidrs is None else normalise(settings.admin_cidrs)
         if not settings.network.public_control_planes:
@@ -187,8 +188,9 @@ class ClusterConfig(Settings):
             secret_keys=frozenset(secret_keys),
             warnings=warnings,
             unused_addresses=catalogue.unused_addresses if catalogue else {},
-            cost=cost(settings, catalogue) if catalogue else "",
-            prices={" ".join(key): price for key, price in prices.items()},
+            cost=announcement(settings, catalogue, cost) if catalogue else "",
+            monthly_cost=cost,
+            prices=worker_prices(settings, catalogue) if catalogue else {},
         )
 
 

@@ -250,20 +250,6 @@ def test_no_way_out_restarts_the_nodes_that_there_are(values: dict[str, Any], fi
     assert fix in warning
 
 
-def test_new_servers_are_announced_with_their_price() -> None:
-    prices = {("cx33", "nbg1"): 5.5, ("cpx41", "nbg1"): 20.0}
-    values = {"controlPlaneServerType": "cpx41", "controlPlanes": 1, "workers": 2}
-
-    assert _config(values, replace(OFFERS, prices=prices, currency="EUR")).cost == (
-        "new servers: 1 cpx41, 2 cx33; together 31.00 EUR a month at Hetzner's list price, without VAT and 3 public addresses. "
-        "The limits of the Hetzner project have to allow them"
-    )
-    balanced = _config(values | {"api.loadBalancer": "private"}, replace(OFFERS, prices=prices))
-    assert balanced.cost.endswith("have to allow them and a load balancer")
-    names = frozenset({"oxide-cp-1", "oxide-worker-1", "oxide-worker-2"})
-    assert _config(values, replace(OFFERS, prices=prices, servers=names)).cost == ""
-
-
 def test_a_location_that_this_release_does_not_know_has_the_zone_that_hetzner_says() -> None:
     """Hetzner adds locations more often than Oxide is released."""
     config = _config({"location": "new1"})
@@ -550,10 +536,6 @@ class _Project:
         return self._balancers
 
     @staticmethod
-    def request(**_: str) -> dict[str, Any]:
-        return {"pricing": {"currency": "EUR"}}
-
-    @staticmethod
     def _image(image_id: int) -> SimpleNamespace:
         if image_id != 9:
             raise APIException("not_found", "image not found", None)
@@ -569,6 +551,12 @@ class _Project:
         )
 
 
+def _use(monkeypatch: pytest.MonkeyPatch, project: _Project) -> None:
+    monkeypatch.setattr(catalogue, "hetzner_client", lambda *_, **__: project)
+    # test_cost.py tests it with the emulator.
+    monkeypatch.setattr(catalogue, "look_up_billing", lambda *_: None)
+
+
 def test_what_every_run_asks_is_asked_at_the_same_time(monkeypatch: pytest.MonkeyPatch) -> None:
     project, together = _Project(own=False), Barrier(3, timeout=10)
 
@@ -577,7 +565,7 @@ def test_what_every_run_asks_is_asked_at_the_same_time(monkeypatch: pytest.Monke
         return []
 
     project.servers = project.locations = project.server_types = SimpleNamespace(get_all=answer)
-    monkeypatch.setattr(catalogue, "hetzner_client", lambda *_, **__: project)
+    _use(monkeypatch, project)
 
     assert Hetzner(token="planted").look(Settings(cluster_name="oxide")) is not None
 
@@ -593,7 +581,7 @@ def test_what_every_run_asks_is_asked_at_the_same_time(monkeypatch: pytest.Monke
 def test_the_image_is_looked_up_where_the_stack_names_one(
     monkeypatch: pytest.MonkeyPatch, image_id: int | None, image: ExistingImage | None
 ) -> None:
-    monkeypatch.setattr(catalogue, "hetzner_client", lambda *_, **__: _Project(own=False))
+    _use(monkeypatch, _Project(own=False))
 
     found = Hetzner(token="planted").look(
         Settings(cluster_name="oxide", talos=TalosSettings(image=image_id and str(image_id)))
@@ -629,7 +617,7 @@ def test_others_in_the_network_are_looked_up_until_a_run_has_begun(
     occupants: dict[IPv4Address, str],
 ) -> None:
     project = _Project(own, groups)
-    monkeypatch.setattr(catalogue, "hetzner_client", lambda *_, **__: project)
+    _use(monkeypatch, project)
 
     found = Hetzner(token="planted").look(
         Settings(cluster_name="oxide", network=NetworkSettings(id=7))

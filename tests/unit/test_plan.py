@@ -105,11 +105,22 @@ def test_a_new_cluster_takes_longer_than_new_nodes() -> None:
     assert plan_of(read(json.dumps(preview))).minutes == 8
 
 
+def test_nodes_that_the_cluster_has_not_counted_are_added_to_its_cost() -> None:
+    preview = json.loads((FOLDER / "scale.json").read_text())
+    cost = {"currency": "EUR", "amounts": [50, 60, 200], "nodes": [*CONTROL_PLANES, *WORKERS]}
+    fact = {"urn": "cluster", "message": f"OXIDE_FACTS {json.dumps({'cost': cost})}"}
+    preview["diagnostics"].append(fact)
+
+    text = as_text(plan_of(read(json.dumps(preview))), markdown=False)
+
+    assert "- Monthly cost: 50.00 -> 65.49 to 205.49 EUR (" in text
+
+
 def test_a_price_that_hetzner_has_not_told_is_unknown() -> None:
     preview = json.loads((FOLDER / "scale.json").read_text())
     preview["diagnostics"] = []
 
-    assert "Servers a month: unknown" in as_text(plan_of(read(json.dumps(preview))), markdown=False)
+    assert "Monthly cost: unknown" in as_text(plan_of(read(json.dumps(preview))), markdown=False)
 
 
 @pytest.mark.parametrize("name", SETTINGS)

@@ -1,0 +1,100 @@
+"""What Hetzner bills a cluster for now, and its prices for everything but servers."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import IPv4Address, IPv4Network
+from math import nan
+from typing import Any, NamedTuple
+
+from hcloud import Client
+
+from oxide_components.facts import naming
+from oxide_components.facts.hetzner_limits import SERVICE_LABEL
+
+from .schema import Settings
+
+
+class BilledServer(NamedTuple):
+    """An existing server with the cluster's label."""
+
+    node: str
+    pool: str
+    server_type: str
+    location: str
+    has_ipv4: bool = True
+    is_autoscaled: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class Billing:
+    """Amounts are monthly list prices without VAT. NaN is a price that Hetzner does not list."""
+
+    currency: str
+    servers: Sequence[BilledServer] = ()
+    address_prices: Mapping[str, float] = field(default_factory=dict)
+    """Price of an IPv4 address by location."""
+    balancer_prices: Mapping[tuple[str, str], float] = field(default_factory=dict)
+    """Price of a load balancer by type and location."""
+    api_balancer: float = 0.0
+    service_balancers: float = 0.0
+    """All load balancers that the cloud controller has created."""
+    volumes: float = 0.0
+    """All volumes that the CSI driver has created."""
+
+
+def billed_server(server: Any) -> BilledServer:
+    """Convert a server of Hetzner's client."""
+    return BilledServer(
+        node=naming.node_name(server.name, server.labels),
+        pool=server.labels.get(naming.LABEL_POOL, ""),
+        server_type=server.server_type.name,
+        location=server.location.name,
+        has_ipv4=bool(server.public_net and server.public_net.ipv4),
+        is_autoscaled=naming.NODE_GROUP_LABEL in server.labels,
+    )
+
+
+def look_up_billing(client: Client, settings: Settings, servers: Sequence[Any]) -> Billing:
+    """Query the price list, and what the cluster with these servers has besides them."""
+    # Hetzner's client has no call for the price list.
+    pricing = client.request(method="GET", url="/pricing")["pricing"]
+    addresses = (one for one in pricing["primary_ips"] if one["type"] == "ipv4")
+    balancer_prices = {
+        (kind["name"], location): price
+        for kind in pricing["load_balancer_types"]
+        for location, price in _monthly(kind).items()
+    }
+
+    def price_of(balancers: Iterable[Any]) -> float:
+        offers = ((one.load_balancer_type.name, one.location.name) for one in balancers)
+        return sum(balancer_prices.get(offer, nan) for offer in offers)
+
+    cluster, subnet = settings.cluster_name, settings.network.worker_subnet
+    networks = {link.network.id for one in servers for link in one.private_net or ()}
+    balancers = client.load_balancers.get_all() if servers else []
+    selector = f"{naming.LABEL_CLUSTER}={cluster}"
+    volumes = client.volumes.get_all(label_selector=selector) if servers else []
+    per_gigabyte = float(pricing["volume"]["price_per_gb_month"]["net"])
+    return Billing(
+        currency=pricing["currency"],
+        servers=[billed_server(one) for one in servers],
+        address_prices=next(map(_monthly, addresses), {}),
+        balancer_prices=balancer_prices,
+        api_balancer=price_of(
+            one for one in balancers if one.labels.get(naming.LABEL_CLUSTER) == cluster
+        ),
+        service_balancers=price_of(one for one in balancers if _serves(one, networks, subnet)),
+        volumes=per_gigabyte * sum(one.size for one in volumes),
+    )
+
+
+def _monthly(kind: Mapping[str, Any]) -> dict[str, float]:
+    return {one["location"]: float(one["price_monthly"]["net"]) for one in kind["prices"]}
+
+
+def _serves(balancer: Any, networks: set[int], worker_subnet: IPv4Network) -> bool:
+    """Whether a load balancer belongs to a Service of the cluster. A network can be shared."""
+    return SERVICE_LABEL in balancer.labels and any(
+        link.network.id in networks and IPv4Address(link.ip) in worker_subnet
+        for link in balancer.private_net or ()
+    )

@@ -1,0 +1,153 @@
+"""The monthly cost of a cluster, now and with the given settings."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from math import isnan, nan
+from typing import Any, NamedTuple
+
+from .billing import BilledServer, Billing
+from .catalogue import Catalogue
+from .groups import Group, groups
+from .schema import Settings
+
+
+class Span(NamedTuple):
+    """The lowest and the highest amount."""
+
+    lowest: float
+    highest: float
+
+    def __str__(self) -> str:
+        return " to ".join(dict.fromkeys(f"{amount:.2f}" for amount in self))
+
+
+@dataclass(frozen=True, kw_only=True)
+class MonthlyCost:
+    """Hetzner's list prices without VAT. Traffic, snapshots and backups are not included."""
+
+    currency: str
+    now: float
+    parts: Mapping[str, Span]
+    """The cost after the next update, by kind of object."""
+    nodes: Sequence[str]
+    """The nodes that are counted. Those of other pools, such as a `WorkerPool`, are not."""
+
+    @property
+    def total(self) -> Span:
+        """From the cheapest types and `autoscale.min` to the dearest and `autoscale.max`."""
+        return _sum(self.parts.values())
+
+    @property
+    def summary(self) -> dict[str, Any]:
+        """What `oxide plan` needs, as JSON."""
+        amounts = [self.now, *self.total]
+        return {"currency": self.currency, "amounts": amounts, "nodes": self.nodes}
+
+
+def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None:
+    """Return the cost; None if the catalogue has no billing, or if a price is unknown."""
+    if (billing := catalogue.billing) is None:
+        return None
+    pools = {group.pool.name for group in groups(settings)}
+    existing = [one for one in billing.servers if one.pool in pools or one.is_autoscaled]
+    api, balancers = settings.api, billing.service_balancers
+    if api.load_balancer != "none":
+        balancers += billing.balancer_prices.get((api.load_balancer_type, settings.location), nan)
+    parts = {
+        "servers": _sum(span for one in groups(settings) for span in _servers(one, catalogue)),
+        "IPv4 addresses": _sum(_addresses(one, billing) for one in groups(settings)),
+        "load balancers": Span(balancers, balancers),
+        "volumes": Span(billing.volumes, billing.volumes),
+    }
+    now = billing.api_balancer + billing.service_balancers + billing.volumes
+    now += sum(_price_of(one, catalogue, billing) for one in existing)
+    cost = MonthlyCost(
+        currency=billing.currency,
+        now=round(now, 2),
+        parts={name: span for name, span in parts.items() if span.highest},
+        nodes=sorted({one.node for one in existing}.union(*(g.names for g in groups(settings)))),
+    )
+    return None if isnan(now + sum(cost.total)) else cost
+
+
+def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | None) -> str:
+    """Return the preview's message about new servers and the cost. Empty without a cost."""
+    if cost is None or not catalogue.has_orders:
+        return ""
+    new = Counter[str]()
+    for group in groups(settings):
+        new[group.pool.server_type] += len(group.names - catalogue.servers)
+    listed = ", ".join(f"{count} {kind}" for kind, count in new.items() if count)
+    parts = ", ".join(f"{name} {span}" for name, span in cost.parts.items())
+    before = f", now {cost.now:.2f}" if cost.now else ""
+    return (
+        f"{f'new servers: {listed}. ' if listed else ''}Monthly cost of the cluster: {cost.total} "
+        f"{cost.currency} without VAT{before} ({parts}). The limits of the Hetzner project have "
+        f"to allow {_needs(settings, catalogue)}"
+    )
+
+
+def _needs(settings: Settings, catalogue: Catalogue) -> str:
+    """What counts against the limits of a project when all pools are full."""
+    servers = cores = addresses = 0
+    for group in groups(settings):
+        most = group.pool.most
+        servers += most
+        cores += most * max(catalogue.cores.get(one, 0) for one in _types(group, catalogue))
+        addresses += most * group.is_public * (1 + settings.network.ipv6)
+    balancer = ", and a load balancer" if settings.api.load_balancer != "none" else ""
+    return f"{servers} servers, {cores} cores and {addresses} primary IPs{balancer}"
+
+
+def _types(group: Group, catalogue: Catalogue) -> list[str]:
+    """The types that a new server of a group can get."""
+    own, location = group.pool.server_type, group.pool.location
+    others = (one for one in group.pool.fallback_types if catalogue.can_stand_in(one, own))
+    return [own, *(one for one in others if catalogue.is_offered(one, location))]
+
+
+def _servers(group: Group, catalogue: Catalogue) -> Iterator[Span]:
+    pool = group.pool
+
+    def price(server_type: str) -> float:
+        return catalogue.prices.get((server_type, pool.location), nan)
+
+    possible = [price(one) for one in _types(group, catalogue)]
+    cheapest, dearest = min(possible), max(possible)
+    if pool.autoscale:
+        yield Span(pool.autoscale.min * cheapest, pool.most * dearest)
+    for name in group.names:
+        if (current := catalogue.types_in_use.get(name)) is None:
+            yield Span(cheapest, dearest)
+        else:
+            kept = price(current if current in pool.fallback_types else pool.server_type)
+            yield Span(kept, kept)
+
+
+def _addresses(group: Group, billing: Billing) -> Span:
+    pool = group.pool
+    if not (group.is_public and pool.most):
+        return Span(0, 0)
+    price = billing.address_prices.get(pool.location, nan)
+    return Span((pool.autoscale.min if pool.autoscale else pool.size) * price, pool.most * price)
+
+
+def _price_of(server: BilledServer, catalogue: Catalogue, billing: Billing) -> float:
+    address = billing.address_prices.get(server.location, nan) if server.has_ipv4 else 0
+    return catalogue.prices.get((server.server_type, server.location), nan) + address
+
+
+def _sum(spans: Iterable[Span]) -> Span:
+    lowest, highest = zip(Span(0, 0), *spans, strict=True)
+    return Span(round(sum(lowest), 2), round(sum(highest), 2))
+
+
+def worker_prices(settings: Settings, catalogue: Catalogue) -> dict[str, float]:
+    """Return the price of one more worker with its address, by keys such as `cx33 fsn1`."""
+    is_billed = catalogue.billing and settings.network.public_workers
+    addresses = catalogue.billing.address_prices if catalogue.billing and is_billed else {}
+    return {
+        f"{kind} {location}": price + addresses.get(location, 0)
+        for (kind, location), price in catalogue.prices.items()
+    }
