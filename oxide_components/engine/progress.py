@@ -3,6 +3,8 @@
 import contextlib
 import json
 import os
+import signal
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -17,6 +19,9 @@ from oxide_components.facts.naming import FACTS
 _engine: list[str] = []
 """Address of the engine; none outside the plugin, as in tests."""
 
+_printed: list[str] = []
+"""The last message on the terminal; empty unless a command shows them there."""
+
 _interrupted = threading.Event()
 _interrupted_at = float("-inf")
 
@@ -24,6 +29,23 @@ _interrupted_at = float("-inf")
 def report_to(engine: str) -> None:
     """Show messages in the display of the engine at this address."""
     _engine[:] = [engine]
+
+
+@contextlib.contextmanager
+def on_terminal() -> Iterator[None]:
+    """Print messages, for a command. The first Ctrl-C stops at a safe point, the second at once."""
+
+    def on_interrupt(*_: object) -> None:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        interrupt()
+
+    before = signal.signal(signal.SIGINT, on_interrupt)
+    _printed[:] = [""]
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
+        _printed.clear()
 
 
 def interrupt() -> None:
@@ -71,6 +93,11 @@ def log_warning(urn: str | None, message: str) -> None:
 
 
 def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> None:
+    if _printed and _printed != [message]:
+        _printed[:] = [message]
+        prefix = "warning: " if severity == engine_pb2.WARNING else ""
+        with contextlib.suppress(OSError):
+            print(f"{prefix}{message}", file=sys.stderr, flush=True)
     if not _engine:
         return
     with contextlib.suppress(grpc.RpcError), grpc.insecure_channel(_engine[0]) as channel:
