@@ -2,14 +2,15 @@
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from ipaddress import IPv4Network
 from math import inf
 from string import digits
 
-from oxide_components.errors import WARNING, Level, Problem
-from oxide_components.facts.hetzner_limits import alternatives
+from oxide_components.errors import WARNING, Level, Problem, listed
+from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, alternatives
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 
 from .catalogue import Catalogue, ExistingNetwork
@@ -37,13 +38,45 @@ def _new_groups(settings: Settings, catalogue: Catalogue) -> Iterator[Group]:
 
 @check
 def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
-    told = set()
+    """Each problem once, with all the settings that have it."""
+    alike: dict[object, dict[str, Group]] = {}
     for group in _new_groups(settings, catalogue):
         with suppress(UnreadError):
-            offer = group.pool.server_type, group.pool.location, group.pool.fallback_types
-            if offer not in told:
-                told.add(offer)
-                yield from _problems_of_offer(group, catalogue)
+            pool, path = group.pool, _type_path(group, settings)
+            offer = pool.server_type, pool.location, group.fallback_path
+            alike.setdefault(offer, {}).setdefault(path, group)
+            yield from _size_problems(path, group, catalogue)
+    for sharing in alike.values():
+        (path, first), *others = sharing.items()
+        with suppress(UnreadError):
+            for problem in _problems_of_offer(first, catalogue):
+                also = f" (also in {listed([name for name, _ in others])})" if others else ""
+                yield replace(problem, setting=path, value=problem.value + also)
+
+
+def _type_path(group: Group, settings: Settings) -> str:
+    """The setting that names a group's server type. A pool can inherit it."""
+    entries = (one for one in settings.worker_pools if one.name == group.pool.name)
+    is_inherited = any(not one.server_type for one in entries)
+    return "workerServerType" if is_inherited else group.type_path
+
+
+def _size_problems(path: str, group: Group, catalogue: Catalogue) -> Iterator[Problem]:
+    server_type, is_control_plane = group.pool.server_type, group.pool.name == CONTROL_PLANE_POOL
+    if catalogue.is_large_enough(server_type, is_control_plane=is_control_plane):
+        return
+    role, least = (
+        ("control plane", MIN_CONTROL_PLANE) if is_control_plane else ("worker", MIN_WORKER)
+    )
+    size = _size(catalogue.cores[server_type], catalogue.memory[server_type])
+    is_usable = catalogue.is_large_enough(server_type, is_control_plane=False)
+    level: Level = WARNING if is_usable else "refused"
+    reason = f"has {size}, and a {role} needs {_size(*least)}"
+    yield Problem(path, server_type, reason, _instead(group, catalogue)[0], level=level)
+
+
+def _size(cores: int, memory: float) -> str:
+    return f"{cores} core{'s' * (cores > 1)} and {memory:g} GB"
 
 
 @check
@@ -74,11 +107,15 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     zone = catalogue.locations.get(location)
     # What a location has that Hetzner does not know is anybody's guess.
     others = [one for one in free if one != server_type and (not zone or location in free[one])]
+    is_control_plane = group.pool.name == CONTROL_PLANE_POOL
+    others = [x for x in others if catalogue.is_large_enough(x, is_control_plane=is_control_plane)]
+    if is_control_plane and group.names & catalogue.servers:
+        others = list(alternatives(server_type, others))
     named = ", ".join(_likely(others, server_type, location, catalogue))
     # A changed type would restart the nodes that there are.
     if group.names & catalogue.servers or (group.pool.autoscale and catalogue.servers):
         use = "put new nodes into a pool with another type"
-        if group.pool.name == CONTROL_PLANE_POOL:
+        if is_control_plane:
             use = "take another type, which restarts the control planes one after another"
         return f"{use}: {named}", ""
     near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]

@@ -35,7 +35,7 @@ def _matching(pattern: str, text: str) -> str | None:
 
 @_form("is not a Hetzner server type", "use one like cx33, cax21 or ccx13")
 def _server_type(text: str) -> str | None:
-    return _matching("(cx|cpx|cax|ccx)[1-9][0-9]", re.sub(r"[\s_-]", "", text.lower()))
+    return _matching("(cx|cpx|cax|ccx)[0-9]{2}", re.sub(r"[\s_-]", "", text.lower()))
 
 
 @_form("is not a Hetzner load balancer type", "use lb11, lb21 or lb31")

@@ -163,12 +163,43 @@ STOCK = replace(
 def test_a_type_that_is_listed_as_sold_out_gets_a_warning_with_a_fix_that_works() -> None:
     (warning,) = _config({}, STOCK).warnings
     assert warning.endswith(
-        "cx33 is listed as sold out in nbg1, so Hetzner may refuse new servers; wait, or let them "
-        "fall back to cpx32 (35.49 a month instead of 8.49): "
+        "cx33 (also in workerServerType) is listed as sold out in nbg1, so Hetzner may refuse new "
+        "servers; wait, or let them fall back to cpx32 (35.49 a month instead of 8.49): "
         "`pulumi config set --path 'fallbackServerTypes[0]' cpx32`"
     )
     (warning,) = _config({"fallbackServerTypes": ["cpx32"]}, STOCK).warnings
     assert "so new servers get cpx32 if Hetzner has it" in warning
+
+
+SIZES = replace(
+    OFFERS,
+    server_types={name: {"nbg1": None} for name in ("cpx02", "cpx12", "cpx22")},
+    cores={"cpx02": 1, "cpx12": 1, "cpx22": 2},
+    memory={"cpx02": 1, "cpx12": 2, "cpx22": 4},
+)
+
+
+def test_a_refusal_names_all_settings_and_only_types_that_are_large_enough() -> None:
+    pools = [pool(), pool(name="b", serverType="cx33")]
+    assert _problems({"workerPools": pools}, SIZES) == (
+        "oxide:controlPlaneServerType: cx33 (also in workerServerType, workerPools[1].serverType) "
+        "does not exist at Hetzner; use one that nbg1 has: cpx22",
+    )
+    (problem,) = _problems({"controlPlaneServerType": "cpx22"}, SIZES)
+    assert problem.endswith("use one that nbg1 has: cpx12, cpx22")
+    assert not _config(
+        {"controlPlaneServerType": "cpx22", "workerServerType": "cpx12"}, SIZES
+    ).warnings
+
+
+def test_a_type_that_is_too_small_is_named_with_its_size() -> None:
+    small = {"controlPlaneServerType": "cpx12", "workerServerType": "cpx12"}
+    assert _config(small, SIZES).warnings == (
+        "oxide:controlPlaneServerType: cpx12 has 1 core and 2 GB, and a control plane needs 2 cores "
+        "and 4 GB; use one that nbg1 has: cpx22",
+    )
+    (problem,) = _problems({**small, "workerServerType": "cpx02"}, SIZES)
+    assert "cpx02 has 1 core and 1 GB, and a worker needs 1 core and 2 GB; use one" in problem
 
 
 def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
