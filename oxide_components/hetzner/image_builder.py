@@ -29,13 +29,25 @@ _SNAPSHOT_TIMEOUT = 1200.0
 _OFFERS = 5
 """Offers that are tried of those that Hetzner lists as available, and then of the others."""
 
+_MIN_MEMORY = 2
+"""GB that the server needs: the rescue system and the downloaded image are both in memory."""
+
+_CURL: Final = (
+    "curl --fail --silent --show-error --location --retry 5 --connect-timeout 30 "
+    # The factory builds an image at its first request, and sends nothing meanwhile.
+    "--speed-limit 10000 --speed-time 120"
+)
+
 _REGISTER: Final = """
-curl --fail --silent --show-error --retry 5 --output /dev/null --data-binary {schematic} {address}
+{curl} --output /dev/null --data-binary {schematic} {address}
 """
 
+# After a stall, curl starts a file again. Into a pipe it would write the beginning twice.
 _WRITE: Final = """
+image=$(mktemp)
+{curl} --output "$image" {address}
 blkdiscard --force /dev/sda || true
-curl --fail --silent --show-error --location --retry 5 {address} | xz --decompress | dd of=/dev/sda bs=4M conv=fsync status=none
+xz --decompress < "$image" | dd of=/dev/sda bs=4M conv=fsync status=none
 """
 
 
@@ -82,10 +94,10 @@ class TalosSource(Properties):
     @property
     def script(self) -> str:
         """What a rescue system has to do to write the image to its disk."""
-        script = _WRITE.format(address=self.address)
+        script = _WRITE.format(curl=_CURL, address=self.address)
         if self.extensions:
             schematic = shlex.quote(schematic_of(self.extensions))
-            script = _REGISTER.format(schematic=schematic, address=SCHEMATICS) + script
+            script = _REGISTER.format(curl=_CURL, schematic=schematic, address=SCHEMATICS) + script
         return script
 
     def tell(self, doing: str) -> None:
@@ -234,7 +246,7 @@ def _small_server(
     offers = [
         (kind, offer)
         for kind in hetzner.server_types.get_all()
-        if kind.architecture == source.architecture
+        if kind.architecture == source.architecture and kind.memory >= _MIN_MEMORY
         for offer in kind.locations or ()
         if not offer.deprecation
     ]

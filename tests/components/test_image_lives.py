@@ -1,7 +1,14 @@
 """The Talos image of a cluster: which snapshot it takes, and what is recorded where none can be made."""
 
+import lzma
+import os
+import shutil
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -115,14 +122,16 @@ def test_a_server_that_hetzner_has_locked_is_left_to_the_next_run_after_ctrl_c(
         temporary_servers.delete_all([helper], float("inf"))
 
 
-def _build(monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any]) -> tuple[str, list[str]]:
+def _build(
+    monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], architecture: str = "arm"
+) -> tuple[str, list[str]]:
     """Build an image under a fault. Return the type that built it, and the servers left."""
     types: list[str] = []
     monkeypatch.setattr(image_builder, "_write", lambda one, *_: types.append(one.server_type.name))
     with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
         this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
         ask("POST", f"{url}/_lab/faults", fault)
-        Engine(TalosImage).up({**WANTED, "architecture": "arm"})
+        Engine(TalosImage).up({**WANTED, "architecture": architecture})
         return types[0], ask("GET", f"{url}/v1/servers")[1]["servers"]
 
 
@@ -144,3 +153,50 @@ def test_the_builder_tries_offers_until_hetzner_delivers_one(
 def test_a_full_project_is_named_with_its_fix(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(FailedError, match=r"one more server .* request a higher limit"):
         _build(monkeypatch, {"kind": "limit", "servers": 0})
+
+
+def test_the_builder_skips_types_with_1_gb(monkeypatch: pytest.MonkeyPatch) -> None:
+    sold_out = {"kind": "sold_out", "server_type": "cx*"}
+    assert _build(monkeypatch, sold_out, "x86") == ("cpx12", [])
+
+
+@pytest.mark.skipif(
+    sys.platform != "linux" or not (shutil.which("curl") and shutil.which("xz")),
+    reason="needs the tools of Hetzner's rescue system",
+)
+def test_a_download_that_stalls_starts_again(tmp_path: Path) -> None:
+    image, stalled, done = b"Talos" * 100, threading.Event(), threading.Event()
+    packed = lzma.compress(image)
+
+    class Factory(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200)
+            self.send_header("Content-Length", str(len(packed)))
+            self.end_headers()
+            if stalled.is_set():
+                self.wfile.write(packed)
+            else:
+                stalled.set()
+                self.wfile.write(packed[:20])
+                done.wait(30)
+
+    source, disk = TalosSource(**SOURCE), tmp_path / "disk"
+    with ThreadingHTTPServer(("127.0.0.1", 0), Factory) as factory:
+        threading.Thread(target=factory.serve_forever, args=(0.05,)).start()
+        script = source.script.replace(source.address, f"http://127.0.0.1:{factory.server_port}")
+        script = script.replace("/dev/sda", "disk").replace("--speed-time 120", "--speed-time 1")
+        try:
+            assert "/dev/" not in script
+            assert "https:" not in script
+            subprocess.run(
+                ["bash", "-euo", "pipefail", "-c", script],
+                cwd=tmp_path,
+                env={"PATH": os.environ["PATH"], "TMPDIR": str(tmp_path)},
+                check=True,
+                timeout=20,
+            )
+        finally:
+            done.set()
+            factory.shutdown()
+
+    assert disk.read_bytes() == image
