@@ -100,20 +100,17 @@ def _ready_to_leave(
     known = {node.name for node in recorded}
     staying = [node for node in cluster.control_planes if node.name in known]
     reachable, why_silent = answering(talosctl, staying)
+    if _has_no_cluster(talosctl, project, recorded, staying, reachable):
+        # Nodes that are off cannot join it later either.
+        for name in names:
+            stop_if_interrupted(f"powering off {name}")
+            project.power(name, on=False)
+        return []
     if not reachable:
         raise UntouchedError(
             f"{', '.join(names)} cannot leave, no control plane that stays answers: {why_silent}. Nothing was touched. Check that "
             f"your address is in adminCidrs and that the control planes run, then run `pulumi up` again. {NEVER_UP}"
         )
-    if not why_silent and not etcd.may_hold_data(talosctl, staying):
-        # Removed ones may hold all of etcd's data, while those that stay are new and empty.
-        there = project.with_server(known)
-        if not etcd.may_hold_data(talosctl, [node for node in recorded if node.name in there]):
-            # There is no cluster to leave yet. Nodes that are off cannot join it later either.
-            for name in names:
-                stop_if_interrupted(f"powering off {name}")
-                project.power(name, on=False)
-            return []
     api = working_api(talosctl, reachable, cluster.cluster_name, names)
     if control_planes := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]:
         # etcd can spare a member only if every one that stays is there.
@@ -121,6 +118,26 @@ def _ready_to_leave(
         _refuse_unhealthy(talosctl, api, control_planes, reachable)
     refuse_left_behind(api, names, change, cluster.urn)
     return [RemovedNode(api, cluster, node, talosctl, reachable) for node in removed]
+
+
+def _has_no_cluster(
+    talosctl: Talosctl,
+    project: Project,
+    recorded: Sequence[Endpoint],
+    staying: Sequence[Endpoint],
+    reachable: Sequence[Endpoint],
+) -> bool:
+    """Whether each recorded control plane either has no server or says that it has no etcd data."""
+    if etcd.may_hold_data(talosctl, reachable):
+        return False
+    there = project.with_server({node.name for node in recorded})
+    if any(node.name in there and node not in reachable for node in staying):
+        return False
+    # The token of another project sees no server either.
+    if not there and not any(project.owns(one) for _, one in project.namesakes()):
+        return False
+    # Removed ones may hold all of etcd's data, while those that stay are new and empty.
+    return not etcd.may_hold_data(talosctl, [node for node in recorded if node.name in there])
 
 
 def _refuse_unhealthy(

@@ -116,7 +116,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             or _project_refusal(olds, news)
             or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
             or quorum_refusal(before, after)
-            or move_refusal([*before, *_returning_elsewhere(olds, news)], after)
+            or move_refusal(_bound_to_location(olds, news), after)
             or _protection_refusal(olds, news)
             or _name_refusal(olds, news)
         )
@@ -300,11 +300,18 @@ def _rejoin_etcd(talosctl: Talosctl, node: Endpoint, cluster: DrainInputs) -> No
         wait_for(f"{node.name} to rejoin etcd", cluster.urn, RETURN_TIMEOUT, reason)
 
 
-def _returning_elsewhere(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
-    """Nodes that were to leave and are wanted after all, in a different location than that of their servers."""
+def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+    """Return the recorded nodes that are wanted elsewhere, and whose server or primary IP stays."""
     wanted = {node.name: node.location for node in news.planned}
-    moved = [one for one in olds.departing if wanted.get(one.name, one.location) != one.location]
-    return olds.with_server(moved)
+    moved = [
+        node
+        for node in (*olds.planned, *olds.departing)
+        if is_known(location := wanted.get(node.name, node.location)) and location != node.location
+    ]
+    endpoints = news.control_planes if is_known(news.control_planes) else olds.control_planes
+    kept = {one.name for one in olds.control_planes if one.is_public and one in endpoints}
+    with_server = olds.with_server(moved)
+    return [node for node in moved if node in with_server or node.name in kept]
 
 
 def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:

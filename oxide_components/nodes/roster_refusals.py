@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from oxide_components.engine.properties import is_known
+from oxide_components.errors import set_command
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 
@@ -59,19 +60,21 @@ def quorum_refusal(olds: Iterable[PlannedNode], news: Iterable[PlannedNode]) -> 
     return None
 
 
-def move_refusal(olds: Iterable[PlannedNode], news: Iterable[PlannedNode]) -> str | None:
-    """Why existing nodes cannot get another location."""
-    before = {node.name: node.location for node in olds}
+def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> str | None:
+    """Why nodes cannot get a new location. `bound` are those that cannot leave their old one."""
+    before = {node.name: node.location for node in bound}
     for node in news:
         here, there = before.get(node.name), node.location
         if not (here and there and is_known(here) and is_known(there)) or here == there:
             continue
         if node.role == naming.ROLE_CONTROL_PLANE:
+            control_planes = (one for one in news if one.role == node.role)
+            kept = ",".join(str(before.get(one.name) or one.location) for one in control_planes)
             return (
-                f"Control plane {node.name} runs in {here} and cannot move to {there}: its address belongs to {here}. Set "
-                f"controlPlaneLocations so that it has {here} again (control planes take them in turn), or location where "
-                "that is not set; workers elsewhere are a pool of their own with its own location (workerPools). To move the "
-                "whole cluster, create a new one there."
+                f"Control plane {node.name} has its server or its address in {here} and cannot "
+                f"move to {there}. Set the location back, or move only the nodes that have no "
+                f"server yet: {set_command('controlPlaneLocations', kept)}. To move the whole "
+                "cluster, create a new one there."
             )
         setting = (
             "rollout.workersGeneration"

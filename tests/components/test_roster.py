@@ -618,3 +618,18 @@ def test_an_empty_list_of_members_does_not_prove_that_a_member_has_left(
     with pytest.raises(OxideError, match="has not listed any etcd member"):
         update_roster(roster_props(3, 3), roster_props(2, 3))
     assert cluster.done == []
+
+
+@pytest.mark.parametrize("missing", ["demo-cp-1", "demo-cp-2"])
+def test_nodes_leave_a_cluster_that_never_started_because_a_control_plane_got_no_server(
+    cluster: FakeCluster, missing: str
+) -> None:
+    cluster.members.clear()
+    cluster.api_down = True
+    cluster.kill(missing)
+    del cluster.addresses[missing]
+    control_planes = 1 if missing == "demo-cp-1" else 3
+
+    update_roster(roster_props(3, 3), roster_props(control_planes, 2))
+
+    assert "power off demo-worker-3" in cluster.done

@@ -376,9 +376,23 @@ def test_control_planes_cannot_move_and_the_way_out_is_told() -> None:
         node["location"] = "nbg1"
     (reason,) = _refusals(here, there)
 
-    assert "Control plane demo-cp-1 runs in fsn1 and cannot move to nbg1" in reason
-    assert "Set controlPlaneLocations so that it has fsn1 again" in reason
-    assert "or location where that is not set" in reason
+    assert "demo-cp-1 has its server or its address in fsn1 and cannot move to nbg1" in reason
+    assert "`pulumi config set controlPlaneLocations fsn1,fsn1,fsn1`" in reason
+
+
+def test_nodes_without_a_server_can_move(cluster: FakeCluster) -> None:
+    here = _generation(roster_props(3, 1), 1)
+    there = json.loads(json.dumps(here))
+    for node in there["nodes"][2:]:
+        node["location"] = "nbg1"
+    del cluster.addresses["demo-cp-3"], cluster.addresses["demo-worker-1"]
+    # The primary IP has to move with a control plane.
+    assert "demo-cp-3 has its server or its address in fsn1" in _refusals(here, there)[0]
+
+    there["control_planes"][2]["public_address"] = "198.51.100.99"
+    assert _refusals(here, there) == []
+    there["nodes"][1]["location"] = "nbg1"
+    assert "controlPlaneLocations fsn1,fsn1,nbg1`" in _refusals(here, there)[0]
 
 
 def test_control_planes_to_come_may_stand_elsewhere() -> None:
@@ -390,7 +404,7 @@ def test_control_planes_to_come_may_stand_elsewhere() -> None:
     assert _refusals(here, there) == []
     # The last one would move.
     (reason,) = _refusals(there, _generation(roster_props(3, 1), 1))
-    assert "demo-cp-2 runs in nbg1 and cannot move to fsn1" in reason
+    assert "demo-cp-2 has its server or its address in nbg1 and cannot move to fsn1" in reason
 
 
 def test_locations_that_are_not_known_yet_are_no_move() -> None:
