@@ -27,7 +27,7 @@ from .engine.resource import Resource
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
 from .hetzner import ssh_key, talos_image
-from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster
+from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
@@ -47,6 +47,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     random_secrets.Passphrase,
     replaced_workers.ReplacedWorkers,
     roster.Roster,
+    running_kubernetes.RunningKubernetes,
     ssh_key.SshKey,
     talos_image.TalosImage,
 )

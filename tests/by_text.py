@@ -84,6 +84,9 @@ class ByText:
         found = self._life_cycle.read(self._typed(recorded))
         return SimpleNamespace(id=id_, outs=self._outs(recorded, found))
 
+    def call(self, given: Mapping[str, Any]) -> dict[str, Any]:
+        return self._life_cycle.call(self._typed(given))
+
     def delete(self, _id: str, recorded: Mapping[str, Any]) -> None:
         self._life_cycle.delete(self._typed(recorded))
 

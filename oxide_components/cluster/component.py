@@ -115,11 +115,13 @@ class Cluster(pulumi.ComponentResource):
             protect=protect,
             after=[cleanup],
             is_validated=True,
+            upgrade_held=arguments.held(config),
         )
+        join_now: JoinArgs = {**join, "kubernetes_version": control_plane.kubernetes_version}
         pools = [
             WorkerPool(
                 scope.name(plan.pool.name),
-                replace(plan, roster=control_plane.roster),
+                replace(plan, join=join_now, roster=control_plane.roster),
                 scope.options(depends_on=[identity]),
             )
             for plan in plans
@@ -164,7 +166,11 @@ class Cluster(pulumi.ComponentResource):
             ],
             scope=scope,
         )
-        finished = autoscaled_pools(base, join, rollout, addons.credentials, in_cluster, finished)
+        # The autoscaler gets its config after the upgrade, unless that is held back.
+        join_then = join_now if arguments.held(config) else join
+        finished = autoscaled_pools(
+            base, join_then, rollout, addons.credentials, in_cluster, finished
+        )
         late = addons.declare_late([node["name"] for node in self.nodes], after=finished)
         names = [name for node in self.nodes for name in node.get("names", ())]
         last = [*finished, *late, cilium, *control_plane.targets, *base.own_images.values(), *names]

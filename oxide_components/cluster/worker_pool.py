@@ -19,6 +19,7 @@ from oxide_components.nodes.config_check import after_config_check
 from oxide_components.nodes.join import JoinArgs, separate_fields
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.nodes.roster import Roster, RosterProps
+from oxide_components.nodes.running_kubernetes import RunningKubernetes, RunningKubernetesProps
 from oxide_components.nodes.workers import (
     PlannedPool,
     WorkerPoolArgs,
@@ -87,6 +88,18 @@ class WorkerPool(pulumi.ComponentResource):
             talosconfig=later(join["talosconfig"]),
             **times,
         )
+        running = RunningKubernetes(
+            scope.name("running-kubernetes"),
+            RunningKubernetesProps(
+                cluster_name=rollout.cluster_name,
+                control_planes=rollout.control_planes,
+                talosconfig=rollout.talosconfig,
+                version=later(join["kubernetes_version"]),
+                held=later(join.get("held", "")),
+            ),
+            child_options(self, opts),
+        )
+        join = {**join, "kubernetes_version": running.for_new_servers}
         roster = Roster(
             scope.name("roster"),
             RosterProps(
@@ -98,9 +111,9 @@ class WorkerPool(pulumi.ComponentResource):
                 subnet_id=later(join["subnet_id"]),
                 taken_pools=later(join.get("pools", ())),
             ),
-            child_options(self, opts),
+            child_options(self, opts, depends_on=[running]),
         )
-        nodes = declare_workers(name, replace(plan, roster=roster), self, opts)
+        nodes = declare_workers(name, replace(plan, join=join, roster=roster), self, opts)
         finished = nodes_as_wanted(
             # No control planes.
             [[], nodes],

@@ -73,6 +73,10 @@ class LifeCycle(Generic[P]):
         """What a preview takes for recorded after an update."""
         return news
 
+    def call(self, _props: P) -> dict[str, Any]:
+        """Answer a program that invokes the resource's type as a function. Nothing is recorded."""
+        return {}
+
     def delete(self, _props: P) -> None:
         """Leave the cluster alone: a whole destroy must work when nothing answers."""
 

@@ -160,6 +160,14 @@ class Servicer(ProviderServicer):
         found = life_cycle.read(self._credentials.with_credentials(known, lacking))
         return proto.ReadResponse(id=request.id, properties=_recorded(life_cycle, found))
 
+    @_in_thread
+    def Invoke(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+        arguments = rpc.deserialize_properties(request.args)
+        result = life_cycle.call(load(life_cycle.kind, {**arguments, "run": self._run}))
+        # The field's name is a keyword.
+        fields: dict[str, Any] = {"return": result}
+        return proto.InvokeResponse(**fields)
+
     async def Cancel(self, request: Any, context: Any) -> Any:
         interrupt()
         return empty_pb2.Empty()
@@ -176,7 +184,7 @@ class Servicer(ProviderServicer):
         return given
 
     def _life_cycle(self, request: Any) -> LifeCycle[Any]:
-        kind = request.urn.split("::")[2].rpartition("$")[2]
+        kind = getattr(request, "tok", "") or request.urn.split("::")[2].rpartition("$")[2]
         if kind not in self._life_cycles:
             raise OxideError(f"{kind} is no resource of this version of the plugin")
         return self._life_cycles[kind]

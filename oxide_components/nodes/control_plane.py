@@ -36,6 +36,7 @@ from .cluster_node import DRAIN_TIMEOUT
 from .config_check import after_config_check
 from .node_info import NodeInfo, RosterNode
 from .roster import Roster, RosterProps
+from .running_kubernetes import RunningKubernetes, RunningKubernetesProps
 
 
 class ControlPlaneArgs(TypedDict):
@@ -119,6 +120,8 @@ class ControlPlane(pulumi.ComponentResource):
     """The same with addresses only (secret): providers and gates must not wait for a DNS record."""
     talosconfig: pulumi.Output[str]
     """Configuration of talosctl (secret)."""
+    kubernetes_version: pulumi.Input[str]
+    """Kubernetes version of new servers."""
 
     def __init__(
         self,
@@ -129,11 +132,14 @@ class ControlPlane(pulumi.ComponentResource):
         protect: bool = False,
         after: Sequence[pulumi.Resource] = (),
         is_validated: bool = False,
+        upgrade_held: str | None = None,
     ) -> None:
         """
         Args:
             after: What has to be there before the first server, and stays until the last one is gone.
             is_validated: Whether the caller has validated the machine configs, as `Cluster` does.
+            upgrade_held: From a caller that upgrades Kubernetes: the setting that holds the upgrade
+                back, or an empty string. New servers then get the version that the cluster runs.
         """
         with_run_error(refuse_wrong)(name, args)
         opts = with_own_provider(name, opts)
@@ -189,6 +195,19 @@ class ControlPlane(pulumi.ComponentResource):
             parent=self,
         )
         self.ways_in = dump(self.endpoints)
+        if upgrade_held is not None:
+            props = RunningKubernetesProps(
+                cluster_name=cluster["name"],
+                control_planes=self.endpoints,
+                talosconfig=later(self.talosconfig),
+                version=later(cluster["kubernetes_version"]),
+                held=upgrade_held,
+            )
+            options = child_options(self, opts, depends_on=list(after))
+            running = RunningKubernetes(f"{name}-running-kubernetes", props, options)
+            cluster = {**cluster, "kubernetes_version": running.for_new_servers}
+            after = [running]
+        self.kubernetes_version = cluster["kubernetes_version"]
         everyone = [*planned, *(load(PlannedNode, one) for one in args.get("workers", ()))]
         balancer_name = naming.api_load_balancer_name(cluster["name"]) if balancer else ""
         self.roster = Roster(

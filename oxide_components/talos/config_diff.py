@@ -201,5 +201,13 @@ def with_versions_of(live: str, wanted: str) -> str:
     return go_yaml.dump_all(documents) if changed else wanted
 
 
+def api_server_tag(config: str) -> str:
+    """Return the tag of the API server's image, such as v1.35.4. Empty if it has none."""
+    image = _TAGGED.fullmatch(
+        str(value_at(_main(load_documents(config)), "cluster.apiServer.image"))
+    )
+    return image["tag"] if image else ""
+
+
 def _main(documents: Iterable[Any]) -> dict[str, Any]:
     return next((one for one in documents if isinstance(one, dict) and "kind" not in one), {})

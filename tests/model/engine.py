@@ -21,8 +21,20 @@ from tests.by_text import LIFE_CYCLES, new_run
 
 from .cloud import REPLACED_FOR, Cloud, CloudError
 from .fakes import in_place
-from .program import IMAGE, OWN, PRIMARY_IP, ROSTER, SERVER, Goal, filled, is_known, with_unknowns
+from .program import (
+    IMAGE,
+    OWN,
+    PRIMARY_IP,
+    ROSTER,
+    RUNNING_KUBERNETES,
+    SERVER,
+    Goal,
+    filled,
+    is_known,
+    with_unknowns,
+)
 from .state import Resource, Run, State, resource_of
+from .wish import CLUSTER
 from .world import KilledError, World
 
 _OUTPUTS = {
@@ -341,6 +353,11 @@ class Engine:
     def _known(self, token: str) -> Any:
         """An output of a server or a primary IP in the state."""
         name, _, output = token.partition(".")
+        if output == "kubernetes":
+            # The program asks the plugin for it, after the check of `RunningKubernetes`.
+            return (
+                LIFE_CYCLES[RUNNING_KUBERNETES].call({"cluster_name": CLUSTER})["version"] or None
+            )
         for type_, outputs in _OUTPUTS.items():
             if output in outputs:
                 for resource in self.state.resources.values():

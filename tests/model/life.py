@@ -11,7 +11,7 @@ from .engine import Engine
 from .flaws import TYPES, schematic
 from .machine_config_text import main_document
 from .order import CHANGES, unordered
-from .program import OWN, ROSTER, SERVER, Goal, wanted
+from .program import OWN, ROSTER, SERVER, Goal, filled, wanted
 from .state import Run, recovered
 from .things import Server
 from .wish import Wish, node_of, pool_of
@@ -311,8 +311,12 @@ class Life:
     def _check_configs(self) -> None:
         if not any(goal.type == f"{OWN}NodeConfig" for goal in self._goals(self.wish)):
             return
+        version = self.wish.settings()["kubernetesVersion"]
         wants = {
-            goal.inputs["name"]: goal.inputs["userData"]
+            goal.inputs["name"]: filled(
+                goal.inputs["userData"],
+                lambda one: version if one.endswith(".kubernetes") else None,
+            )
             for goal in self._goals(self.wish)
             if goal.type == SERVER
         }

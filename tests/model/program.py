@@ -30,7 +30,8 @@ PRIMARY_IP = "hcloud:index/primaryIp:PrimaryIp"
 OWN = "oxide:index:"
 ROSTER = f"{OWN}Roster"
 IMAGE = f"{OWN}TalosImage"
-_MAKERS = (SERVER, PRIMARY_IP, ROSTER, IMAGE)
+RUNNING_KUBERNETES = f"{OWN}RunningKubernetes"
+_MAKERS = (RUNNING_KUBERNETES, SERVER, PRIMARY_IP, ROSTER, IMAGE)
 """Types whose outputs are tokens."""
 
 _TOKEN = re.compile(r"<<([\w-]+\.[\w.]+)>>")
@@ -235,6 +236,8 @@ class _Tokens(recording._ProviderMocks):
             return {**given, "talosConfig": f"endpoints: {endpoints}"}
         if args.token == "hcloud:index/getImages:getImages":
             return {**given, "id": "x", "images": recording.IMAGES}
+        if args.token == RUNNING_KUBERNETES:
+            return {"version": f"<<{given['urn'].rpartition('::')[2]}.kubernetes>>"}
         raise AssertionError(f"unexpected call of {args.token}")
 
 

@@ -107,3 +107,52 @@ def test_the_advice_for_a_dead_first_control_plane_lets_the_upgrade_finish() -> 
 
     assert _up(life, NEW, wish).failures == {}
     assert set(_kubelets(life).values()) == {NEW}
+
+
+GROWN = Wish(control_planes=3, pools={"worker": Pool(count=2)})
+
+
+@pytest.mark.parametrize("held", [{"rollout.pause": True}, {"rollout.canary": ["worker"]}])
+def test_new_servers_get_the_running_version_while_the_upgrade_waits(held: dict[str, Any]) -> None:
+    life = _started()
+
+    assert _up(life, NEW, GROWN, **held).ok
+    assert _kubelets(life) == dict.fromkeys(GROWN.nodes(), OLD)
+
+
+def test_new_servers_get_the_running_version_after_an_upgrade_that_did_not_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def refuse(*_: Any) -> str:
+        raise TalosError("talosctl upgrade-k8s: pulling images: failed")
+
+    life = _started()
+    monkeypatch.setattr(FakeTalosctl, "_upgrade_k8s", refuse)
+    assert not _up(life, NEW).ok
+
+    assert not _up(life, NEW, GROWN).ok
+    assert _kubelets(life) == dict.fromkeys(GROWN.nodes(), OLD)
+
+
+def test_one_run_scales_and_upgrades() -> None:
+    life = _started()
+
+    assert _up(life, NEW, GROWN).ok
+    assert _kubelets(life) == dict.fromkeys(GROWN.nodes(), NEW)
+    upgraded = {name for name, what in life.world.touched if what == "Kubernetes upgraded"}
+    assert upgraded == set(GROWN.nodes())
+
+
+def test_after_an_upgrade_new_servers_get_its_version_and_idle_runs_ask_no_node(
+    monkeypatch: pytest.MonkeyPatch, upgrades: Upgrades
+) -> None:
+    life = _started()
+    assert _up(life, NEW).ok
+    assert _up(life, NEW).ops == []
+    with monkeypatch.context() as patch:
+        patch.setattr(FakeTalosctl, "run", lambda *args, **_: pytest.fail(f"talosctl {args[1:]}"))
+        assert _up(life, NEW).ok
+
+    assert _up(life, NEW, GROWN).ok
+    assert _kubelets(life) == dict.fromkeys(GROWN.nodes(), NEW)
+    assert upgrades.calls == 1

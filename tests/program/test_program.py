@@ -221,6 +221,7 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
         "oxide:index:WorkerPool",
         "oxide:index:ConfigCheck",
         "oxide:index:Roster",
+        "oxide:index:RunningKubernetes",
         "oxide:index:ReplacedWorkers",
         "oxide:index:Node",
         "oxide:index:NodeConfig",

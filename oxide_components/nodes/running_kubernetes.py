@@ -1,0 +1,108 @@
+"""
+The Kubernetes version for new servers: the one that the API servers have reached.
+
+Servers are created before the upgrade, so the resource `KubernetesVersion` cannot tell them. An
+output of an earlier resource would be outdated after the upgrade, and correcting it would show
+as a change in the next run. So this resource never changes. It keeps the version in its inputs,
+which the engine records in every run, and the program reads it with a function call.
+"""
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import pulumi
+
+from oxide_components.engine.dependencies import fact
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import dump, is_known, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.facts.versions import parse
+from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.project import Project
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT
+from oxide_components.talos.cluster_access import ClusterAccess
+from oxide_components.talos.config_diff import api_server_tag
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl
+
+
+@record
+class RunningKubernetesProps(ClusterAccess):
+    """The desired Kubernetes version of a cluster, and the one that it was last seen to run."""
+
+    version: str
+    """The desired version, without v."""
+    held: str = ""
+    """The setting that holds the upgrade back. Empty for none."""
+    running: str = ""
+    """The version of the oldest API server. Empty until it is known."""
+
+
+class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
+    """Queries the control planes only until they are seen to run the desired version."""
+
+    def __init__(self) -> None:
+        self._checked: dict[str | None, str] = {}
+        """The version for new servers, by the URN of each resource that the engine has checked."""
+
+    def filled(
+        self, olds: RunningKubernetesProps | None, news: RunningKubernetesProps
+    ) -> RunningKubernetesProps:
+        running = olds.running if olds else ""
+        if not is_known(news.version):
+            return replace(news, running=running)
+        seen = None if running == news.version else _oldest_api_server(news, is_new=not olds)
+        # If none answers, as before a restore, assume that the last run has done its upgrade.
+        assumed = olds.version if olds and not (olds.held or news.held) else running
+        self._checked[news.urn] = seen or assumed or news.version
+        return replace(news, running=seen or running)
+
+    def call(self, props: RunningKubernetesProps) -> dict[str, Any]:
+        # With --target, the engine may have skipped the check.
+        version = self._checked.get(props.urn) or _oldest_api_server(props, is_new=False)
+        return {"version": version or props.version}
+
+
+class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKubernetesLifeCycle):
+    """The Kubernetes version that the API servers of a cluster run before this update."""
+
+    def __init__(
+        self, name: str, props: RunningKubernetesProps, opts: pulumi.ResourceOptions
+    ) -> None:
+        super().__init__(name, props, opts)
+        if pulumi.runtime.is_dry_run() or not props.held:
+            # An unknown argument would make all machine configs unknown.
+            props = replace(props, talosconfig="", control_planes=())
+        result = pulumi.runtime.invoke_output(
+            self.type_token,
+            fact({**dump(props), "urn": self.urn}),
+            pulumi.InvokeOutputOptions(parent=self),
+        )
+        # Pulumi's mocks answer with nothing by default.
+        version = result.apply(lambda answer: (answer or {}).get("version") or props.version)
+        self.for_new_servers: pulumi.Output[str] = fact(pulumi.Output.unsecret(version))
+
+
+def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
+    """
+    Return the lowest version in the configs of the control planes that answer.
+
+    If the resource `is_new` and no control plane has a server, the cluster is being created.
+    """
+    if not (props.talosconfig and is_known(props.talosconfig)):
+        return None
+    names = {one.name for one in props.control_planes}
+    with suppress(OxideError):
+        names = set(Project.of(props.run, props.cluster_name, LOOK).with_server(names))
+    if is_new and not names:
+        return props.version
+    tags = []
+    with Talosctl(props.talosconfig) as talosctl:
+        for one in (one for one in props.control_planes if one.name in names):
+            with suppress(OxideError):
+                node = TalosNode(talosctl, one.name, one.private_address, [one])
+                tags.append(api_server_tag(node.config(LOOK_UP_TIMEOUT)))
+    versions = [version for tag in tags if (version := parse(tag.removeprefix("v")))]
+    return str(min(versions, key=lambda one: one.numbers)) if versions else None
