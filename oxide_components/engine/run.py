@@ -1,5 +1,6 @@
 """The state that resources share during one run of Pulumi."""
 
+import threading
 from dataclasses import dataclass, field
 
 from oxide_components.facts.nodes import PlannedNode, WantedNode
@@ -18,6 +19,12 @@ class ClusterRun:
     """Nodes that should exist already and remain, as far as their rosters have reported them."""
     wanted: dict[str, WantedNode] = field(default_factory=dict)
     """What each node is meant to be, by its name. It is known before any node or server changes."""
+    older_records: dict[str, tuple[str, bool]] = field(default_factory=dict, repr=False)
+    """The packed config of each node as Oxide 0.3 recorded it, and whether it was pending."""
+    turns: dict[str, threading.Lock] = field(default_factory=dict)
+    """A lock for each node, held by its turn or by its repair."""
+    repaired: set[str] = field(default_factory=set)
+    """Names of the nodes that were down and went first. A run tries that once."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")

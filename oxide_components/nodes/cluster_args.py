@@ -101,5 +101,6 @@ def declare_node(
         names=servers.reverse_dns(node, server, primary_ip, opts),
         lacks=lacks,
         server_type=servers.server_type,
+        image_id=servers.image,
         machine_configuration=config,
     )

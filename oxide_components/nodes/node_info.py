@@ -37,6 +37,10 @@ class NodeInfo(TypedDict):
     """What the server lacks of what it was to be made with, as far as the state knows. Default: nothing."""
     server_type: pulumi.Input[str]
     """Hetzner server type that the node is meant to have; an existing server may still have another."""
+    fallback_types: NotRequired[Sequence[str]]
+    """Other server types that its server may have. Default: none."""
+    image_id: NotRequired[pulumi.Input[str]]
+    """Image of a new or rebuilt server."""
     machine_configuration: pulumi.Output[str]
     """Machine config that the node is meant to run with (secret)."""
 
