@@ -7,10 +7,13 @@ cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
+from itertools import zip_longest
 from typing import Any, Final
 
 import pulumi
 import pulumi_kubernetes as kubernetes
+import yaml
 
 from oxide_components.facts import naming
 from oxide_components.facts.versions import CLUSTER_AUTOSCALER_IMAGE
@@ -20,10 +23,13 @@ from oxide_components.settings.schema import WorkerPoolConfig
 
 from . import objects
 from .credentials import Credentials, fingerprint
-from .expected_node import ARCHITECTURES
+from .expected_node import ARCHITECTURES, TYPE_LABELS
 from .objects import READ, may
 
 NAME: Final = naming.CLUSTER_AUTOSCALER
+
+_PRIORITIES: Final = "cluster-autoscaler-priority-expander"
+"""The autoscaler reads the ConfigMap of this name."""
 
 _LABELS: Final = {"app": NAME}
 _METADATA: Final = objects.named(NAME, labels=_LABELS)
@@ -83,6 +89,8 @@ class NodeGroup:
     """What new nodes will be like (secret): see `ExpectedNode`."""
     config: pulumi.Input[str]
     """Value of the servers' label `config`."""
+    fallback_types: Sequence[str] = ()
+    """Each becomes a node group of its own, because a group has only one type."""
 
     @property
     def name(self) -> str:
@@ -94,6 +102,18 @@ class NodeGroup:
         """What the autoscaler's option --nodes says of it."""
         pool, least = self.pool, self.pool.autoscale.min if self.pool.autoscale else 0
         return f"{least}:{pool.most}:{pool.server_type}:{pool.location}:{self.name}"
+
+    @property
+    def types(self) -> dict[str, str]:
+        """The server type of each of the pool's groups by its name, the preferred one first."""
+        fallbacks = {f"{self.name}-{one}": one for one in self.fallback_types}
+        return {self.name: self.pool.server_type, **fallbacks}
+
+    @property
+    def fallback_options(self) -> list[str]:
+        """What --nodes says of the groups with fall-back types. They have no minimum."""
+        pool, (_, *others) = self.pool, self.types.items()
+        return [f"0:{pool.most}:{kind}:{pool.location}:{name}" for name, kind in others]
 
 
 def autoscaler(
@@ -114,6 +134,8 @@ def autoscaler(
         *objects.bound_role(f"{name}-cluster-role", {"name": NAME}, CLUSTER_RULES, opts),
         *objects.bound_role(f"{name}-role", _METADATA, NAMESPACE_RULES, opts),
     ]
+    if _has_fallbacks(groups):
+        needs.append(_priorities(f"{name}-priorities", groups, opts))
     public = config.network.public_workers
     environment: dict[str, pulumi.Input[str]] = {
         "HCLOUD_CLUSTER_CONFIG_FILE": "/config/cluster.json",
@@ -155,10 +177,10 @@ def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str
     content = {
         "defaultSubnetIPRange": subnet,
         "nodeConfigs": {
-            group.name: {
+            name: {
                 "cloudInit": group.user_data,
                 "imagesForArch": {ARCHITECTURES[group.pool.architecture]: group.image},
-                "labels": group.expected["labels"],
+                "labels": group.expected["labels"].apply(partial(_with_type, server_type)),
                 "taints": group.expected["taints"],
                 "serverLabels": {
                     **naming.labels(group.cluster, role=naming.ROLE_WORKER, pool=group.pool.name),
@@ -166,9 +188,34 @@ def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str
                 },
             }
             for group in groups
+            for name, server_type in group.types.items()
         },
     }
     return pulumi.Output.secret(pulumi.Output.json_dumps(content, sort_keys=True))
+
+
+def _with_type(server_type: str, labels: Mapping[str, str]) -> dict[str, str]:
+    return {**labels, **dict.fromkeys(TYPE_LABELS, server_type)}
+
+
+def _has_fallbacks(groups: Sequence[NodeGroup]) -> bool:
+    return any(group.fallback_types for group in groups)
+
+
+def _priorities(
+    name: str, groups: Sequence[NodeGroup], opts: pulumi.ResourceOptions
+) -> pulumi.Resource:
+    """Declare the priority expander's order. It skips a group for a while after a failed order."""
+    ranks = zip_longest(*(group.types for group in groups))
+    priorities = {100 - n: [f"^{one}$" for one in rank if one] for n, rank in enumerate(ranks)}
+    config_map: pulumi.Resource = kubernetes.core.v1.ConfigMap(
+        name,
+        metadata=objects.named(_PRIORITIES),
+        data={"priorities": yaml.safe_dump(priorities)},
+        # Its name is fixed.
+        opts=pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(delete_before_replace=True)),
+    )
+    return config_map
 
 
 def _pod(
@@ -186,7 +233,8 @@ def _pod(
             "--skip-nodes-with-local-storage=false",
             # A node takes pods only when Cilium runs there, and would be taken for full until then.
             f"--startup-taint={NETWORK_NOT_READY}",
-            *(f"--nodes={group.option}" for group in groups),
+            *(["--expander=priority,least-waste"] if _has_fallbacks(groups) else []),
+            *(f"--nodes={one}" for g in groups for one in (g.option, *g.fallback_options)),
         ],
         "env": [
             *objects.variables(environment),

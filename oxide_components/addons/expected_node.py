@@ -19,6 +19,8 @@ from oxide_components.talos.config_diff import documents_by_name, taints_of
 ARCHITECTURES: Final[Mapping[Architecture, str]] = {"x86": "amd64", "arm": "arm64"}
 """Names that Go, and so Kubernetes, has for them."""
 
+TYPE_LABELS: Final = ("node.kubernetes.io/instance-type", "beta.kubernetes.io/instance-type")
+
 _DATACENTERS: Final = {
     "nbg1": "nbg1-dc3",
     "hel1": "hel1-dc2",
@@ -66,8 +68,7 @@ def _labels(config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str) 
         "kubernetes.io/arch": architecture,
         "beta.kubernetes.io/arch": architecture,
         # By Hetzner's controllers.
-        "node.kubernetes.io/instance-type": pool.server_type,
-        "beta.kubernetes.io/instance-type": pool.server_type,
+        **dict.fromkeys(TYPE_LABELS, pool.server_type),
         "topology.kubernetes.io/region": pool.location,
         "failure-domain.beta.kubernetes.io/region": pool.location,
         "instance.hetzner.cloud/provided-by": "cloud",

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
+from math import inf
 from typing import cast
 
 import pulumi
@@ -64,6 +65,7 @@ def autoscaled_pools(
                 config=later(group.config),
                 held=held(config, group.pool.name),
                 option=group.option,
+                fallback_options=group.fallback_options,
                 expected=cast(ExpectedNode, group.expected),
             ),
             # A whole destroy clears them away after the control planes: see CloudCleanup.
@@ -87,9 +89,11 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
     # A new snapshot replaces the old one long before the autoscaler learns of it, and pods need nodes meanwhile.
     own_image = "" if config.talos.image else owned_by(config.cluster_name, pool.architecture)
     image = pulumi.Output.from_input(image_for(base.images, pool.server_type))
+    least = config.memory.get(pool.server_type, 0)
     return NodeGroup(
         cluster=config.cluster_name,
         pool=pool,
+        fallback_types=[one for one in pool.fallback_types if config.memory.get(one, inf) >= least],
         image=fact(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data)),
         expected=machine_config.apply(with_run_error(partial(expected_node, config, pool))),

@@ -66,6 +66,8 @@ class AutoscaledPoolProps(ChangeInputs):
     """Setting for which old nodes stay for now. Empty for none."""
     option: str = ""
     """What the autoscaler's option `--nodes` says of the pool: least:most:type:location:group."""
+    fallback_options: Sequence[str] = ()
+    """The same for the group of each fall-back type. Their names begin with that of the pool's."""
     expected: Annotated[ExpectedNode | None, SECRET] = None
     """What a new node will be like."""
     homeless: Sequence[str] = ()
@@ -80,9 +82,21 @@ class AutoscaledPoolProps(ChangeInputs):
         """Number of nodes to which the pool grows."""
         return int(self.option.split(":")[1])
 
+    @property
+    def groups(self) -> dict[str, str]:
+        """The option of each of the pool's node groups, by its name."""
+        fallbacks = {one.rpartition(":")[2]: one for one in self.fallback_options}
+        return {self.id: self.option, **fallbacks}
+
     def is_outdated(self, server: BoundServer) -> bool:
-        """Whether new servers get another config; so it is for all of them where a preview does not know that yet."""
-        return bool(server.labels.get(naming.LABEL_CONFIG) != self.config)
+        """
+        Whether a server has an old config, or a fall-back type that is no longer listed.
+
+        If a preview does not know the config yet, all servers are outdated.
+        """
+        group = server.labels[NODE_GROUP_LABEL]
+        is_unlisted = group.startswith(f"{self.id}-") and group not in self.groups
+        return is_unlisted or bool(server.labels.get(naming.LABEL_CONFIG) != self.config)
 
     def servers(self, patience: float = REMOVAL_TIMEOUT) -> list[BoundServer]:
         """All servers of the pool, in the network in which the control planes have their recorded addresses."""
@@ -193,7 +207,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         _refuse_protected(outdated)
         try:
             # A removal of the pool may have been cut off, or was meant for its nodes alone.
-            autoscaler_groups.serve(api, props.id, props.option, props.urn)
+            autoscaler_groups.serve(api, props.groups, props.urn)
             wait_for_places(api, props.homeless, props.urn, props.node_timeout)
             for server in servers:
                 if server not in outdated:
@@ -246,7 +260,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                     ClusterNode.put_back(node)
 
             with back_on_failure(props.urn, f"pool {props.pool}", undo):
-                autoscaler_groups.dismiss(api, before, props.id, props.urn)
+                autoscaler_groups.dismiss(api, before, list(props.groups), props.urn)
                 last = nodes()
                 for node in last:
                     node.cordon()
@@ -264,6 +278,7 @@ def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
     """What a removal of the pool needs as it is now."""
     return (
         props.config,
+        props.fallback_options,
         props.control_planes,
         props.kubeconfig,
         props.talosconfig,

@@ -22,15 +22,17 @@ def command(api: KubernetesApi) -> list[str]:
     return _command(found["spec"]["template"]) if found else []
 
 
-def dismiss(api: KubernetesApi, before: Sequence[str], group: str, urn: str | None) -> None:
+def dismiss(
+    api: KubernetesApi, before: Sequence[str], groups: Sequence[str], urn: str | None
+) -> None:
     """
-    Have no more nodes made for a group, and wait until the autoscaler that made them has ended.
+    Have no more nodes made for some groups, and wait until the autoscaler that made them has ended.
 
     `before` is its command. It continues for other groups, and without any it stops.
     """
-    if not _serves(before, group):
+    if not _serves(before, *groups):
         return
-    others = [argument for argument in before if not _serves([argument], group)]
+    others = [argument for argument in before if not _serves([argument], *groups)]
     if any(argument.startswith(_OPTION) for argument in others):
         start(api, others)
     else:
@@ -38,22 +40,22 @@ def dismiss(api: KubernetesApi, before: Sequence[str], group: str, urn: str | No
 
     def reason() -> str | None:
         running = [pod for pod in api.items(_PODS) if not is_finished(pod)]
-        old = [pod for pod in running if _serves(_command(pod), group)]
+        old = [pod for pod in running if _serves(_command(pod), *groups)]
         return "its pod is still there" if old else None
 
     wait_for("the cluster autoscaler to end", urn, _STOP_TIMEOUT, reason)
 
 
-def serve(api: KubernetesApi, group: str, option: str, urn: str | None) -> None:
-    """Have nodes created for a group, which `option` describes, also if a removal has ended that."""
+def serve(api: KubernetesApi, options: Mapping[str, str], urn: str | None) -> None:
+    """Have nodes created for groups, each with its option, also if a removal has ended that."""
 
     def reason() -> None:
         found = api.call("GET", _DEPLOYMENT)
         if found is None:
             return
         known = _command(found["spec"]["template"])
-        if not _serves(known, group):
-            start(api, [*known, f"{_OPTION}{option}"])
+        if missing := [option for group, option in options.items() if not _serves(known, group)]:
+            start(api, [*known, *(f"{_OPTION}{option}" for option in missing)])
         elif not found["spec"].get("replicas"):
             start(api, known)
 
@@ -84,5 +86,5 @@ def _command(pod: Mapping[str, Any]) -> list[str]:
     return list(container["command"])
 
 
-def _serves(how: Sequence[str], group: str) -> bool:
-    return any(one.startswith(_OPTION) and one.endswith(f":{group}") for one in how)
+def _serves(how: Sequence[str], *groups: str) -> bool:
+    return any(one.startswith(_OPTION) and one.rpartition(":")[2] in groups for one in how)

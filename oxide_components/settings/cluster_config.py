@@ -55,6 +55,8 @@ class ClusterConfig(Settings):
     """Monthly price of a worker with its address, by server type and location, such as `cx33 fsn1`."""
     unused_addresses: Mapping[str, str] = field(default_factory=dict)
     """Location of the primary IP of each control plane that has one and no server."""
+    memory: Mapping[str, float] = field(default_factory=dict)
+    """Memory of each server type, in GB; empty if Hetzner did not answer."""
 
     def stored(self, key: str, address: str) -> "pulumi.Input[str]":
         """An address in the setting `key`, for the state: a secret if it may contain credentials."""
@@ -187,6 +189,7 @@ class ClusterConfig(Settings):
             network_zone=(catalogue.locations if catalogue else ZONES)[settings.location],
             secret_keys=frozenset(secret_keys),
             warnings=warnings,
+            memory=catalogue.memory if catalogue else {},
             unused_addresses=catalogue.unused_addresses if catalogue else {},
             cost=announcement(settings, catalogue, cost) if catalogue else "",
             monthly_cost=cost,

@@ -89,7 +89,9 @@ def long_name_problems(settings: Settings) -> Iterator[Problem]:
         first = server_name(cluster, pool.name, 1, pool.generation)
         longest = max(sorted(names), key=len, default=first)
         if pool.autoscale:
-            longest = f"{naming.node_group(cluster, pool.name)}-{'f' * naming.AUTOSCALER_SUFFIX}"
+            fallback = sorted(pool.fallback_types, key=len)[-1:]
+            suffix = "f" * naming.AUTOSCALER_SUFFIX
+            longest = "-".join([naming.node_group(cluster, pool.name), *fallback, suffix])
         if len(longest) > naming.MAX_HOSTNAME_LENGTH:
             key, name = (f"{entry}.name", pool.name) if entry else ("clusterName", cluster)
             reason = f"makes server names such as {longest} longer than {naming.MAX_HOSTNAME_LENGTH} characters"

@@ -6,6 +6,7 @@ from typing import Any
 
 import pulumi
 import pytest
+import yaml
 
 from oxide_components import Cluster
 from oxide_components.addons.credentials import hcloud_credentials
@@ -141,6 +142,31 @@ def test_the_autoscaler_learns_how_servers_are_made_from_a_secret_alone() -> Non
     assert f"--nodes=1:5:cax21:nbg1:{group}" in container["command"]
     assert {"name": "HCLOUD_SSH_KEY", "value": "77"} in container["env"]
     assert "planted" not in str(deployment.inputs)
+
+
+def test_the_autoscaler_gets_a_group_of_lower_priority_for_each_fallback_type() -> None:
+    recorder = _scaled(fallback_server_types=["cpx32", "cax31"])
+    secret = recorder.named("x-autoscaler-config", SECRET)
+    configs = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"]
+    first, second = sorted(configs)
+    (container,) = recorder.named("x-autoscaler").inputs["spec"]["template"]["spec"]["containers"]
+    priorities = recorder.named("x-autoscaler-priorities").inputs
+
+    assert container["command"][-3:] == [
+        "--expander=priority,least-waste",
+        f"--nodes=1:5:cax21:nbg1:{first}",
+        f"--nodes=0:5:cax31:nbg1:{second}",
+    ]
+    assert priorities["metadata"]["name"] == "cluster-autoscaler-priority-expander"
+    assert yaml.safe_load(priorities["data"]["priorities"]) == {
+        100: [f"^{first}$"],
+        99: [f"^{second}$"],
+    }
+    assert configs[second]["labels"]["node.kubernetes.io/instance-type"] == "cax31"
+    assert configs[second]["serverLabels"] == configs[first]["serverLabels"]
+    assert recorder.named("x-batch-nodes").inputs["fallback_options"] == [
+        f"0:5:cax31:nbg1:{second}"
+    ]
 
 
 def test_the_autoscaler_knows_every_label_and_taint_before_there_is_a_node() -> None:

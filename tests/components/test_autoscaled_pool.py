@@ -469,3 +469,27 @@ def test_a_pool_is_not_removed_while_the_fixed_workers_are_down(pool: Pool) -> N
     with pytest.raises(OxideError, match="demo-worker-3 is not Ready"):
         ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert cluster.done == []
+
+
+FALLBACK = f"{GROUP}-cpx32"
+
+
+def test_a_node_on_a_fallback_type_stays_while_that_is_listed(pool: Pool) -> None:
+    del pool.servers[:2]
+    pool.servers[0].labels[NODE_GROUP_LABEL] = FALLBACK
+    listed = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])
+    life_cycle = ByText(AutoscaledPoolLifeCycle())
+
+    assert not life_cycle.diff("demo", listed, listed).changes
+    life_cycle.update("demo", listed, pool.props())
+    assert "remove demo-worker-3" in pool.cluster.done
+
+
+def test_the_groups_of_fallback_types_go_with_their_pool(pool: Pool) -> None:
+    pool.serves = [GROUP, FALLBACK, "other"]
+    props = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])
+
+    ByText(AutoscaledPoolLifeCycle()).delete("demo", props)
+    assert pool.serves == ["other"]
+    ByText(AutoscaledPoolLifeCycle()).create(props)
+    assert pool.serves == ["other", GROUP, FALLBACK]

@@ -13,6 +13,7 @@ OXIDE_AUTOSCALER names the official program where there is one, and it runs in t
 import base64
 import json
 import os
+import re
 import secrets
 import subprocess
 import threading
@@ -39,6 +40,9 @@ from .stacks import Stack
 IDLE = 3.0
 """Seconds that a node has to be idle before it goes; ten minutes in the official one."""
 
+BACKOFF = 300.0
+"""Seconds for which a group is skipped after Hetzner had no stock, as in the official one."""
+
 
 @dataclass
 class Program:
@@ -59,6 +63,10 @@ class Program:
     examples: dict[str, Template] = field(default_factory=dict)
     """What the nodes of each group were like."""
     empty_since: dict[str, float] = field(default_factory=dict)
+    has_priorities: bool = False
+    """Whether it runs with the priority expander."""
+    failed_at: dict[str, float] = field(default_factory=dict)
+    """When an order for each group last failed."""
 
     @property
     def hetzner(self) -> Client:
@@ -186,6 +194,7 @@ def _started(stack: Stack, pod: Mapping[str, Any]) -> Program:
         api=_session(
             stack, pod["spec"]["serviceAccountName"], cluster["certificate-authority-data"]
         ),
+        has_priorities=any(arg.startswith("--expander=priority") for arg in container["command"]),
         startup_taints=[
             arg.removeprefix("--startup-taint=")
             for arg in container["command"]
@@ -229,7 +238,9 @@ def _scale(program: Program, stack: Stack) -> None:
         pod["spec"].get("nodeName") for pod in pods if pod["metadata"]["namespace"] != "kube-system"
     }
     servers = program.hetzner.servers.get_all(label_selector=GROUP)
-    for group, (least, most, _, _) in program.groups.items():
+    served: list[Mapping[str, Any]] = []
+    for group in _in_order(program):
+        least, most, _, _ = program.groups[group]
         own = [server for server in servers if server.labels[GROUP] == group]
         open_ = [s for s in own if not nodes.get(s.name, {"spec": {}})["spec"].get("unschedulable")]
         coming = [server for server in open_ if not _is_ready(nodes.get(server.name))]
@@ -242,8 +253,19 @@ def _scale(program: Program, stack: Stack) -> None:
             if server in coming or server.name not in used
         ]
         homeless = [pod for pod in wanted if not any(place.takes(pod) for place in free)]
-        if len(own) < most and (homeless or len(own) < least):
-            _create(program, stack, group)
+        homeless = [pod for pod in homeless if pod not in served]
+        may_grow = (
+            len(own) < most and time.monotonic() > program.failed_at.get(group, -BACKOFF) + BACKOFF
+        )
+        if program.has_priorities:
+            served += [pod for pod in wanted if may_grow or pod not in homeless]
+        if may_grow and (homeless or len(own) < least):
+            try:
+                _create(program, stack, group)
+            except APIException as error:
+                if error.code != "resource_unavailable":
+                    raise
+                program.failed_at[group] = time.monotonic()
             continue
         for server in open_:
             held = [pod for pod in pods if _on(server, pod)]
@@ -259,6 +281,21 @@ def _scale(program: Program, stack: Stack) -> None:
             else:
                 server.delete()
             break
+
+
+def _in_order(program: Program) -> list[str]:
+    """The groups by their priority. The priority expander ignores those without one."""
+    if not program.has_priorities:
+        return list(program.groups)
+    path = "/api/v1/namespaces/kube-system/configmaps"
+    maps = {one["metadata"]["name"]: one for one in _items(program, path)}
+    priorities = yaml.safe_load(maps["cluster-autoscaler-priority-expander"]["data"]["priorities"])
+    return [
+        group
+        for priority in sorted(priorities, reverse=True)
+        for group in program.groups
+        if any(re.search(pattern, group) for pattern in priorities[priority])
+    ]
 
 
 def _template(program: Program, group: str, nodes: Sequence[Mapping[str, Any]]) -> Template:
