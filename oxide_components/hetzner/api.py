@@ -83,9 +83,9 @@ def client(account: Account, patience: float = PATIENCE) -> Client:
     return _client(account, patience=patience, given_up=is_interrupted)
 
 
-def look(account: Account) -> Client:
+def look(account: Account, patience: float | None = None) -> Client:
     """Return a client for a preview or a refresh, with one short timeout for all requests."""
-    return _client(account, patience=LOOK, in_all=True, given_up=is_interrupted)
+    return _client(account, patience=patience or LOOK, in_all=True, given_up=is_interrupted)
 
 
 def cleaner(account: Account, patience: float) -> Client:

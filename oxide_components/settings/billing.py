@@ -11,8 +11,6 @@ from hcloud import Client
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 
-from .schema import Settings
-
 
 class BilledServer(NamedTuple):
     """An existing server with the cluster's label."""
@@ -54,8 +52,14 @@ def billed_server(server: Any) -> BilledServer:
     )
 
 
-def look_up_billing(client: Client, settings: Settings, servers: Sequence[Any]) -> Billing:
-    """Query the price list, and what the cluster with these servers has besides them."""
+def look_up_billing(
+    client: Client, cluster: str, subnet: IPv4Network, servers: Sequence[Any]
+) -> Billing:
+    """
+    Query the price list, and what the cluster with these servers has besides them.
+
+    `subnet` is that of the workers, which has the load balancers of Services.
+    """
     # Hetzner's client has no call for the price list.
     pricing = client.request(method="GET", url="/pricing")["pricing"]
     addresses = (one for one in pricing["primary_ips"] if one["type"] == "ipv4")
@@ -69,7 +73,6 @@ def look_up_billing(client: Client, settings: Settings, servers: Sequence[Any]) 
         offers = ((one.load_balancer_type.name, one.location.name) for one in balancers)
         return sum(balancer_prices.get(offer, nan) for offer in offers)
 
-    cluster, subnet = settings.cluster_name, settings.network.worker_subnet
     networks = {link.network.id for one in servers for link in one.private_net or ()}
     balancers = client.load_balancers.get_all() if servers else []
     selector = f"{naming.LABEL_CLUSTER}={cluster}"

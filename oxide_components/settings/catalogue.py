@@ -1,9 +1,9 @@
 """What Hetzner offers right now, as a preview needs to know it: one look, time-boxed."""
 
 import os
-from collections.abc import Mapping, Set
+from collections.abc import Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
@@ -126,7 +126,6 @@ def _look(client: Client, settings: Settings) -> Catalogue:
         zones = threads.submit(client.locations.get_all)
         servers = client.servers.get_all(label_selector=f"{LABEL_CLUSTER}={cluster}")
     server_types, locations = types.result(), zones.result()
-    offers = [(one.name, offer) for one in server_types for offer in one.locations or ()]
     nodes = {node_name(one.name, one.labels): one for one in servers}
     image = by_id(client.images, known(lambda: settings.talos.image_id, None))
     network = by_id(client.networks, known(lambda: settings.network.id, None))
@@ -134,27 +133,15 @@ def _look(client: Client, settings: Settings) -> Catalogue:
     has_orders = known(lambda: _has_orders(settings, nodes), False)
     billing = None
     if has_orders or FACTS in os.environ:
-        billing = known(lambda: look_up_billing(client, settings, servers), None)
+        billing = known(
+            lambda: look_up_billing(client, cluster, settings.network.worker_subnet, servers), None
+        )
     selector = f"{LABEL_CLUSTER}={cluster}"
     addresses = client.primary_ips.get_all(label_selector=selector) if has_new else ()
     balancers = client.load_balancer_types.get_all() if has_balancer else ()
-    return Catalogue(
+    return replace(
+        catalogue_of(server_types),
         locations={one.name: one.network_zone for one in locations},
-        server_types={
-            one.name: {
-                offer.location.name: offer.deprecation and offer.deprecation.unavailable_after
-                for offer in one.locations or ()
-            }
-            for one in server_types
-        },
-        sold_out={(name, one.location.name) for name, one in offers if one.available is False},
-        cores={one.name: one.cores for one in server_types},
-        memory={one.name: one.memory for one in server_types},
-        prices={
-            (one.name, price["location"]): float(price["price_monthly"]["net"])
-            for one in server_types
-            for price in one.prices or ()
-        },
         has_orders=has_orders,
         billing=billing,
         load_balancer_types={one.name for one in balancers},
@@ -170,6 +157,29 @@ def _look(client: Client, settings: Settings) -> Catalogue:
         },
         network=network and _network(client, network, cluster, begun=bool(servers)),
         image=image and ExistingImage(status=image.status, architecture=image.architecture),
+    )
+
+
+def catalogue_of(server_types: Sequence[Any]) -> Catalogue:
+    """Return a catalogue that has only these server types of Hetzner's client."""
+    offers = [(one.name, offer) for one in server_types for offer in one.locations or ()]
+    return Catalogue(
+        locations={},
+        server_types={
+            one.name: {
+                offer.location.name: offer.deprecation and offer.deprecation.unavailable_after
+                for offer in one.locations or ()
+            }
+            for one in server_types
+        },
+        sold_out={(name, one.location.name) for name, one in offers if one.available is False},
+        cores={one.name: one.cores for one in server_types},
+        memory={one.name: one.memory for one in server_types},
+        prices={
+            (one.name, price["location"]): float(price["price_monthly"]["net"])
+            for one in server_types
+            for price in one.prices or ()
+        },
     )
 
 

@@ -60,8 +60,7 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
         "load balancers": Span(balancers, balancers),
         "volumes": Span(billing.volumes, billing.volumes),
     }
-    now = billing.api_balancer + billing.service_balancers + billing.volumes
-    now += sum(_price_of(one, catalogue, billing) for one in existing)
+    now = sum(current_cost(existing, catalogue, billing).values())
     cost = MonthlyCost(
         currency=billing.currency,
         now=round(now, 2),
@@ -69,6 +68,21 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
         nodes=sorted({one.node for one in existing}.union(*(g.names for g in groups(settings)))),
     )
     return None if isnan(now + sum(cost.total)) else cost
+
+
+def current_cost(
+    servers: Sequence[BilledServer], catalogue: Catalogue, billing: Billing
+) -> dict[str, float]:
+    """Return what these servers and the cluster's other objects cost now, by kind of object."""
+    public = (one for one in servers if one.has_ipv4)
+    return {
+        "servers": sum(
+            catalogue.prices.get((one.server_type, one.location), nan) for one in servers
+        ),
+        "IPv4 addresses": sum(billing.address_prices.get(one.location, nan) for one in public),
+        "load balancers": billing.api_balancer + billing.service_balancers,
+        "volumes": billing.volumes,
+    }
 
 
 def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | None) -> str:
@@ -131,11 +145,6 @@ def _addresses(group: Group, billing: Billing) -> Span:
         return Span(0, 0)
     price = billing.address_prices.get(pool.location, nan)
     return Span((pool.autoscale.min if pool.autoscale else pool.size) * price, pool.most * price)
-
-
-def _price_of(server: BilledServer, catalogue: Catalogue, billing: Billing) -> float:
-    address = billing.address_prices.get(server.location, nan) if server.has_ipv4 else 0
-    return catalogue.prices.get((server.server_type, server.location), nan) + address
 
 
 def _sum(spans: Iterable[Span]) -> Span:
