@@ -138,6 +138,8 @@ class Cluster(pulumi.ComponentResource):
                 # A new stack finds its objects there already where a snapshot of the old one's etcd was restored.
                 upsert_existing_objects=True,
                 enable_patch_force=True,
+                # A refresh then works without this control plane: see `ApiGateLifeCycle`.
+                skip_update_unreachable=fact(control_plane.has_checked_address),
                 opts=scope.options(),
             ),
             # A whole destroy takes the cluster with its servers; it need not answer any more.

@@ -1,16 +1,21 @@
 """The API gate: resources that follow it can count on a Kubernetes API that serves."""
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
+import pulumi
+
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.progress import log_warning
+from oxide_components.engine.progress import comes_true, log_info, log_warning
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
 from oxide_components.facts.certificates import RENEWAL, expiry_notice
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, switch_off_refusals
-from oxide_components.kubernetes.api import ATTACHMENTS, KubernetesApi
+from oxide_components.kubernetes.api import ATTACHMENTS, LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.talos_manifests import INVENTORY
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.startup import startup_obstacle
@@ -21,7 +26,16 @@ from .waiting import wait_for
 API_TIMEOUT = 900.0
 """Seconds that the Kubernetes API may take to serve after the bootstrap: control planes pull its images first."""
 
+ELECTION_TIMEOUT = 10.0
+"""Seconds that an update waits for any control plane, in case etcd is electing a leader."""
+
 _DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
+
+_CANNOT_REFRESH = (
+    "the Kubernetes API at {server} is not ready ({why}), so Helm releases and Kubernetes objects "
+    "cannot be refreshed. Keep them in the state. `oxide recover` refreshes everything else and "
+    "then runs `pulumi up`"
+)
 
 _CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
 """DaemonSets that other tools or Talos itself run."""
@@ -42,6 +56,12 @@ class ApiGateProps(Properties):
     control_plane: Endpoint | None = None
     """The node that serves the kubeconfig's current context. Talos knows why its API is down."""
     talosconfig: Secret = ""
+    can_fail_over: bool = False
+    """Whether the cluster has several control planes."""
+    serving: str | None = None
+    """URL of the control plane that the Kubernetes provider uses. Empty if none was ready."""
+    was_down: bool = False
+    """Whether a refresh found that control plane down."""
 
     @property
     def id(self) -> str:
@@ -49,7 +69,13 @@ class ApiGateProps(Properties):
 
 
 class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
-    """Waits for /readyz of the kubeconfig's current context: once, and after a restore. A resource, so that it never runs in a preview."""
+    """
+    Waits for the API of a new or restored cluster, and selects a control plane for the provider.
+
+    The Kubernetes provider has one address, and a refresh uses the recorded one. So that a refresh
+    works without that control plane, the provider gets `skipUpdateUnreachable`. That option also
+    skips changes, so it is set only in runs in which this gate has found the address ready.
+    """
 
     def check(self, olds: ApiGateProps | None, news: ApiGateProps) -> Iterable[str]:
         """Refuse to switch an add-on off that something in the cluster lives on, in the preview already."""
@@ -62,7 +88,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
 
     def diff(self, olds: ApiGateProps, news: ApiGateProps) -> bool:
         """Other add-ons are recorded; a snapshot to start from may have brought the API down and up again."""
-        return bool(news.restore_from) or olds.addons != news.addons
+        return _needs_api(olds, news) or _needs_selection(olds, news)
 
     def create(self, props: ApiGateProps) -> ApiGateProps:
         """
@@ -70,9 +96,10 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
 
         A snapshot of another cluster brings its nodes along, for which Cilium would wait in vain, and programs that work against Oxide's.
         """
-        self.update(props, props)
+        api = KubernetesApi(props.kubeconfig)
+        # The providers of the user's program connect to the first control plane next.
+        _wait_for_any(api, api.servers[:1], props)
         if props.restore_from:
-            api = KubernetesApi(props.kubeconfig)
             for node in api.list_nodes():
                 if node.name not in props.nodes:
                     api.delete_node(node.name)
@@ -87,21 +114,81 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
                 api.call("DELETE", f"{_DAEMON_SETS}/{name}")
             if CLOUD_CONTROLLER in props.addons:
                 api.call("DELETE", f"{_DAEMON_SETS}/hcloud-cloud-controller-manager")
-        return props
+        return replace(props, serving=api.servers[0])
 
-    def update(self, _olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
-        api = KubernetesApi(news.kubeconfig)
-        server = api.servers[0]
-        what = f"the Kubernetes API at {server}"
-        reason, cause = partial(api.not_ready_reason, server), partial(_obstacle, news)
-        wait_for(what, news.urn, API_TIMEOUT, reason, cause=cause)
-        return news
+    def update(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
+        if _needs_api(olds, news):
+            api = KubernetesApi(news.kubeconfig)
+            _wait_for_any(api, api.servers, news)
+        return _selected(olds, news, ELECTION_TIMEOUT)
+
+    def previewed(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
+        return _selected(olds, news, 0) if is_known(news.kubeconfig) else news
 
     def read(self, props: ApiGateProps) -> ApiGateProps:
         """Explain why other resources fail to refresh, or are going to."""
         if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
             log_warning(props.urn, f"the stack's {notice}; {RENEWAL}")
+        # A refresh has to work with damaged credentials, too.
+        with suppress(OxideError, OSError):
+            api = KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT)
+            if why := api.not_ready_reason(server := props.serving or api.servers[0]):
+                if not (props.can_fail_over and props.serving):
+                    log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))
+                return replace(props, was_down=True)
         return props
+
+
+def _needs_api(olds: ApiGateProps, news: ApiGateProps) -> bool:
+    return bool(news.restore_from) or olds.addons != news.addons
+
+
+def _needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
+    """Whether the provider needs a new address. If the old one is ready, that takes one request."""
+    if not news.run.has_program:
+        return False
+    if olds.can_fail_over != news.can_fail_over:
+        return True
+    if not news.can_fail_over or not is_known(news.kubeconfig):
+        return False
+    api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
+    if not olds.serving:
+        return bool(_first_ready(api, api.servers))
+    is_usable = olds.serving in api.servers and not olds.was_down
+    return not (is_usable and _first_ready(api, [olds.serving]))
+
+
+def _selected(olds: ApiGateProps, news: ApiGateProps, patience: float) -> ApiGateProps:
+    """Select a control plane that is ready, preferably the same as before."""
+    if not news.can_fail_over:
+        return news
+    api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
+    servers = sorted(api.servers, key=lambda one: one != olds.serving)
+    if olds.was_down and olds.serving in servers:
+        # In `up --refresh`, a provider that found it down stays so until its inputs change.
+        servers.remove(olds.serving)
+    serving = ""
+
+    def is_found() -> bool:
+        nonlocal serving
+        return bool(serving := _first_ready(api, servers))
+
+    if comes_true(is_found, patience) and olds.serving not in (None, serving):
+        log_info(news.urn, f"Pulumi now uses the Kubernetes API at {serving}")
+    return replace(news, serving=serving)
+
+
+def _first_ready(api: KubernetesApi, servers: Sequence[str]) -> str:
+    return next((one for one in servers if api.not_ready_reason(one) is None), "")
+
+
+def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProps) -> None:
+    def reason() -> str | None:
+        why = api.not_ready_reason(servers[0])
+        return None if why is None or _first_ready(api, servers[1:]) else why
+
+    what = f"the Kubernetes API at {servers[0]}"
+    wait_for(what, props.urn, API_TIMEOUT, reason, cause=partial(_obstacle, props))
 
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
@@ -122,3 +209,6 @@ def _obstacle(props: ApiGateProps) -> str:
 
 class ApiGate(Resource[ApiGateProps], life_cycle=ApiGateLifeCycle):
     """Exists once the Kubernetes API has served."""
+
+    serving: pulumi.Output[str | None]
+    """URL of a control plane that was ready in this run; empty if none was."""

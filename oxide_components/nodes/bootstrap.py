@@ -3,7 +3,10 @@
 import re
 import time
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from functools import partial
+
+import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_progress, log_warning, wait_until
@@ -59,6 +62,17 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
 
     reads_inputs = True
 
+    def filled(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
+        """Select a new contact if Hetzner shows that the server of the old one is off or gone."""
+        if olds is None or not olds.control_planes:
+            return news
+        running = {name for name, one in (olds.seen() or {}).items() if one.status != "off"}
+        names = [node.name for node in news.control_planes if is_known(node.name)]
+        usable = [name for name in names if name in running]
+        if not usable or (olds.contact or names[0]) in usable:
+            return replace(news, contact=olds.contact)
+        return replace(news, contact=usable[0])
+
     def check(self, olds: BootstrapProps | None, news: BootstrapProps) -> Iterable[str]:
         """Refuse, in the preview already, to make control planes anew that etcd cannot do without."""
         refusal = refusals.refused(olds, news)
@@ -79,7 +93,7 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
                 f"backup.restoreFrom: if no control plane holds data of etcd, it starts from {news.restore_from}; otherwise nothing happens",
             )
         is_outside = is_known(news.outside) and bool(news.outside) and news.outside != olds.outside
-        return bool(news.restore_from) or is_outside
+        return bool(news.restore_from) or is_outside or olds.contact != news.contact
 
     def create(self, props: BootstrapProps) -> BootstrapProps:
         """Bootstrap the cluster unless it is."""
@@ -123,6 +137,9 @@ class Bootstrap(
     asked_by=("control_planes", "server_of"),
 ):
     """The one bootstrap of a cluster."""
+
+    contact: pulumi.Output[str | None]
+    """Name of the control plane that renews the kubeconfig. Missing if that is the first."""
 
 
 def _bootstrap(props: BootstrapProps) -> str | None:

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cached_property
 
 from hcloud.servers import BoundServer
 
@@ -75,9 +76,15 @@ class BootstrapProps(ClusterAccess):
     """Snapshot of etcd for a cluster without data."""
     moved_from: Sequence[str] | None = None
     """Addresses of the control planes that the snapshot comes from."""
+    contact: str | None = None
+    """Name of the control plane that renews the kubeconfig, if that is not the first."""
 
     def seen(self) -> Seen | None:
         """What Hetzner shows of the cluster's servers; None if it does not tell."""
+        return self._seen
+
+    @cached_property
+    def _seen(self) -> Seen | None:
         recorded = {node.name: node.server_id for node in self.control_planes}
         with suppress(OxideError):
             return Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT).by_node(recorded)

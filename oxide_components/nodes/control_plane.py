@@ -2,7 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NotRequired, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
+from urllib.parse import urlsplit
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -118,6 +119,8 @@ class ControlPlane(pulumi.ComponentResource):
     """Kubeconfig of an administrator, with one context per control plane (secret). Known once the API serves."""
     provider_kubeconfig: pulumi.Output[str]
     """The same with addresses only (secret): providers and gates must not wait for a DNS record."""
+    has_checked_address: pulumi.Output[bool] | None
+    """Whether this run has found its current context ready. None with one control plane."""
     talosconfig: pulumi.Output[str]
     """Configuration of talosctl (secret)."""
     kubernetes_version: pulumi.Input[str]
@@ -246,16 +249,23 @@ class ControlPlane(pulumi.ComponentResource):
             for index, node in enumerate(self.nodes, start=1)
             if balancer
         ]
+        # A preview treats the missing output as unknown, for which `future` returns None.
+        contact: pulumi.Output[Any] = pulumi.Output.from_input(bootstrap.contact.future())
+        by_node = {one.name: node for one, node in zip(planned, self.nodes, strict=True)}
+
+        def of_contact(key: Literal["private_address", "address"]) -> pulumi.Output[str]:
+            return fact(apply_all(lambda name: by_node.get(name, self.nodes[0])[key], contact))
+
         raw = talos.cluster.Kubeconfig(
             f"{name}-kubeconfig",
             client_configuration=args["client_configuration"],
-            node=self.nodes[0]["private_address"],
-            endpoint=fact(self.nodes[0]["address"]),
+            node=of_contact("private_address"),
+            endpoint=of_contact("address"),
             opts=child_options(self, None, depends_on=[bootstrap]),
         )
         unknown_if_skipped(raw, "kubeconfig_raw")
-        hosts = {one.name: node["address"] for one, node in zip(planned, self.nodes, strict=True)}
-        by_address = _kubeconfig(raw, cluster["name"], hosts)
+        direct = {name: node["address"] for name, node in by_node.items()}
+        by_address, hosts = _kubeconfig(raw, cluster["name"], direct), direct
         first = self.nodes[0]["address"]
         if balancer:
             inside = balancer["private_address"]
@@ -275,9 +285,15 @@ class ControlPlane(pulumi.ComponentResource):
                 addons=args.get("addons", ()),
                 control_plane=self.endpoints[0],
                 talosconfig=later(self.talosconfig),
+                can_fail_over=len(planned) > 1,
             ),
             child_options(self, None, depends_on=[raw]),
         )
+        self.has_checked_address = None
+        if len(planned) > 1:
+            serving = self.gate.serving.apply(lambda url: urlsplit(url or "").hostname or "")
+            by_address = _kubeconfig(raw, cluster["name"], direct, serving)
+            self.has_checked_address = serving.apply(bool)
         self.provider_kubeconfig = secret_after([self.gate], by_address)
         self.kubeconfig = secret_after([self.gate], by_name)
         self.endpoint = endpoint_host.apply(server_url)

@@ -13,6 +13,7 @@ from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.engine import progress
+from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.project import Project
@@ -96,7 +97,7 @@ class FakeHetzner:
 
 def _server(id_: str, address: str) -> Any:
     ipv4 = SimpleNamespace(ip=address) if address else None
-    return SimpleNamespace(id=int(id_), public_net=SimpleNamespace(ipv4=ipv4))
+    return SimpleNamespace(id=int(id_), status="running", public_net=SimpleNamespace(ipv4=ipv4))
 
 
 def _sees(monkeypatch: pytest.MonkeyPatch, ids: dict[int, str] | None) -> None:
@@ -864,3 +865,21 @@ def test_another_address_is_no_replacement() -> None:
         .diff("demo", _props(), _asked_before_a_replacement())
         .changes
     )
+
+
+def test_the_kubeconfig_is_renewed_through_a_control_plane_whose_server_runs(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    nodes = [
+        {"name": f"demo-cp-{i}", "private_address": "", "public_address": "", "server_id": id_}
+        for i, id_ in ALL.items()
+    ]
+    wanted = load(BootstrapProps, {"cluster_name": "demo", "control_planes": nodes})
+    life_cycle, recorded, contacts = BootstrapLifeCycle(), wanted, []
+    for there in (ALL, None, {2: "1002", 3: "1003"}, ALL):
+        _sees(monkeypatch, there)
+        checked = life_cycle.filled(recorded, wanted)
+        contacts.append((checked.contact, life_cycle.diff(recorded, checked)))
+        recorded = checked
+
+    assert contacts == [(None, False), (None, False), ("demo-cp-2", True), ("demo-cp-2", False)]
