@@ -26,7 +26,7 @@ from .engine.progress import report_to
 from .engine.resource import Resource
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
-from .hetzner import ssh_key, talos_image
+from .hetzner import deletion, ssh_key, talos_image
 from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config
 
@@ -37,6 +37,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     cloud_cleanup.CloudCleanup,
     cloud_nodes.CloudNodes,
     config_check.ConfigCheck,
+    deletion.Deletion,
     destroy_guard.DestroyGuard,
     gateway_api.GatewayApi,
     identity.ClusterIdentity,

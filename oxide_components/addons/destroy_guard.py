@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from hcloud.load_balancers import BoundLoadBalancer
@@ -36,6 +37,8 @@ class DestroyGuardProps(ClusterNetwork):
     """Whether the network goes with the cluster. Where an earlier release has recorded nothing, its label tells."""
     delete_volumes: bool = False
     """Whether volumes go, too."""
+    is_gone: bool | None = None
+    """Whether a refresh has found nothing of the cluster."""
 
     def is_own(self, server: BoundServer, *, is_marked: bool) -> bool:
         """Whether the stack or its autoscaler has created a server in the network. `is_marked`: servers there have the stack's label."""
@@ -103,19 +106,26 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     return found + used_by_others(project, things, {one.id for one in (*inside, *nodes)})
 
 
+def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:
+    """Whether every deletion would find nothing, which counts as success and empties the state."""
+    return project.network(int(props.network_id)) is None and not project.own("server", *_LABELLED)
+
+
 class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
     """Asks Hetzner alone, and once, so that it lets a dead cluster go, a half-made one, and what an earlier destroy has left."""
 
     def diff(self, olds: DestroyGuardProps, news: DestroyGuardProps) -> bool:
         """Another place to look at is recorded."""
-        return olds != news
+        return replace(olds, is_gone=None) != news
 
     def read(self, props: DestroyGuardProps) -> DestroyGuardProps:
         """Tell what a destroy would be refused for: its own preview asks the plugin for nothing."""
         # A refresh has to work with a broken cluster, too.
         with suppress(OxideError):
-            for line in obstacles(Project.for_preview(props.run, props.cluster_name), props):
+            project = Project.for_preview(props.run, props.cluster_name)
+            for line in obstacles(project, props):
                 log_info(props.urn, f"a destroy would be refused: {line}")
+            return replace(props, is_gone=_is_unseen(project, props) or None)
         return props
 
     def delete(self, props: DestroyGuardProps) -> None:
@@ -123,10 +133,18 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         project = Project.of(props.run, props.cluster_name)
         try:
             found = obstacles(project, props)
+            is_unseen = not props.is_gone and _is_unseen(project, props)
         except OxideError as error:
             raise OxideError(
                 f"Hetzner does not answer, and nothing was deleted: {error}. Run `pulumi destroy` again"
             ) from None
+        if is_unseen:
+            raise OxideError(
+                f"Hetzner shows nothing of the cluster {props.cluster_name}, so the token may "
+                "belong to a different project. Nothing was deleted. Check "
+                f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, run "
+                f"`pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then `pulumi destroy` again"
+            )
         if found:
             # Terminals show the beginning alone.
             end = "Then run `pulumi destroy` again: nothing was deleted, because this would stop the destroy half-way"

@@ -20,8 +20,10 @@ from pulumi.runtime.rpc import UNKNOWN
 from oxide_components.engine.orphans import end_orphans
 from oxide_components.engine.progress import comes_true
 from oxide_components.errors import OxideError
+from oxide_components.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.hetzner import api
 from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
+from oxide_components.hetzner.deletion import Deletion
 from oxide_components.hetzner.lost_objects import View
 from oxide_components.hetzner.pending_creates import (
     MADE_AGAIN,
@@ -47,9 +49,6 @@ RESTART_TIMEOUT = 600.0
 
 API_PATIENCE = 20.0
 """Seconds to wait for the Kubernetes API if the state shows no interrupted operation."""
-
-_KUBERNETES_OBJECTS = "**kubernetes:*/*:**"
-"""Matches the URNs of Helm releases and Kubernetes objects."""
 
 _HCLOUD_PREFIX = "hcloud:index/"
 
@@ -96,7 +95,7 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
         deployment = taken_over(current, begun)
         pulumi.write(json.dumps(deployment), "stack", "import")
     _find_lost(pulumi, accounts, deployment)
-    left_out = [] if wait_for_api(deployment) else ["--exclude", _KUBERNETES_OBJECTS]
+    left_out = [] if wait_for_api(deployment) else ["--exclude", KUBERNETES_OBJECTS]
     yes = ["--yes"] if confirmed else []
     unseen = ["--skip-preview"] if confirmed else []
     code = pulumi.show("refresh", *yes, *unseen, "--clear-pending-creates", *left_out)
@@ -214,7 +213,8 @@ def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
     is_all = True
     try:
         # Oxide's own resources would refuse some of it, such as new control planes for a cluster that has data.
-        text = pulumi.read("preview", "--json", "--target", f"**{_HCLOUD_PREFIX}**")
+        targets = ["--target", f"**{_HCLOUD_PREFIX}**", "--target", f"**{Deletion.type_token}::*"]
+        text = pulumi.read("preview", "--json", *targets)
     except PulumiError as error:
         text, is_all = error.output, False
     try:

@@ -33,8 +33,13 @@ _IN_PARTS = ("-t", "--target", "-x", "--exclude", "--ignore-protect")
 
 def explain_protection() -> None:
     """Say what to do if the engine was started to destroy the whole stack."""
-    if destroys_all(_words(os.getppid())):
+    if destroys_all(engine_command()):
         log_warning(None, _ADVICE)
+
+
+def engine_command() -> list[str]:
+    """Return the command line of the engine that has started this plugin."""
+    return _words(os.getppid())
 
 
 def destroys_all(command: Sequence[str]) -> bool:

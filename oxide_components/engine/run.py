@@ -25,6 +25,10 @@ class ClusterRun:
     """A lock for each node, held by its turn or by its repair."""
     repaired: set[str] = field(default_factory=set)
     """Names of the nodes that were down and went first. A run tries that once."""
+    declared: set[tuple[str, str]] = field(default_factory=set)
+    """Kind and name of each server and placement group that the program declares."""
+    recorded_ids: dict[tuple[str, str], str] = field(default_factory=dict)
+    """The ids of such objects, as their dependents reported them when they were deleted."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")

@@ -16,6 +16,9 @@ TYPE_CONTROL_PLANE: Final = "oxide:index:ControlPlane"
 TYPE_WORKER_POOL: Final = "oxide:index:WorkerPool"
 TYPE_CILIUM_RELEASE: Final = "oxide:index:CiliumRelease"
 
+KUBERNETES_OBJECTS: Final = "**kubernetes:*/*:**"
+"""Matches the URNs of Helm releases and Kubernetes objects in Pulumi's `--exclude`."""
+
 CONTROL_PLANE_POOL: Final = "cp"
 """Pool name of the control planes; no worker pool may use it."""
 

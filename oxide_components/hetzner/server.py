@@ -11,12 +11,14 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.engine.component import apply_all, child_options, computed, with_run_error
 from oxide_components.engine.dependencies import fact
+from oxide_components.engine.properties import later
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import USER_DATA_LIMIT, packed
 from oxide_components.facts.nodes import PlannedNode
 
 from .attachment import Lacking
+from .deletion import SUFFIX, Deletion, DeletionProps
 from .ownership import with_stack, with_uid
 
 _AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
@@ -91,7 +93,20 @@ class ServerPool:
         opts: pulumi.ResourceOptions | None,
     ) -> hcloud.Server:
         """A server that boots straight into its machine config. Hetzner chooses the addresses that are not given."""
-        group_id = self._group(node).id.apply(int)
+        group = self._group(node)
+        group_id = group.id.apply(int)
+        deletion = Deletion(
+            self.resource_name(node) + SUFFIX,
+            DeletionProps(
+                cluster_name=later(self.cluster),
+                name=node.name,
+                labels=later(self._all_labels(node)),
+                uses_subnet=later(self.subnet_id),
+                uses_group=later(apply_all(_id_by_name, self._group_name(node), group.id)),
+                uses_others=[self._firewalls(), *([primary_ip.id] if primary_ip else [])],
+            ),
+            child_options(self.parent, opts),
+        )
         address = node.private_address or None
         public_net = hcloud.ServerPublicNetArgs(
             ipv4_enabled=self.public,
@@ -106,9 +121,10 @@ class ServerPool:
             image=fact(self.image),
             user_data=fact(config.apply(with_run_error(user_data))),
             ssh_keys=computed(lambda key: [key] if key else None, fact(self.ssh_key_id)),
-            networks=[hcloud.ServerNetworkArgs(subnet_id=self.subnet_id, ip=address)],
+            # The server depends on the subnet and the firewalls through its deletion.
+            networks=[hcloud.ServerNetworkArgs(subnet_id=fact(self.subnet_id), ip=address)],
             public_nets=[public_net],
-            firewall_ids=self._firewalls(),
+            firewall_ids=fact(self._firewalls()),
             placement_group_id=group_id,
             # A larger disk could never shrink again, and a node keeps nothing on it that needs the room.
             keep_disk=True,
@@ -119,6 +135,7 @@ class ServerPool:
                 ignore_changes=[*_AT_CREATION_ONLY, *_LEFT_ALONE],
                 # Names and fixed addresses are unique: the old server has to go first.
                 delete_before_replace=True,
+                deleted_with=deletion,
                 additional_secret_outputs=["userData"],
             ),
         )
@@ -142,8 +159,7 @@ class ServerPool:
         self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
     ) -> pulumi.Output[Lacking]:
         """What the state misses of a server with this private address: after a failed creation, or because it was taken away."""
-        labels = computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
-        wanted = (self.subnet_id, self._firewalls(), labels, node.name)
+        wanted = (self.subnet_id, self._firewalls(), self._all_labels(node), node.name)
         return apply_all(
             _lacking, address, server.firewall_ids, server.labels, server.name, *wanted
         )
@@ -180,20 +196,34 @@ class ServerPool:
         """The spread group that a node shares with up to nine others, so that one failing host takes one of them."""
         number = naming.group_index(node.index)
         if number not in self._groups:
-            name = partial(naming.placement_group_name, generation=self.generation)
-            labels = partial(naming.labels, role=node.role, pool=node.pool)
+            name = f"{naming.generation_name(self.name, self.generation)}-group-{number}"
+            labels = computed(partial(naming.labels, role=node.role, pool=node.pool), self.cluster)
+            props = DeletionProps(
+                cluster_name=later(self.cluster),
+                kind="placement group",
+                name=later(self._group_name(node)),
+                labels=later(computed(with_uid, labels, self.uid)),
+            )
+            deletion = Deletion(name + SUFFIX, props, child_options(self.parent, self.opts))
             self._groups[number] = hcloud.PlacementGroup(
-                f"{naming.generation_name(self.name, self.generation)}-group-{number}",
-                name=computed(name, self.cluster, node.pool, number),
+                name,
+                name=self._group_name(node),
                 type="spread",
-                labels=computed(labels, self.cluster),
-                opts=child_options(self.parent, self.opts),
+                labels=labels,
+                opts=child_options(self.parent, self.opts, deleted_with=deletion),
             )
         return self._groups[number]
+
+    def _group_name(self, node: PlannedNode) -> pulumi.Input[str]:
+        name = partial(naming.placement_group_name, generation=self.generation)
+        return computed(name, self.cluster, node.pool, naming.group_index(node.index))
 
     def _labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
         labels = partial(naming.labels, role=node.role, pool=node.pool, index=node.index)
         return computed(partial(labels, generation=self.generation), self.cluster)
+
+    def _all_labels(self, node: PlannedNode) -> pulumi.Input[Mapping[str, str]]:
+        return computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
 
     def _firewalls(self) -> pulumi.Input[Sequence[int]]:
         """Hetzner takes none for a server without public addresses."""
@@ -211,6 +241,10 @@ def user_data(machine_configuration: str) -> str:
         f"a machine config is {len(text)} bytes packed and Hetzner takes {USER_DATA_LIMIT}; "
         "shorten talos.patches or a pool's configPatches"
     )
+
+
+def _id_by_name(name: str, id_: str) -> dict[str, str]:
+    return {name: id_}
 
 
 def _tell_group(server: hcloud.Server, name: str, id_: str, there: int | None, own: int) -> None:

@@ -48,6 +48,7 @@ def test_a_control_plane_declares_exactly_its_parts(built: _Built) -> None:
         [("hcloud:index/placementGroup:PlacementGroup", "cp-group-1")]
         + [(SERVER, f"cp-{index}") for index in (1, 2, 3)]
         + [(PRIMARY_IP, f"cp-{index}-ipv4") for index in (1, 2, 3)]
+        + [(f"{OWN}Deletion", f"cp-{name}-deletion") for name in (1, 2, 3, "group-1")]
         + [(f"{OWN}Bootstrap", "cp-bootstrap"), (f"{OWN}ApiGate", "cp-api")]
         + [(f"{OWN}Roster", "cp-roster"), (f"{OWN}ConfigCheck", "cp-config-check")]
         + [("talos:cluster/kubeconfig:Kubeconfig", "cp-kubeconfig")]

@@ -106,7 +106,17 @@ def test_a_cluster_of_its_own_goes_whole_or_in_parts(monkeypatch: pytest.MonkeyP
     assert not refusal(monkeypatch, server("demo-cp-1", **NODE), server("burst", **autoscaled))
     # Whose the others are, nothing tells once all of the stack's own servers are gone.
     assert not refusal(monkeypatch, server("demo-worker-1", cluster="demo"))
-    assert not refusal(monkeypatch)
+    assert not refusal(monkeypatch, network=thing("demo"))
+
+
+def test_a_token_that_sees_nothing_does_not_empty_the_state(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    assert "the token may belong to a different project" in refusal(monkeypatch)
+
+    monkeypatch.setattr(hetzner_api, "look", hetzner_api.client)
+    refreshed = ByText(DestroyGuardLifeCycle()).read("demo", PROPS).outs
+    assert not refusal(monkeypatch, props=refreshed)
 
 
 def test_all_that_is_protected_and_goes_is_asked_before_the_first_server_is_gone(

@@ -37,6 +37,10 @@ def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) 
             ("oxide:index:ConfigCheck", "db-config-check"),
         ]
         + [(SERVER, f"db-{index}") for index in range(1, 12)]
+        + [
+            ("oxide:index:Deletion", f"db-{name}-deletion")
+            for name in (*range(1, 12), "group-1", "group-2")
+        ]
     )
     groups = {r.inputs["name"]: r for r in recorder.of_type(GROUP)}
     assert set(groups) == {"demo-db-1", "demo-db-2"}

@@ -2,6 +2,7 @@
 
 import zlib
 from collections.abc import Mapping
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import ANY
@@ -195,6 +196,7 @@ class _Objects:
                 ip=found.get("address"),
                 labels=dict(found.get("labels") or {}),
                 assignee_id=None,
+                delete=partial(_delete, self._world, type_, id_),
                 servers=[
                     int(server.id)
                     for server in self._world.servers.values()
@@ -208,6 +210,8 @@ class _Objects:
         ]
 
     def get_by_id(self, id_: int) -> SimpleNamespace:
+        if self._type != NETWORK:
+            return _only([one for one in self.get_all() if one.id == id_])
         ranges = [
             subnet["ipRange"]
             for (type_, _), subnet in self._world.objects.items()
@@ -231,7 +235,20 @@ class _Servers:
 
     def get_by_id(self, id_: int) -> "_BoundServer":
         self._world.call()
-        return _BoundServer(self._world, self._world.servers[str(id_)])
+        return _only([one for one in self.get_all() if one.id == id_])
+
+
+def _only(found: list[Any]) -> Any:
+    if not found:
+        raise APIException("not_found", "not found", None)
+    return found[0]
+
+
+def _delete(world: World, type_: str, id_: str) -> None:
+    try:
+        Cloud(world).delete(type_, id_)
+    except CloudError as error:
+        raise APIException(str(error).rpartition(": ")[2], str(error), None) from None
 
 
 _PLACE = SimpleNamespace(name="nbg1")
@@ -279,6 +296,10 @@ class _BoundServer:
         # Somebody has renamed all servers, which the nodes never hear of.
         self.name, self.labels = f"renamed-{self.id}", dict(self._server.labels)
         self.protection = dict.fromkeys(("delete", "rebuild"), self._server.protected)
+
+    def delete(self) -> "_Action":
+        _delete(self._world, SERVER, self._server.id)
+        return _Action(self._world)
 
     def shutdown(self) -> "_Action":
         # A dead system hears nothing.

@@ -8,6 +8,7 @@ creations pending and forgets what else was under way.
 """
 
 import contextlib
+import dataclasses
 import random
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
@@ -33,7 +34,7 @@ from .program import (
     is_known,
     with_unknowns,
 )
-from .state import Resource, Run, State, resource_of
+from .state import Resource, Run, State, deletion_of, resource_of
 from .wish import CLUSTER
 from .world import KilledError, World
 
@@ -149,7 +150,10 @@ class Engine:
         interrupt_after: int | None,
         replace: Collection[str],
     ) -> None:
-        waiting = {goal.urn: goal for goal in goals}
+        waiting = {
+            goal.urn: dataclasses.replace(goal, waits_for=(*goal.waits_for, deletion_of(goal)))
+            for goal in goals
+        }
         # Once something has failed, what is under way ends; how much that is, nobody knows.
         goes_on = self._random.random() < 0.5
         while waiting:
@@ -306,8 +310,11 @@ class Engine:
     def _delete_rest(self, goals: Sequence[Goal], run: Run, interrupt_after: int | None) -> None:
         wanted = {goal.urn for goal in goals}
         waiting = {urn for urn in self.state.resources if urn not in wanted}
+        # A resource with `deleted_with` leaves the state in no time, so Ctrl-C misses that moment.
+        owed: set[str] = set()
         while waiting:
             ready = sorted(u for u in waiting if not waiting & set(self.state.dependents(u)))
+            ready = [urn for urn in ready if urn in owed] or ready
             if not ready:
                 return
             urn = self._random.choice(ready)
@@ -321,7 +328,9 @@ class Engine:
                     return
             if resource.type in LIFE_CYCLES or not resource.type.startswith(OWN):
                 run.ops.append(("delete", resource.type, resource.name))
-            if resource.type.startswith("hcloud:"):
+            if resource.deleted_with in waiting:
+                owed.add(resource.deleted_with)
+            elif resource.type.startswith("hcloud:"):
                 try:
                     self.cloud.delete(resource.type, resource.id)
                 except CloudError as error:
@@ -330,7 +339,7 @@ class Engine:
                     continue
             waiting.discard(urn)
             self.state.forget(urn)
-            if _is_interrupted(run, interrupt_after):
+            if _is_interrupted(run, interrupt_after) and not owed & waiting:
                 run.interrupted = True
                 return
 

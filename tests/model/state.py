@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from oxide_components.commands.recover import recover
+from oxide_components.hetzner.deletion import SUFFIX, Deletion
 
 from .program import Goal
 
@@ -23,6 +24,7 @@ class Resource:
     inputs: dict[str, Any]
     outputs: dict[str, Any]
     dependencies: list[str] = field(default_factory=list)
+    deleted_with: str = ""
     protect: bool = False
     init_errors: list[str] = field(default_factory=list)
 
@@ -30,6 +32,7 @@ class Resource:
         """Take over what a run without a change records all the same."""
         self.inputs = inputs
         self.dependencies = list(goal.dependencies)
+        self.deleted_with = deletion_of(goal)
         self.protect = goal.protect
 
 
@@ -42,7 +45,7 @@ class State:
 
     def dependents(self, urn: str) -> list[str]:
         """Who has to be deleted before this resource."""
-        return [r.urn for r in self.resources.values() if urn in r.dependencies]
+        return [r.urn for r in self.resources.values() if urn in (*r.dependencies, r.deleted_with)]
 
     def forget(self, urn: str) -> None:
         """Take a resource out, also of what others depend on."""
@@ -69,6 +72,13 @@ class State:
         self.pending = [Resource(**found["resource"]) for found in inner["pending_operations"]]
 
 
+def deletion_of(goal: Goal) -> str:
+    """The URN of the `Deletion` that deletes a resource in place of its provider, if any."""
+    if not goal.deleted_with.endswith(SUFFIX):
+        return ""
+    return goal.urn.replace(goal.type, Deletion.type_token) + SUFFIX
+
+
 def resource_of(goal: Goal, id_: str, inputs: dict[str, Any], outputs: dict[str, Any]) -> Resource:
     """A resource as it is recorded."""
     return Resource(
@@ -79,6 +89,7 @@ def resource_of(goal: Goal, id_: str, inputs: dict[str, Any], outputs: dict[str,
         inputs=inputs,
         outputs=outputs,
         dependencies=list(goal.dependencies),
+        deleted_with=deletion_of(goal),
         protect=goal.protect,
     )
 

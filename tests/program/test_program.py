@@ -99,14 +99,22 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
     changed = {urn.rsplit("::", 1)[-1] for urn in two if five[urn] != two[urn]}
     # The list of nodes, so that the new ones can leave properly one day.
     assert changed == {"cluster-cp-roster"}
-    # A server, the node on it and the node's config, three times.
-    assert len(five.keys() - two.keys()) == 9
+    # A server, its deletion, the node on it and the node's config, three times.
+    assert len(five.keys() - two.keys()) == 12
 
 
 def test_only_what_its_owner_takes_along_is_not_deleted_by_itself() -> None:
     """`deleted_with` on anything that Hetzner bills would leave it behind after a destroy."""
-    carriers = {r.type: r.deleted_with for r in _run({}).registrations if r.deleted_with}
+    registrations = _run({}).registrations
+    own = {r.type for r in registrations if r.deleted_with == f"{r.name}-deletion"}
+    carriers = {
+        r.type: r.deleted_with
+        for r in registrations
+        if r.deleted_with not in ("", f"{r.name}-deletion")
+    }
 
+    # Their `Deletion` deletes them at Hetzner.
+    assert own == {"hcloud:index/server:Server", "hcloud:index/placementGroup:PlacementGroup"}
     assert carriers == {
         # The engine hands it down to the component's children: the release and the policy.
         "oxide:index:CiliumRelease": "cluster-identity",
@@ -220,6 +228,7 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
         "pulumi:providers:oxide",
         "oxide:index:WorkerPool",
         "oxide:index:ConfigCheck",
+        "oxide:index:Deletion",
         "oxide:index:Roster",
         "oxide:index:RunningKubernetes",
         "oxide:index:ReplacedWorkers",

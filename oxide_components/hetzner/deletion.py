@@ -1,0 +1,164 @@
+"""
+Deletes servers and placement groups in place of the hcloud provider, which fails if they are gone.
+
+Each of them is declared with `deleted_with` and a `Deletion` that is created before it. If a run
+deletes both, Pulumi only removes the object from the state, and then calls this life cycle. If it
+deletes only the object, as with `--replace` or `--target`, the provider still does the work.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from hcloud.servers import BoundServer
+
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.progress import log_info, log_warning
+from oxide_components.engine.properties import Properties, is_known, record
+from oxide_components.engine.refused_destroy import engine_command
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.facts import naming
+from oxide_components.settings.hetzner_client import by_id
+
+from .api import LOOK, Kind, explained, noun, unless_gone
+from .ownership import belongs, is_bare
+from .project import REMOVAL_TIMEOUT, Project
+
+SUFFIX = "-deletion"
+"""Added to the Pulumi name of the object."""
+
+
+@record
+class DeletionProps(Properties):
+    """One object. Its id is not known yet when this is recorded."""
+
+    cluster_name: str
+    kind: Kind = "server"
+    name: str
+    """The name with which the object is created."""
+    labels: Mapping[str, str]
+    """The labels with which the object is created."""
+    uses_subnet: str = ""
+    uses_group: Mapping[str, str] | None = None
+    """The id of a server's placement group, by its name."""
+    uses_others: Sequence[Any] = ()
+    """Ids of the other objects that can be deleted only after a server."""
+
+    @property
+    def id(self) -> str:
+        return self.name
+
+
+class DeletionLifeCycle(LifeCycle[DeletionProps]):
+    """Does nothing until it is deleted."""
+
+    def check(self, olds: DeletionProps | None, news: DeletionProps) -> Iterable[str]:
+        if is_known(news.cluster_name) and is_known(news.name):
+            news.run.cluster(news.cluster_name).declared.add((news.kind, news.name))
+        if olds and olds.kind == "server" and _is_replaced_without_refresh(olds):
+            with suppress(OxideError):
+                if not _candidates(Project.of(olds.run, olds.cluster_name, LOOK), olds):
+                    log_warning(
+                        news.urn,
+                        f"{olds.name} has no server at Hetzner, so `--replace` fails to delete it. "
+                        "Run `pulumi up --refresh` instead, which creates a new server",
+                    )
+        return ()
+
+    def delete(self, props: DeletionProps) -> None:
+        """Delete the object. One that is gone counts as deleted."""
+        cluster = props.run.cluster(props.cluster_name)
+        if (props.kind, props.name) in cluster.declared:
+            # Only this resource was renamed or replaced.
+            return
+        for name, id_ in (props.uses_group or {}).items():
+            cluster.recorded_ids["placement group", name] = id_
+        project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
+        try:
+            if found := _find(project, props):
+                _delete(props, found)
+        except OxideError as error:
+            raise OxideError(
+                f"{error}. Run the same command again. To keep {props.name} instead, revert the "
+                "setting and run `oxide recover`"
+            ) from None
+
+
+class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, asked_by=("uses",)):
+    """Deletes the object that names it in `deleted_with`."""
+
+
+def _find(project: Project, props: DeletionProps) -> Any:
+    """Find the object by the id that its dependents have recorded, or else by its labels."""
+    recorded = props.run.cluster(props.cluster_name).recorded_ids.get((props.kind, props.name))
+    client = project.client.servers if props.kind == "server" else project.client.placement_groups
+    with explained(f"{props.kind} {props.name}"):
+        if recorded and (found := by_id(client, int(recorded))):
+            return found
+    # A creation that failed or was interrupted has left no dependent.
+    candidates = _candidates(project, props)
+    own = [one for one in candidates if _is_own(one, props)]
+    if len(own) > 1:
+        own = [one for one in own if one.name == props.name]
+    if not candidates and recorded:
+        log_info(props.urn, f"{props.kind} {props.name} was already deleted")
+    for one in candidates:
+        if one not in own:
+            log_warning(
+                props.urn,
+                f"{props.kind} {one.name} is kept, because nothing proves that this stack created "
+                f"it. If it is not needed, run `hcloud {noun(props.kind)} delete {one.id}`",
+            )
+    return own[0] if own else None
+
+
+def _candidates(project: Project, props: DeletionProps) -> list[Any]:
+    """Objects that have the name, or whose labels say that they were created with it."""
+    return [
+        one
+        for one in project.all(props.kind)
+        if naming.node_name(one.name, one.labels) == props.name
+        # Hetzner still lists a server for some seconds after its deletion.
+        and getattr(one, "status", None) != "deleting"
+        and (is_bare(one) or belongs(one.labels, props.cluster_name, _uid(props)))
+    ]
+
+
+def _is_own(thing: Any, props: DeletionProps) -> bool:
+    """Whether this stack created it. If the creation failed, another one may hold the name."""
+    if thing.labels.items() >= props.labels.items():
+        return True
+    if props.kind != "server":
+        # An older release created it without a uid.
+        return not is_bare(thing) and not thing.servers
+    stack = props.labels[naming.LABEL_STACK]
+    return thing.labels.get(naming.LABEL_STACK, stack) == stack and _is_attached(thing, props)
+
+
+def _is_attached(server: BoundServer, props: DeletionProps) -> bool:
+    network_id = int(props.uses_subnet.partition("-")[0])
+    return any(link.network.id == network_id for link in server.private_net or ())
+
+
+def _uid(props: DeletionProps) -> str | None:
+    return props.labels.get(naming.LABEL_UID)
+
+
+def _delete(props: DeletionProps, thing: Any) -> None:
+    with explained(f"{props.kind} {props.name} cannot be deleted"), unless_gone():
+        if props.kind == "server":
+            thing.delete().wait_until_finished()
+        else:
+            thing.delete()
+
+
+def _is_replaced_without_refresh(props: DeletionProps) -> bool:
+    """Whether the command line names the server for a replacement. The engine does not tell."""
+    words = engine_command()
+    server = "Server::" + (props.urn or "").rpartition("::")[2].removesuffix(SUFFIX)
+    return (
+        any(word.startswith("--replace") for word in words)
+        and any(word.endswith(server) for word in words)
+        and not {"--refresh", "-r"} & set(words)
+    )
