@@ -1,4 +1,4 @@
-"""Finds the operator's own public address, once, so that the firewall can admit it."""
+"""Finds the operator's own public address, so that the firewall can allow it."""
 
 import asyncio
 import contextlib
@@ -10,6 +10,10 @@ from collections.abc import Callable, Iterable
 import pulumi
 
 from oxide_components.errors import OxideError
+from oxide_components.facts.firewall_rules import CURRENT, OPEN_FIREWALL, covers_port
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.facts.ports import TALOS_API_PORT
+from oxide_components.hetzner.project import Project
 
 LOOKUP_TIMEOUT = 5.0
 """Seconds that one lookup may take."""
@@ -27,27 +31,57 @@ def _fetch(url: str) -> str:
         return str(response.read(64), "ascii", errors="replace")
 
 
+def _public_cidr(url: str, prefix: int, fetch: Callable[[str], str]) -> str:
+    try:
+        address = ipaddress.ip_address(fetch(url).strip())
+    except _NO_ANSWER as error:
+        raise OxideError(f"{url}: {getattr(error, 'reason', error)}") from None
+    version = 4 if url == _IPV4_SERVICE else 6
+    if not address.is_global or address.version != version:
+        raise OxideError(f"{url}: {address} is not a public IPv{version} address")
+    return str(ipaddress.ip_network(f"{address}/{prefix}", strict=False))
+
+
 def detect_admin_cidrs(fetch: Callable[[str], str] = _fetch) -> list[str]:
     """The operator's public addresses: IPv4 as a /32, which has to be found, and IPv6 as its /64."""
-    found, reasons = [], []
-    for url, prefix in ((_IPV4_SERVICE, 32), (_IPV6_SERVICE, 64)):
-        try:
-            address = ipaddress.ip_address(fetch(url).strip())
-        except _NO_ANSWER as error:
-            reasons.append(f"{url}: {getattr(error, 'reason', error)}")
-            continue
-        if address.is_global:
-            found.append(str(ipaddress.ip_network(f"{address}/{prefix}", strict=False)))
-        else:
-            reasons.append(f"{url}: {address} is not a public address")
-    # Nodes are reached over IPv4: an IPv6 address alone would lock its owner out.
-    if not any("." in cidr for cidr in found):
+    try:
+        # Nodes are reached over IPv4: an IPv6 address alone would lock its owner out.
+        found = [_public_cidr(_IPV4_SERVICE, 32, fetch)]
+    except OxideError as error:
         raise OxideError(
             "your own public IPv4 address could not be found "
-            f"({'; '.join(reasons)}); name the addresses that may reach the cluster: "
+            f"({error}); name the addresses that may reach the cluster: "
             "pulumi config set --path 'adminCidrs[0]' <address>/32"
-        )
+        ) from None
+    with contextlib.suppress(OxideError):
+        found.append(_public_cidr(_IPV6_SERVICE, 64, fetch))
     return found
+
+
+def current_cidr() -> str:
+    """Return what `current` in adminCidrs stands for: this machine's public IPv4 address."""
+    try:
+        return _public_cidr(_IPV4_SERVICE, 32, _fetch)
+    except OxideError as error:
+        raise OxideError(
+            f"adminCidrs: {CURRENT}: your public IPv4 address could not be found ({error}); try "
+            f"again, or replace {CURRENT} with that address"
+        ) from None
+
+
+def closed_firewall_warning(project: Project) -> str | None:
+    """For a refresh of a stack with `current`: the fix, if the firewall blocks this machine."""
+    with contextlib.suppress(OxideError):
+        name = f"{project.cluster}-{ROLE_CONTROL_PLANE}"
+        for firewall in (one for one in project.all("firewall") if one.name == name):
+            rules = (one for one in firewall.rules if covers_port(one.port or "", TALOS_API_PORT))
+            allowed = [cidr for rule in rules for cidr in rule.source_ips or ()]
+            if address := stranger_address(allowed, _fetch):
+                return (
+                    f"the firewall does not allow your address {address} yet, and a refresh cannot "
+                    f"open it. Run `{OPEN_FIREWALL}`, then refresh again"
+                )
+    return None
 
 
 def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] = _fetch) -> str | None:

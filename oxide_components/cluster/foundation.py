@@ -2,9 +2,10 @@
 
 import pulumi
 
-from oxide_components.engine.component import unknown_if_skipped
+from oxide_components.engine.component import unknown_if_skipped, with_run_error
 from oxide_components.engine.properties import later
 from oxide_components.engine.scope import Scope
+from oxide_components.facts.firewall_rules import normalise
 from oxide_components.hetzner.firewall import Firewall, FirewallArgs
 from oxide_components.hetzner.images import Images, given_images
 from oxide_components.hetzner.load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
@@ -15,6 +16,7 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.exposure import NO_LOAD_BALANCER, PUBLIC
 from oxide_components.talos.machine_secrets import TalosSecrets, TalosSecretsArgs
 
+from .admin_address import current_cidr
 from .identity import ClusterIdentity
 
 
@@ -37,14 +39,16 @@ class Foundation:
         self.network = Network(scope.name("network"), ranges, after_identity, protect=protect)
 
         # Known in the preview where the configuration names them.
-        self.admin_cidrs = config.admin_cidrs or identity.admin_cidrs
+        fixed = config.fixed_admin_cidrs if config.admin_cidrs else identity.admin_cidrs
+        current = with_run_error(current_cidr)() if config.allows_current else ""
+        self.admin_cidrs = normalise([*config.fixed_admin_cidrs, current]) if current else fixed
         self.firewalls: list[Firewall] = []
         # Hetzner takes no firewall for servers without public addresses.
         if config.network.public_control_planes:
             ports = config.firewall.worker_ports
             rules = FirewallArgs(
                 cluster_name=config.cluster_name,
-                admin_cidrs=self.admin_cidrs,
+                admin_cidrs=fixed,
                 allow_public_api=config.api.allow_public,
                 worker_ingress_ports=ports,
                 # Without workers the control planes serve what workers would.
@@ -52,7 +56,13 @@ class Foundation:
                 extra_rules=config.firewall.rules,
             )
             self.firewalls = [
-                Firewall(scope.name("firewall"), rules, after_identity, is_validated=True)
+                Firewall(
+                    scope.name("firewall"),
+                    rules,
+                    after_identity,
+                    is_validated=True,
+                    current=current,
+                )
             ]
 
         self.balancer: ApiLoadBalancer | None = None

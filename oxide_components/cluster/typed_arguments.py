@@ -311,7 +311,7 @@ class ClusterDict(TypedDict, total=False):
     service_cidr: str | None
     """Range of Kubernetes services, /12 to /28. Fixed. Default: `10.0.8.0/21`."""
     admin_cidrs: Sequence[str] | None
-    """Addresses and ranges that reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Needs an IPv4 one for yourself. Default: your own public address when the cluster was created."""
+    """Addresses and ranges that reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Needs an IPv4 one for yourself, or `current`: the public IPv4 address of whoever runs `pulumi up`. Default: your own public address when the cluster was created."""
     api_hostname: str | None
     """DNS name of the Kubernetes API for people, such as `api.example.com`; it goes into the certificates and the kubeconfig."""
     addons: AddonsDict | None

@@ -4,11 +4,13 @@ import json
 import os
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from oxide_components.engine.properties import load
+from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.facts.naming import FACTS
+from oxide_components.hetzner.api import FIREWALL
 
 from .stack import PulumiCli, PulumiError
 
@@ -79,7 +81,8 @@ def read(text: str) -> Preview:
         if state.get("custom") and not state["type"].startswith("pulumi:"):
             needs, wanted = state.get("dependencies", ()), new.get("inputs", {})
             recorded = {**old.get("inputs", {}), **old.get("outputs", {})}
-            steps[one["urn"]] = Step(one["op"], state["type"], needs, recorded, wanted)
+            step = Step(one["op"], state["type"], needs, recorded, wanted)
+            steps[one["urn"]] = replace(step, op="same") if _moves_current(step) else step
     for one in digest.get("diagnostics") or ():
         urn, text = one.get("urn", ""), one["message"].strip()
         if text.startswith(FACTS):
@@ -91,3 +94,20 @@ def read(text: str) -> Preview:
             if one["severity"] == "warning":
                 warnings.add(text)
     return Preview(steps, refusals, said, warnings, facts)
+
+
+def _moves_current(step: Step) -> bool:
+    """Whether a firewall changes only in the address of `current`, which is not drift."""
+
+    def fixed(firewall: Mapping[str, Any]) -> object:
+        # The provider records empty values that the program leaves out, and has its own order.
+        rules = (
+            {key: sorted(one) if isinstance(one, list) else one for key, one in rule.items() if one}
+            for rule in firewall.get("rules") or ()
+            if not str(rule.get("description")).endswith(FOR_CURRENT)
+        )
+        texts = sorted(json.dumps(rule, sort_keys=True) for rule in rules)
+        return firewall.get("name"), firewall.get("labels"), texts
+
+    is_update = (step.op, step.kind) == ("update", FIREWALL)
+    return is_update and fixed(step.recorded) == fixed(step.wanted)

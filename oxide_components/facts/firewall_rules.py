@@ -41,6 +41,15 @@ METRICS_PORTS: Final[dict[int, str]] = {
 }
 """TCP ports on which nodes serve metrics without authentication."""
 
+CURRENT: Final = "current"
+"""The entry of adminCidrs that stands for the public IP of the machine that runs Pulumi."""
+
+FOR_CURRENT: Final = " for the current address"
+"""The end of the descriptions of its rules."""
+
+OPEN_FIREWALL: Final = "pulumi up --target '**Firewall**'"
+"""The command that updates the firewalls without reaching the cluster."""
+
 _WIDE: Final = {4: 2**24, 6: 2**112}
 """Addresses of an IPv4 /8 and of an IPv6 /16: more than the network of any operator."""
 
@@ -89,6 +98,28 @@ def rules_for(
     # Another order would be another firewall to Pulumi.
     rules.sort(key=lambda rule: (rule.source_ips == ANYWHERE, int(rule.port)))
     return [*rules, *sorted(extra)]
+
+
+def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:
+    """
+    Add rules that allow the CIDR `current` to reach the APIs, unless other rules allow it already.
+
+    They are separate rules, so that a plan can tell a new address from drift.
+    """
+    own = ip_network(current)
+
+    def is_allowed(port: int) -> bool:
+        matching = (one for one in rules if one.traffic[:3] == ("in", "tcp", str(port)))
+        cidrs = (ip_network(cidr) for one in matching for cidr in one.source_ips)
+        return any(own.network_address in cidr for cidr in cidrs)
+
+    added = [
+        Rule("in", "tcp", str(port), (current,), f"{name}{FOR_CURRENT}")
+        for port, name in _APIS[role].items()
+        if not is_allowed(port)
+    ]
+    # If `current` is the only entry of adminCidrs, the administrators' rules are empty.
+    return [*(one for one in rules if one.source_ips or one.destination_ips), *added]
 
 
 def normalise(cidrs: Iterable[str]) -> tuple[str, ...]:

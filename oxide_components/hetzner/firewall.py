@@ -9,7 +9,12 @@ import pulumi_hcloud as hcloud
 from oxide_components.engine.component import child_options, with_run_error
 from oxide_components.errors import WARNING, Problem, refuse, show
 from oxide_components.facts import naming
-from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS, Rule, rules_for
+from oxide_components.facts.firewall_rules import (
+    DEFAULT_WORKER_INGRESS_PORTS,
+    Rule,
+    rules_for,
+    with_current,
+)
 from oxide_components.facts.spellings import MAX_PORT
 from oxide_components.settings.cilium_conflicts import VXLAN_PORT
 from oxide_components.settings.firewall import (
@@ -59,8 +64,14 @@ class Firewall(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions | None = None,
         *,
         is_validated: bool = False,
+        current: str = "",
     ) -> None:
-        """`is_validated` is whether the caller has reported risky rules, as `Cluster` does."""
+        """
+        Args:
+            is_validated: Whether the caller has reported risky rules, as `Cluster` does.
+            current: The CIDR of this machine, to be allowed in addition to `admin_cidrs`.
+        """
+        self._current = current
         with_run_error(_refuse_openings)(name, args)
         super().__init__(naming.TYPE_FIREWALL, name, {}, opts)
         for problem in () if is_validated else dict.fromkeys(_risks(args)):
@@ -78,7 +89,7 @@ class Firewall(pulumi.ComponentResource):
             # The provider takes no empty values.
             return [
                 hcloud.FirewallRuleArgs(**{key: value or None for key, value in vars(one).items()})
-                for one in finished_rules(role, args, admin_cidrs)
+                for one in finished_rules(role, args, admin_cidrs, self._current)
             ]
 
         cluster = args["cluster_name"]
@@ -92,14 +103,18 @@ class Firewall(pulumi.ComponentResource):
         return made.id.apply(int)
 
 
-def finished_rules(role: Role, args: FirewallArgs, admin_cidrs: Sequence[str]) -> list[Rule]:
+def finished_rules(
+    role: Role, args: FirewallArgs, admin_cidrs: Sequence[str], current: str = ""
+) -> list[Rule]:
     """The rules for nodes of a role, once the administrators' ranges are known. ConfigError if they could not have been given like this."""
     # Of a cluster that is yet to be made, a preview may know that there are none so far.
     if admin_cidrs:
         allow_public = args.get("allow_public_api", False)
-        refuse("Firewall", admin_cidr_problems(admin_cidrs, allow_public=allow_public))
+        allowed = [*admin_cidrs, current] if current else admin_cidrs
+        refuse("Firewall", admin_cidr_problems(allowed, allow_public=allow_public))
     extra = [one.rule for one in args.get("extra_rules", ()) if one.is_for(role)]
     found = rules_for(role, admin_cidrs, _ports(role, args).values(), extra)
+    found = with_current(role, found, current) if current else found
     refuse("Firewall", too_many(role, found))
     return found
 

@@ -14,7 +14,7 @@ from oxide_components.errors import (
     set_command,
     without_credentials,
 )
-from oxide_components.facts.firewall_rules import normalise
+from oxide_components.facts.firewall_rules import CURRENT, normalise
 from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.private_names import require
 
@@ -181,7 +181,8 @@ class ClusterConfig(Settings):
             raise ConfigError(refused)
         cost = monthly_cost(settings, catalogue) if catalogue else None
         # Where it is None, the operator's public address is looked up. Without public nodes there is no firewall to admit anybody.
-        admin_cidrs = None if settings.admin_cidrs is None else normalise(settings.admin_cidrs)
+        current = (CURRENT,) if settings.allows_current else ()
+        admin_cidrs = settings.admin_cidrs and (*normalise(settings.fixed_admin_cidrs), *current)
         if not settings.network.public_control_planes:
             admin_cidrs = ()
         return cls(

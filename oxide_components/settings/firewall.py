@@ -9,20 +9,29 @@ from typing import Final
 from oxide_components.errors import WARNING, Problem, show
 from oxide_components.facts import firewall_rules, hetzner_limits
 from oxide_components.facts.addressing import RFC1918
-from oxide_components.facts.firewall_rules import ANYWHERE, Rule, is_public, is_wide, normalise
+from oxide_components.facts.firewall_rules import (
+    ANYWHERE,
+    CURRENT,
+    Rule,
+    is_public,
+    is_wide,
+    normalise,
+)
 from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 
 from .schema import ExtraRule, Role, Settings
 from .unread import UnreadError, check
 
 _KEY: Final = "firewall.rules"
+_EXAMPLE: Final = "192.0.2.255/32"
 _PRIVATE: Final = (*RFC1918, IPv4Network("100.64.0.0/10"))
 
 
 def admin_problems(settings: Settings) -> Iterator[Problem]:
     if settings.admin_cidrs is not None:
         yield from admin_cidr_problems(
-            settings.admin_cidrs,
+            # An example keeps the indexes of the other entries, and is an IPv4 address like it.
+            [_EXAMPLE if cidr == CURRENT else cidr for cidr in settings.admin_cidrs],
             # What cannot be read may allow it.
             allow_public=bool(settings.api.given("allow_public")),
             public_nodes=settings.network.public_control_planes,
@@ -35,7 +44,7 @@ def opening_problems(settings: Settings) -> Iterator[Problem]:
     admins: tuple[str, ...] = ()
     # Ranges with host bits are told already.
     with suppress(UnreadError, ValueError):
-        admins = normalise(settings.admin_cidrs or ())
+        admins = normalise(settings.fixed_admin_cidrs)
     opened = {f"firewall.workerPorts[{index}]": port for index, port in enumerate(ports)}
     allow_public = bool(settings.api.given("allow_public"))
     yield from firewall_problems("worker", admins, opened, rules, allow_public=allow_public)
@@ -55,7 +64,7 @@ def admin_cidr_problems(
         yield from found
         return
     texts = normalise(map(str, cidrs))
-    listed = ", ".join(texts)
+    listed = ", ".join(CURRENT if text == _EXAMPLE else text for text in texts)
     if is_public(texts) and not allow_public:
         reason = "opens the Talos and Kubernetes APIs to everybody"
         fix = "list your own ranges, or set api.allowPublic to true"

@@ -9,7 +9,7 @@ from typing import Annotated, Final, Literal
 
 from oxide_components.facts import versions
 from oxide_components.facts.cron import cron_schedule
-from oxide_components.facts.firewall_rules import Direction
+from oxide_components.facts.firewall_rules import CURRENT, Direction
 from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK, ZONES
 from oxide_components.facts.kubernetes_labels import MAX_NAME_LENGTH, TAINT_EFFECTS, is_label_value
 from oxide_components.facts.naming import is_dns_label, is_dns_name
@@ -89,6 +89,11 @@ def _ip_range(text: str) -> str | None:
     with suppress(ValueError):
         return text if ip_network(re.sub("%[^/]*", "", text), strict=False) else None
     return None
+
+
+@_form(_ip_range.reason, f"{_ip_range.fix}, or {CURRENT} for your own address")
+def _admin_range(text: str) -> str | None:
+    return CURRENT if text.lower() == CURRENT else _ip_range.convert(text)
 
 
 @_form(
@@ -178,7 +183,8 @@ NodeNumber = Annotated[int, Between(1, MAX_SERVERS_PER_NETWORK), UNIQUE]
 Generation = Annotated[int, Between(1, 999)]
 """Bounded, because it becomes part of the names of servers."""
 Id = Annotated[int, Between(1, 2**53)]
-Seconds = Annotated[int, Between(1, 86400), Form(_seconds)]
+DURATION: Final = Form(_seconds)
+Seconds = Annotated[int, Between(1, 86400), DURATION]
 Location = Annotated[
     str, Form(location, "is not a location", f"use one of {', '.join(sorted(ZONES))}")
 ]
@@ -196,6 +202,7 @@ NodeName = Annotated[str, Form(str.lower), UNIQUE]
 HostName = Annotated[str, _host_name]
 Host = Annotated[str, _host, UNIQUE]
 Range = Annotated[str, _ip_range, UNIQUE]
+AdminRange = Annotated[str, _admin_range, UNIQUE]
 ImageReference = Annotated[str, _image, NUMBER]
 Extension = Annotated[str, _extension, UNIQUE]
 Schematic = Annotated[str, _SCHEMATIC]

@@ -73,6 +73,9 @@ def node_profiles(settings: Settings) -> list[NodeProfile]:
     common = named_patches("talos.patches.all", lists.all)
     tunnel_port = Agent(merge(own_cilium_values(settings), settings.cilium.values)).tunnel_port
 
+    # `current` can be any IPv4 address.
+    admins = settings.fixed_admin_cidrs + (("0.0.0.0/0",) if settings.allows_current else ())
+
     def profile(pool: str, patches: Sequence[Patch], *, has_servers: bool) -> NodeProfile:
         role: Role = "controlPlane" if pool == CONTROL_PLANE_POOL else "worker"
         public = network.public_workers if role == "worker" else network.public_control_planes
@@ -82,7 +85,7 @@ def node_profiles(settings: Settings) -> list[NodeProfile]:
             patches=(*common, *patches),
             control_subnet=str(network.control_plane_subnet),
             worker_subnet=str(network.worker_subnet),
-            admin_cidrs=tuple(settings.admin_cidrs or ()) if public else (),
+            admin_cidrs=admins if public else (),
             rules=valid_rules(settings.firewall.rules, role) if public else (),
             tunnel_port=tunnel_port,
         )

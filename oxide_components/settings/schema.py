@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Annotated, Final, Literal
 
 from oxide_components.facts.addressing import AddressPlan
-from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
+from oxide_components.facts.firewall_rules import CURRENT, DEFAULT_WORKER_INGRESS_PORTS
 from oxide_components.facts.hetzner_limits import (
     Architecture,
     alternatives,
@@ -220,8 +220,8 @@ class Settings(Part):
     """Range of all pods. Fixed."""
     service_cidr: IPv4Network = IPv4Network("10.0.8.0/21")
     """Range of Kubernetes services, /12 to /28. Fixed."""
-    admin_cidrs: tuple[kinds.Range, ...] | None = None
-    """Addresses and ranges that reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Needs an IPv4 one for yourself. Default: your own public address when the cluster was created."""
+    admin_cidrs: tuple[kinds.AdminRange, ...] | None = None
+    """Addresses and ranges that reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Needs an IPv4 one for yourself, or `current`: the public IPv4 address of whoever runs `pulumi up`. Default: your own public address when the cluster was created."""
     api_hostname: kinds.HostName | None = None
     """DNS name of the Kubernetes API for people, such as `api.example.com`; it goes into the certificates and the kubeconfig."""
     addons: Annotated[Addons, SECRET] = Addons()
@@ -276,6 +276,16 @@ class Settings(Part):
     def control_plane_fallback_types(self) -> tuple[str, ...]:
         """The listed fall-back types that a control plane can have."""
         return alternatives(self.control_plane_server_type, self.fallback_server_types)
+
+    @property
+    def fixed_admin_cidrs(self) -> tuple[str, ...]:
+        """`admin_cidrs` without the entry `current`."""
+        return tuple(cidr for cidr in self.admin_cidrs or () if cidr != CURRENT)
+
+    @property
+    def allows_current(self) -> bool:
+        """Whether each update allows the address of the machine that runs it."""
+        return CURRENT in (self.admin_cidrs or ())
 
     @property
     def worker_count(self) -> int:

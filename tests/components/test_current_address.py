@@ -1,0 +1,102 @@
+"""`current` in adminCidrs. The look-up of the address is faked."""
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pulumi
+import pytest
+
+from oxide_components import Cluster
+from oxide_components.cluster import admin_address
+from oxide_components.commands.preview import read
+from oxide_components.errors import ConfigError
+from oxide_components.hetzner.api import FIREWALL
+from oxide_components.settings.cluster_config import ClusterConfig
+from tests.unit.stack_values import raw
+
+from .recording import Recorder, record
+
+HOME, HOTEL, OFFICE = "93.184.216.34", "93.184.217.9", "203.0.113.7/32"
+
+
+@pytest.fixture(autouse=True)
+def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: HOME)
+    yield
+    pulumi.runtime.set_all_config({})
+
+
+def _program(*admin_cidrs: str) -> Recorder:
+    settings = {"admin_cidrs": admin_cidrs, "control_planes": 1, "workers": 0}
+    return record(lambda: Cluster("demo", settings))
+
+
+def _firewall(*admin_cidrs: str) -> dict[str, Any]:
+    return dict(_program(*admin_cidrs).named("demo-firewall-control-plane", FIREWALL).inputs)
+
+
+@pytest.mark.parametrize(
+    ("entries", "sources"),
+    [
+        (["current"], [[f"{HOME}/32"]]),
+        (["Current", OFFICE], [[OFFICE], [f"{HOME}/32"]]),
+        (["2001:db8::/64", "current"], [["2001:db8::/64"], [f"{HOME}/32"]]),
+        # Hetzner rejects duplicate rules.
+        ([HOME, "current"], [[f"{HOME}/32"]]),
+    ],
+)
+def test_the_firewall_allows_the_address_of_this_run(
+    entries: list[str], sources: list[list[str]]
+) -> None:
+    rules = _firewall(*entries)["rules"]
+
+    for port in ("6443", "50000"):
+        assert [rule["sourceIps"] for rule in rules if rule["port"] == port] == sources
+
+
+@pytest.mark.parametrize("answer", ["<html>", "10.0.0.1", "2606:2800:220:1::5"])
+def test_a_failed_look_up_ends_the_run(monkeypatch: pytest.MonkeyPatch, answer: str) -> None:
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: answer)
+
+    with pytest.raises(Exception, match=r"adminCidrs: current: .* replace current with"):
+        _program("current")
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"adminCidrs": ["curent"]}, "or current for your own address"),
+        ({"adminCidrs": ["current", "203.0.113.7/24"]}, r"adminCidrs\[1\].*has host bits set"),
+        ({"adminCidrs": ["current", "0.0.0.0/0"]}, r"0\.0\.0\.0/0, current.* to everybody"),
+        (
+            {"firewall.rules": [{"protocol": "tcp", "port": 22, "sourceCidrs": ["current"]}]},
+            "is not an IP range",
+        ),
+    ],
+)
+def test_bad_settings_are_rejected(settings: dict[str, Any], message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        ClusterConfig.parse(raw(settings))
+
+
+@pytest.mark.parametrize(
+    ("before", "op"),
+    [([OFFICE, "current"], "same"), ([OFFICE], "same"), (["198.51.100.1", "current"], "update")],
+)
+def test_a_new_address_alone_is_no_change_in_a_plan(
+    monkeypatch: pytest.MonkeyPatch, before: list[str], op: str
+) -> None:
+    old = _firewall(*before)
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: HOTEL)
+    state = {"type": FIREWALL, "custom": True}
+    outputs = {"rules": [{**rule, "destinationIps": []} for rule in reversed(old["rules"])]}
+    step = {
+        "urn": "firewall",
+        "op": "update",
+        "oldState": {**state, "inputs": old, "outputs": outputs},
+        "newState": {**state, "inputs": _firewall(OFFICE, "current")},
+    }
+
+    assert read(json.dumps({"steps": [step]})).steps["firewall"].op == op
