@@ -1,5 +1,6 @@
 """
-The life of one small cluster at the real Hetzner: created, changed, upgraded, grown, healed, destroyed.
+The life of one small cluster at the real Hetzner: created, changed, upgraded, grown, healed, given
+a server type of another family, destroyed. It prints the firmware and the routes of each node.
 
     HCLOUD_TOKEN=... make acceptance
 
@@ -8,6 +9,7 @@ PATH. Other variables:
 
 - ACCEPTANCE_YES: 1 agrees to the price in advance.
 - ACCEPTANCE_SETTINGS: settings of the stack as JSON, all of them texts: {"location": "hel1"} where nbg1 has no free server.
+- ACCEPTANCE_OTHER_TYPE: the workers' second server type, of another family. Default: cpx22.
 - HCLOUD_ENDPOINT: another Hetzner, such as the lab's.
 """
 
@@ -23,6 +25,7 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from textwrap import indent
 
 from hcloud import APIException, Client
 from requests import RequestException
@@ -39,6 +42,7 @@ _KINDS = (
     *("servers", "networks", "firewalls", "primary_ips", "floating_ips", "load_balancers"),
     *("volumes", "placement_groups", "ssh_keys", "certificates"),
 )
+_OTHER_TYPE = os.environ.get("ACCEPTANCE_OTHER_TYPE", "cpx22")
 _YES = ("--yes", "--skip-preview")
 
 
@@ -54,6 +58,7 @@ class _Cluster:
             "PULUMI_CONFIG_PASSPHRASE": secrets.token_urlsafe(),
             "PULUMI_STACK": NAME,
             "KUBECONFIG": str(project / "kubeconfig"),
+            "TALOSCONFIG": str(project / "talosconfig"),
         }
 
     def run(self, *command: str) -> str:
@@ -94,6 +99,28 @@ class _Cluster:
             raise RuntimeError(f"{len(fit)} nodes show {', '.join(wanted)}, not {nodes}:\n{table}")
         self.run("bin/oxide", "diagnose")
 
+    def print_hardware(self) -> None:
+        """Print what only the real Hetzner can show: how each node has booted, and its routes."""
+        self.run("sh", "-c", "pulumi stack output talosconfig --show-secrets > talosconfig")
+        for node in json.loads(self.run("kubectl", "get", "nodes", "-o=json"))["items"]:
+            addresses = {one["type"]: one["address"] for one in node["status"]["addresses"]}
+            talosctl = ("talosctl", "--nodes", addresses["InternalIP"])
+            try:
+                entries = self.run(*talosctl, "list", "/sys/firmware").split()
+                firmware = "UEFI" if "efi" in entries else "BIOS"
+            except RuntimeError as error:
+                firmware = f"unknown ({_last_line(error)})"
+            try:
+                routes = self.run(*talosctl, "get", "routes")
+            except RuntimeError as error:
+                routes = f"routes unknown ({_last_line(error)})"
+            print(f"  {node['metadata']['name']}: firmware {firmware}")
+            print(indent(routes.rstrip(), "    "), flush=True)
+
+
+def _last_line(error: Exception) -> str:
+    return str(error).strip().splitlines()[-1].strip()
+
 
 def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str]) -> None:
     rolled_out = ("kubectl", "rollout", "status", "deployment/web", "--timeout=5m")
@@ -103,6 +130,7 @@ def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str]) -> None:
         token = 'printf %s "$HCLOUD_TOKEN" | pulumi config set --secret hcloud:token'
         cluster.run("sh", "-c", token)
         cluster.up(settings, 4)
+    cluster.print_hardware()
     with _step("find nothing to change"):
         cluster.run("pulumi", "refresh", *_YES)
         cluster.run("pulumi", "up", "--expect-no-changes", *_YES)
@@ -123,6 +151,13 @@ def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str]) -> None:
         cloud.servers.get_by_name(f"{NAME}-worker-1").delete().wait_until_finished()
         cluster.up({"workers": "2"}, 5, *shown)
         cluster.run(*rolled_out)
+    with _step(f"change the workers' type {settings['workerServerType']} -> {_OTHER_TYPE}"):
+        cluster.up({"workerServerType": _OTHER_TYPE}, 5, *shown)
+        workers = cloud.servers.get_all(label_selector="pool=worker")
+        if (types := {one.server_type.name for one in workers}) != {_OTHER_TYPE}:
+            raise RuntimeError(f"the workers have the types {', '.join(sorted(types))}")
+        cluster.run(*rolled_out)
+    cluster.print_hardware()
 
 
 @contextmanager
@@ -168,10 +203,10 @@ def _cost(cloud: Client, settings: Mapping[str, str]) -> str:
     control_planes, workers = settings["controlPlaneServerType"], settings["workerServerType"]
     hourly = 3 * prices[control_planes, location] + 2 * prices[workers, location]
     # One worker is lost, and two servers, which cost about as much, write the images of both Talos versions.
-    total = hourly + 3 * prices[workers, location]
+    total = hourly + 3 * prices[workers, location] + 2 * prices[_OTHER_TYPE, location]
     return (
-        f"3 {control_planes} and 2 {workers} in {location} for about an hour, {hourly:.3f} an hour; with 3 more that live for "
-        f"minutes {total:.2f} in all. Hetzner's list prices with VAT, in your currency, without public addresses"
+        f"3 {control_planes} and 2 {workers} in {location} for about an hour, {hourly:.3f} an hour; with 3 more and 2 {_OTHER_TYPE} "
+        f"that live for minutes {total:.2f} in all. Hetzner's list prices with VAT, in your currency, without public addresses"
     )
 
 

@@ -65,6 +65,8 @@ def test_a_whole_life_passes_and_leaves_nothing(own_lab: Lab, cloud: Client) -> 
     *_, summary = said.splitlines()
     assert summary.startswith("passed after "), said
     assert summary.endswith("; nothing is left")
+    assert said.count(": firmware ") == 4 + 5
+    assert "change the workers' type cx23 -> cpx22 ... " in said
     assert process.returncode == 0
     assert contents(cloud) == before
 
