@@ -232,6 +232,18 @@ def load_all(text: str | bytes) -> list[Any]:
         raise YAMLError(str(error)) from None
 
 
+class _ManifestLoader(_Parser):
+    """Reads YAML 1.1 as Helm does: the last of two equal keys counts, and a date is a string."""
+
+
+_ManifestLoader.add_constructor(TIMESTAMP, _text)
+
+
+def load_manifest(text: str) -> list[Any]:
+    """Return the objects of a manifest that Helm has rendered. Raises YAMLError."""
+    return [one for one in yaml.load_all(text, _ManifestLoader) if one]
+
+
 def load(text: str | bytes) -> Any:
     """The one document of a text; None where it is empty. Raises YAMLError."""
     documents = load_all(text)

@@ -3,13 +3,13 @@
 import argparse
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.settings.hetzner_client import ERRORS, way_out
 
 from .access import NO_ACCESS, access, secrets
-from .diagnose import diagnose
 from .recover import recover
 from .stack import PulumiCli
 
@@ -47,11 +47,17 @@ def _run(given: argparse.Namespace) -> int:
             from .plan import plan
 
             detailed = given.detailed_exitcode
-            return plan(pulumi, markdown=given.markdown, as_json=given.json, detailed=detailed)
+            return plan(
+                pulumi,
+                markdown=given.markdown,
+                as_json=given.json,
+                detailed=detailed,
+                refresh=given.refresh,
+            )
         case "recover":
             return recover(pulumi, confirmed=given.yes)
-        case "diagnose":
-            return diagnose(pulumi, as_json=given.json)
+        case "status" | "diagnose":
+            return _check(pulumi, given)
         case "secrets":
             print(secrets(pulumi, given.patch))
         case "access":
@@ -62,6 +68,15 @@ def _run(given: argparse.Namespace) -> int:
     return 0
 
 
+def _check(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .diagnose import diagnose
+    from .status import status
+
+    if given.command == "status":
+        return status(pulumi, as_json=given.json, timeout=given.timeout)
+    return diagnose(pulumi, as_json=given.json)
+
+
 class _Version(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
         """Import what knows the version only where somebody asks."""
@@ -69,6 +84,13 @@ class _Version(argparse.Action):
 
         print(f"oxide {VERSION}")
         parser.exit()
+
+
+def _seconds(text: str) -> float:
+    with suppress(ValueError):
+        if 0 < float(text) <= 600:
+            return float(text)
+    raise argparse.ArgumentTypeError(f"{text} is not a number of seconds above 0 and up to 600")
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -90,10 +112,22 @@ def _parser() -> argparse.ArgumentParser:
         "Writes kubeconfig and talosconfig below ~/.oxide/<organization>/<project>/<stack>, readable by you alone, and prints the lines "
         "that set KUBECONFIG and TALOSCONFIG.",
     )
+    view = command(
+        "status",
+        "nodes, workloads, drift, dates and cost of the cluster",
+        "Changes nothing. The exit code is 1 if something is wrong or could not be checked.",
+    )
+    view.add_argument("--json", action="store_true", help="print JSON")
+    view.add_argument(
+        "--timeout",
+        type=_seconds,
+        metavar="SECONDS",
+        help="how long to wait for a first answer; default: 2 to 5, by the number of nodes",
+    )
     check = command(
         "diagnose",
         "what is wrong with the cluster, and what to do",
-        "Changes nothing. The exit code is 1 if something is wrong.",
+        "Changes nothing. The exit code is 1 if something is wrong or could not be checked.",
     )
     check.add_argument("--json", action="store_true", help="print JSON")
     keep = command(
@@ -107,13 +141,18 @@ def _parser() -> argparse.ArgumentParser:
         help="print a machine config patch that restores these secrets on a node of this role",
     )
     which = "name of the cluster, if the stack has several: that of its output"
-    for one in (entry, check, keep):
+    for one in (entry, view, check, keep):
         one.add_argument("--cluster", help=which)
     ahead = command("plan", "what the next `pulumi up` does to each node", "Changes nothing.")
     form = ahead.add_mutually_exclusive_group()
     form.add_argument("--markdown", action="store_true", help="for a pull request")
     form.add_argument("--json", action="store_true", help="for machines")
     ahead.add_argument("--detailed-exitcode", action="store_true", help="2 where something changes")
+    ahead.add_argument(
+        "--refresh",
+        action="store_true",
+        help="compare with the running cluster; exit code 1 if a part of it does not answer",
+    )
     finish = command(
         "recover",
         "finish what a killed `pulumi up` left",

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import Any, Final
 
+from hcloud import Client
+
 from oxide_components.engine.resource import HCLOUD_PROVIDER, PACKAGE, TOKEN
 from oxide_components.hetzner import api
 from oxide_components.hetzner.lost_objects import View
@@ -30,8 +32,11 @@ class Accounts:
     the token in the stack's settings, which can be newer than the recorded one.
     """
 
-    def __init__(self, pulumi: PulumiCli, deployment: Mapping[str, Any]) -> None:
-        self._pulumi, self._resources = pulumi, resources_of(deployment)
+    def __init__(
+        self, pulumi: PulumiCli, deployment: Mapping[str, Any], of_stack: Account | None = None
+    ) -> None:
+        """`of_stack` is the result of `stack_account`, if the caller has it already."""
+        self._pulumi, self._resources, self._of_stack = pulumi, resources_of(deployment), of_stack
         self._providers = {
             one["urn"]: one for one in self._resources if one["type"] in (_HCLOUD, _OXIDE)
         }
@@ -39,11 +44,7 @@ class Accounts:
     @cached_property
     def of_stack(self) -> Account:
         """The account in the stack's settings."""
-        settings = json.loads(self._pulumi.read("config", "--show-secrets", "--json"))
-        token, endpoint = (
-            settings.get(f"hcloud:{key}", {}).get("value") or "" for key in ("token", "endpoint")
-        )
-        return Account(token=token, endpoint=endpoint).with_environment()
+        return self._of_stack or stack_account(self._pulumi)
 
     @cached_property
     def of_clusters(self) -> list[Account]:
@@ -65,14 +66,17 @@ class Accounts:
         """Select the resources of hcloud and Oxide that use an account."""
         return [one for one in _at_hetzner(resources) if self.of(one) == account]
 
-    def view(self, account: Account, deployment: Mapping[str, Any]) -> View:
+    def view(
+        self, account: Account, deployment: Mapping[str, Any], client: Client | None = None
+    ) -> View:
         """Compare the resources of a state that use an account with its Hetzner project."""
         resources = self.resources_in(account, resources_of(deployment))
         own = [one for one in resources if self.of(one).provider == account.provider]
+        client = client or api.client(account)
         # If a provider has the token of a different cluster, that cluster's objects prove nothing.
-        if len(own) < len(resources) and (view := View(own, api.client(account))).is_elsewhere:
+        if len(own) < len(resources) and (view := View(own, client)).is_elsewhere:
             return view
-        return View(resources, api.client(account))
+        return View(resources, client)
 
     def renew_tokens(self) -> bool:
         """
@@ -100,6 +104,15 @@ class Accounts:
             return self.of_stack
         token, endpoint = _plain(provider, "token"), _plain(provider, "endpoint")
         return Account(token=token, endpoint=endpoint, provider=provider["urn"]).with_environment()
+
+
+def stack_account(pulumi: PulumiCli) -> Account:
+    """Return the account in the stack's settings."""
+    settings = json.loads(pulumi.read("config", "--show-secrets", "--json"))
+    token, endpoint = (
+        settings.get(f"hcloud:{key}", {}).get("value") or "" for key in ("token", "endpoint")
+    )
+    return Account(token=token, endpoint=endpoint).with_environment()
 
 
 def token_source(account: Account) -> str:

@@ -1,172 +1,189 @@
-"""What `oxide diagnose` hears from the cluster itself: from Talos about etcd and the kubelets, from Kubernetes about backups."""
+"""All findings of a survey, causes before their consequences. Nothing here asks the cluster."""
 
-from collections.abc import Iterator, Mapping, Sequence, Sized
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any, Final
 
-from oxide_components.facts.naming import ETCD_BACKUP, ROLE_CONTROL_PLANE
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.talos import etcd
-from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.secret_drift import drift, drift_fix, secrets_patch
-from oxide_components.talos.talosctl import Talosctl, TalosError
+from oxide_components.errors import listed
+from oxide_components.facts.certificates import (
+    NOTICE,
+    RENEWAL,
+    authority_expiry,
+    expiry_notice,
+    has_expired,
+)
+from oxide_components.facts.naming import ETCD_BACKUP
+from oxide_components.settings.upgrade_steps import deadline
 
-_TALOS_TIMEOUT = 8.0
-"""Seconds that a node may take to return its machine config."""
+from .finding import Finding, Severity
+from .findings_hetzner import server_findings, stock_findings
+from .findings_nodes import (
+    access_findings,
+    address_findings,
+    drift_findings,
+    etcd_findings,
+    health_findings,
+    secret_findings,
+    silent_findings,
+)
+from .recorded_cluster import RecordedCluster
+from .stack import for_stack
+from .survey import Survey, Topic
+from .survey_workloads import RELEASE, Component
 
-Nodes = Sequence[Mapping[str, Any]]
-"""The output `nodes` of a stack."""
-
-
-@dataclass
-class Finding:
-    """One thing that is wrong, in one line, and what to do about it."""
-
-    subject: str
-    """Node, budget or part of the cluster that it is about."""
-    problem: str
-    next_step: str
-
-
-def control_planes_of(nodes: Nodes) -> list[Endpoint]:
-    """The control planes among the nodes of a stack's output."""
-    return [
-        Endpoint(
-            name=node["name"],
-            private_address=node["privateAddress"],
-            public_address=node["publicAddress"] or node["privateAddress"],
-        )
-        for node in nodes
-        if node["role"] == ROLE_CONTROL_PLANE
-    ]
+_OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
+"""Labels of the budgets of CloudNativePG and of Zalando's operator, with their value if it is fixed."""
 
 
-def quorum_without(control_planes: Sized, lost: Sized) -> etcd.Quorum:
-    """The quorum of etcd without some of its members."""
-    return etcd.Quorum(members=len(control_planes), voting=len(control_planes) - len(lost))
+def findings(survey: Survey) -> list[Finding]:
+    cluster, configs = survey.cluster, credentials_of(survey.cluster)
+    found = [*_expiry(configs), *server_findings(survey)]
+    # Expired credentials explain why nothing answers.
+    if not any(map(has_expired, configs.values())):
+        found += access_findings(survey)
+        for check in (
+            etcd_findings,
+            secret_findings,
+            health_findings,
+            silent_findings,
+            address_findings,
+        ):
+            # Further findings about a subject are most likely consequences.
+            named = {one.subject for one in found}
+            found += [one for one in check(survey) if one.subject not in named]
+    with_other_secrets = {one.subject for one in secret_findings(survey)}
+    found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
+    found += [*_unfinished(cluster), *_components(survey), *_budgets(survey), *_backups(survey)]
+    found += [*stock_findings(survey), *_support(cluster)]
+    if all(one.severity == Severity.WARNING for one in found):
+        found += _unchecked(survey)
+    return [replace(one, next_step=for_stack(one.next_step, cluster.stack)) for one in found]
 
 
-def etcd_findings(talosconfig: str, control_planes: Sequence[Endpoint]) -> Iterator[Finding]:
-    """Control planes that say that etcd is unhealthy, or say nothing."""
-    with Talosctl(talosconfig) as talosctl, ThreadPoolExecutor() as threads:
-        # Each that is silent takes its time.
-        answers = threads.map(lambda node: etcd.unhealthy_reasons(talosctl, [node]), control_planes)
-        failed = {node: why[0] for node, why in zip(control_planes, answers, strict=True) if why}
-        quorum = quorum_without(control_planes, failed)
-        addresses = {node.name: node.private_address for node in failed}
-        given_up = _given_up(talosctl, control_planes, addresses, "etcd")
-        is_founded = quorum.voting > 0 or etcd.may_hold_data(talosctl, failed)
-    for name, event in given_up.items():
-        restart = f"run `talosctl -n {addresses[name]} reboot`, since nothing else starts it again"
-        step = restart if is_founded else "run `pulumi up`, which bootstraps it again"
-        yield Finding(name, f"Talos has given its etcd up: {event}", step)
-    if not quorum.holds:
-        # One cause may keep all of them from saying so.
-        reasons = "; ".join(failed.values())
+def verdict(found: list[Finding]) -> str:
+    """Return healthy, unhealthy or unknown."""
+    severities = {one.severity for one in found}
+    if Severity.PROBLEM in severities:
+        return "unhealthy"
+    return "unknown" if Severity.UNKNOWN in severities else "healthy"
+
+
+def credentials_of(cluster: RecordedCluster) -> dict[str, str]:
+    return {name: cluster.outputs[name] for name in ("kubeconfig", "talosconfig")}
+
+
+def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
+    if notice := expiry_notice(**configs):
+        is_over = any(map(has_expired, configs.values()))
         yield Finding(
-            "etcd",
-            f"{quorum.voting} of {quorum.members} control planes say that it is healthy, and {quorum.needed} have to: {reasons}",
-            "start servers that are off; run `pulumi up` if a certificate has expired; restore a snapshot only if disks are lost "
-            "(docs/backups.md)",
+            "credentials", notice, RENEWAL, Severity.PROBLEM if is_over else Severity.WARNING
         )
+    end = min(filter(None, map(authority_expiry, configs.values())), default=None)
+    # A migration takes longer than a renewal.
+    if end and end < datetime.now(UTC) + 6 * NOTICE:
+        step = "move to a new cluster (docs/operations.md)"
+        yield Finding("CAs", f"are valid until {end:%Y-%m-%d}", step, Severity.WARNING)
+
+
+def _support(cluster: RecordedCluster) -> Iterator[Finding]:
+    identity, today = cluster.identity, datetime.now(UTC).date()
+    kubernetes, cilium, talos = (
+        identity.get(f"{one}_version", "") for one in ("kubernetes", "cilium", "talos")
+    )
+    untested = bool(identity.get("untested_versions"))
+    if kubernetes and (text := deadline(kubernetes, cilium, talos, today, untested=untested)):
+        problem, _, step = text.partition(". ")
+        yield Finding("support", problem, step, Severity.WARNING)
+
+
+def _unfinished(cluster: RecordedCluster) -> Iterator[Finding]:
+    if names := cluster.interrupted():
+        step = "if it is still running, wait for it; otherwise run `oxide recover`"
+        yield Finding("last update", f"is changing {listed(names)}, or was killed", step)
+    for name, error in cluster.unfinished():
+        step = "fix the cause or revert the setting, then run `pulumi up`"
+        yield Finding("last update", f"failed at {name}: {error}", step)
+
+
+def _components(survey: Survey) -> Iterator[Finding]:
+    can_restore = bool(survey.cluster.inputs("ReleaseDrift"))
+    for one in survey.components or ():
+        subject = f"{one.kind} {one.name}"
+        if not one.exists:
+            owner = f" from the Helm release {one.release}" if one.release else ""
+            yield Finding(subject, f"is missing{owner}", _restoring(one, can_restore=can_restore))
+        elif one.ready < one.desired:
+            step = f"look at `kubectl -n {one.namespace} get pods -o wide`"
+            yield Finding(subject, f"has {one.ready} of {one.desired} pods ready", step)
+        elif not one.desired and one.kind == "Deployment":
+            scale = f"kubectl -n {one.namespace} scale deployment {one.name} --replicas=1"
+            yield Finding(subject, "is scaled to 0", f"run `{scale}`", Severity.WARNING)
+
+
+def _restoring(component: Component, *, can_restore: bool) -> str:
+    if can_restore or not component.release or component.kind == RELEASE:
+        return "run `pulumi up --refresh`, which creates it again"
+    # An older release of Oxide has updated the stack last, or the program has no `Cluster`.
+    manifest = f"helm -n kube-system get manifest {component.release}"
+    return f"run `{manifest} | kubectl -n kube-system apply -f -`"
+
+
+def _budgets(survey: Survey) -> Iterator[Finding]:
+    """Budgets that would hold up a drain."""
+    for budget in survey.budgets or ():
+        status, metadata = budget.get("status") or {}, budget["metadata"]
+        if not status.get("expectedPods") or status.get("disruptionsAllowed"):
+            continue
+        subject, healthy = (
+            f"budget {metadata['namespace']}/{metadata['name']}",
+            status.get("currentHealthy", 0),
+        )
+        if healthy >= status["expectedPods"] and _is_of_operator(metadata):
+            problem = "allows no eviction; a drain waits until its operator has moved the pods"
+            step = "nothing, if the operator has a replica to switch to"
+            yield Finding(subject, problem, step, Severity.WARNING)
+        else:
+            yield Finding(
+                subject,
+                f"allows no eviction: it needs {status.get('desiredHealthy', 0)} healthy pods and "
+                f"has {healthy}, so no node with these pods can be drained",
+                "add a replica, fix the unhealthy pods, or change the PodDisruptionBudget",
+            )
+
+
+def _is_of_operator(metadata: Mapping[str, Any]) -> bool:
+    """Database operators protect their primary, and switch over when its node is cordoned."""
+    labels = (metadata.get("labels") or {}).items()
+    is_known = any({(key, None), (key, value)} & _OPERATOR_LABELS for key, value in labels)
+    return is_known or bool(metadata.get("ownerReferences"))
+
+
+def _backups(survey: Survey) -> Iterator[Finding]:
+    if (backups := survey.backups) is None:
         return
-    for node, reason in failed.items():
-        if node.name not in given_up:
-            step = f"look at `talosctl -n {node.private_address} service etcd`, or replace the node (docs/troubleshooting.md)"
-            yield Finding(node.name, f"etcd: {reason.removeprefix(f'{node.name}: ')}", step)
-
-
-def kubelet_findings(
-    talosconfig: str, control_planes: Sequence[Endpoint], addresses: Mapping[str, str]
-) -> Iterator[Finding]:
-    """Those of some nodes, private addresses by name, whose kubelet Talos has given up."""
-    with Talosctl(talosconfig) as talosctl:
-        given_up = _given_up(talosctl, control_planes, addresses, "kubelet")
-    for name, event in given_up.items():
-        step = f"run `talosctl -n {addresses[name]} service kubelet start`"
-        yield Finding(name, f"Talos has given its kubelet up: {event}", step)
-
-
-def _given_up(
-    talosctl: Talosctl,
-    control_planes: Sequence[Endpoint],
-    addresses: Mapping[str, str],
-    service: str,
-) -> dict[str, str]:
-    """What happened to a service on the nodes where it has failed for good, as without its image; silent nodes tell nothing."""
-
-    def event(name: str) -> str:
-        with suppress(TalosError):
-            found = TalosNode(talosctl, name, addresses[name], control_planes).service(service)
-            return found.event if found.is_given_up else ""
-        return ""
-
-    with ThreadPoolExecutor() as threads:
-        events = dict(zip(addresses, threads.map(event, addresses), strict=True))
-    return {name: text for name, text in events.items() if text}
-
-
-def secret_findings(
-    talosconfig: str, nodes: Nodes, join: Mapping[str, Any], stack: str | None
-) -> Iterator[Finding]:
-    """Nodes whose secrets differ from those in the state. Other checks report silent nodes."""
-    control_planes = control_planes_of(nodes)
-    with Talosctl(talosconfig) as talosctl, ThreadPoolExecutor() as threads:
-
-        def finding(node: Mapping[str, Any]) -> Finding | None:
-            name, role, address = node["name"], node["role"], node["privateAddress"]
-            with suppress(TalosError):
-                live = TalosNode(talosctl, name, address, control_planes).config(_TALOS_TIMEOUT)
-                if problem := drift(live, secrets_patch(join["machine_secrets"], role)):
-                    fix = drift_fix(role, address, join["name"], stack or "")
-                    return Finding(name, problem, fix)
-            return None
-
-        yield from filter(None, threads.map(finding, nodes))
-
-
-def backup_findings(api: KubernetesApi) -> Iterator[Finding]:
-    """Scheduled backups that are not made: somebody has suspended them, or the last one failed."""
-    batch = "/apis/batch/v1/namespaces/kube-system"
-    label = f"?labelSelector=app.kubernetes.io%2Fname%3D{ETCD_BACKUP}"
-    schedules = api.items(f"{batch}/cronjobs{label}")
-    if not schedules:
-        return
-    good = (schedules[0].get("status") or {}).get("lastSuccessfulTime", "none")
-    if schedules[0]["spec"].get("suspend"):
+    good, kubectl = f"last good one: {backups.last_success or 'none'}", "kubectl -n kube-system"
+    if backups.is_suspended:
+        patch = '{"spec":{"suspend":false}}'
+        step = f"run `{kubectl} patch cronjob {ETCD_BACKUP} -p '{patch}'`"
+        yield Finding("backups", f"the CronJob is suspended; {good}", step)
+    elif backups.failure:
         yield Finding(
             "backups",
-            f"no backup of etcd is made any more, because the CronJob is suspended; last good one: {good}",
-            f"""run `kubectl -n kube-system patch cronjob {ETCD_BACKUP} -p '{{"spec":{{"suspend":false}}}}'`""",
-        )
-    elif reason := _failure(
-        api.items(f"{batch}/jobs{label}"),
-        api.items(f"/api/v1/namespaces/kube-system/pods{label}"),
-    ):
-        yield Finding(
-            "backups",
-            f"the last backup of etcd failed: {reason}; last good one: {good}",
+            f"the last backup of etcd failed: {backups.failure}; {good}",
             "correct backup.bucket, run `pulumi up`, and try again with "
-            f"`kubectl -n kube-system create job --from=cronjob/{ETCD_BACKUP} try`",
+            f"`{kubectl} create job --from=cronjob/{ETCD_BACKUP} try`",
         )
 
 
-def _failure(jobs: Sequence[Mapping[str, Any]], pods: Sequence[Mapping[str, Any]]) -> str:
-    """Why the last job failed, in one line; empty if it did not."""
-    last = max(jobs, key=lambda job: str(job["metadata"]["creationTimestamp"]), default=None)
-    if last is None or last["status"].get("succeeded"):
-        return ""
-    reasons = [condition.get("message", "") for condition in last["status"].get("conditions", ())]
-    # One that was ended after its deadline has no pod any more.
-    if not last["status"].get("failed") and not reasons:
-        return ""
-    for pod in pods:
-        owners = [owner["name"] for owner in pod["metadata"].get("ownerReferences", ())]
-        if last["metadata"]["name"] in owners:
-            for container in pod["status"].get("containerStatuses", ()):
-                reasons.append(container["state"].get("terminated", {}).get("message", ""))
-    known = [reason.strip() for reason in reasons if reason.strip()]
-    return str(known[-1].splitlines()[-1]) if known else "no reason is known"
+def _unchecked(survey: Survey) -> list[Finding]:
+    """Gaps that no other finding explains."""
+    return [
+        Finding(
+            topic,
+            f"could not be checked: {reason}",
+            "check again",
+            Severity.WARNING if topic == Topic.PRICES else Severity.UNKNOWN,
+        )
+        for topic, reason in survey.unknown.items()
+    ]

@@ -5,34 +5,34 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import cache
-from itertools import groupby, zip_longest
-from shutil import get_terminal_size
-from textwrap import wrap
+from itertools import groupby
 from typing import Any, Final
 
 from oxide_components.cluster.identity import ClusterIdentity, IdentityProps
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.hetzner.api import SERVER
+from oxide_components.hetzner.deletion import Deletion
 from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.drain import pods_to_move
 from oxide_components.kubernetes.places import placement
+from oxide_components.nodes.api_gate import ApiGate
+from oxide_components.nodes.bootstrap import Bootstrap
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.node import Node, NodeProps
 from oxide_components.settings.cost import Span
 
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
-from .preview import Preview, next_run
+from .preview import Preview, Step, next_run
+from .recorded_cluster import recorded_clusters
 from .stack import PulumiCli, PulumiError, apis_of, exported, for_stack
+from .survey import PATIENT, Survey, Topic
+from .terminal import columns, spans
 
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, those of `terraform plan -detailed-exitcode`."""
-
-_WIDTH: Final = 120
-"""Of a terminal that tells none."""
-_NARROWEST: Final = 60
 
 _IMAGE_MINUTES: Final = 2
 """What a new image takes, before anything that needs it."""
@@ -62,13 +62,15 @@ class Plan:
     versions: Sequence[str] = ()
     """What each cluster is set to, and until when Kubernetes gets security fixes."""
     notes: Sequence[str] = ()
+    unknown: Sequence[str] = ()
+    """What a refresh could not compare. It may have changed."""
 
 
 def plan_of(preview: Preview) -> Plan:
     """What a preview comes to."""
     if preview.refusals:
         return Plan(preview.refusals)
-    changed = {urn: step for urn, step in preview.steps.items() if step.op != "same"}
+    changed = {urn: step for urn, step in preview.steps.items() if _is_change(step)}
     nodes = [step.both(NodeProps) for step in preview.of(Node.type_token)]
     steps = node_steps(preview)
     minutes = max((one.ends for one in steps), default=0)
@@ -94,6 +96,13 @@ def plan_of(preview: Preview) -> Plan:
         versions=list(_versions(preview)),
         notes=list(dict.fromkeys(_notes(preview, steps))),
     )
+
+
+def _is_change(step: Step) -> bool:
+    """The gate and the bootstrap also update when they choose another control plane to talk to."""
+    if step.op == "update" and step.kind in (ApiGate.type_token, Bootstrap.type_token):
+        return bool(step.wanted.get("restore_from"))
+    return step.op != "same" and step.kind != Deletion.type_token
 
 
 def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
@@ -151,7 +160,7 @@ def _versions(preview: Preview) -> Iterator[str]:
             yield f"{news.cluster_name} is set to {system}, Kubernetes {version}{until}"
 
 
-def as_text(plan: Plan, *, markdown: bool, width: int = _WIDTH) -> str:
+def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
     """The plan for people. Markdown has lines of any length."""
     bold = "**" if markdown else ""
     if plan.refused:
@@ -159,11 +168,12 @@ def as_text(plan: Plan, *, markdown: bool, width: int = _WIDTH) -> str:
         return "\n".join([title, "", *(code_block(plan.refused) if markdown else plan.refused)])
     fates = {effect: {one.node for one in plan.nodes if one.effect == effect} for effect in Effect}
     counts = [f"{len(nodes)} {effect}" for effect, nodes in fates.items() if nodes]
-    lines = [f"{bold}Nodes: {', '.join(counts) or 'no changes'}{bold}", ""]
-    items = []
+    summary = ", ".join([*counts, *["drift unknown"] * bool(plan.unknown)]) or "no changes"
+    lines = [f"{bold}Nodes: {summary}{bold}", ""]
+    items = [f"Not compared (see `oxide diagnose`): {one}" for one in plan.unknown]
     if plan.nodes:
         rows = list(_rows(plan.nodes))
-        lines += [*(table(rows) if markdown else _columns(rows, width)), ""]
+        lines += [*(table(rows) if markdown else columns(rows, width)), ""]
         items.append(f"Takes about {max(plan.minutes, 1)} min, more if pods are slow to end")
     items += plan.obstacles
     if plan.others:
@@ -179,42 +189,36 @@ def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
     # Nodes that stay in service share a row.
     for _, found in groupby(steps, lambda one: (one.change, one.effect.takes_out and one.node)):
         group = list(found)
-        one, names = group[0], listed(_spans(each.node for each in group), 8)
-        yield names, one.change, one.effect, listed(_spans(one.after), 8), one.etcd
+        one, names = group[0], listed(spans(each.node for each in group), 8)
+        yield names, one.change, one.effect, listed(spans(one.after), 8), one.etcd
 
 
-def _columns(rows: Sequence[Sequence[str]], width: int) -> Iterator[str]:
-    """The table for a terminal. The widest columns give way, and their cells continue in the next line."""
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    while sum(widths) + 2 * (len(widths) - 1) > max(width, _NARROWEST):
-        widths[widths.index(max(widths))] -= 1
-    for row in rows:
-        cells = [wrap(*cell, break_on_hyphens=False) for cell in zip(row, widths, strict=True)]
-        for line in zip_longest(*cells, fillvalue=""):
-            yield "  ".join(map(str.ljust, line, widths)).rstrip()
-
-
-def _spans(names: Iterable[str]) -> list[str]:
-    """Names of nodes, those with adjacent numbers as one: prod-worker-1..20."""
-    found: list[list[str]] = []
-    for name in names:
-        stem, _, number = name.rpartition("-")
-        if found and number.isdecimal() and found[-1][-1] == f"{stem}-{int(number) - 1}":
-            found[-1].append(name)
-        else:
-            found.append([name])
-    return [one[0] + (f"..{one[-1].rpartition('-')[2]}" if len(one) > 1 else "") for one in found]
-
-
-def plan(pulumi: PulumiCli, *, markdown: bool, as_json: bool, detailed: bool) -> int:
-    """Print the plan; returns 1 where the run is refused, and with `detailed` 2 where it changes something."""
-    found = plan_of(next_run(pulumi))
-    if not found.refused:
+def plan(
+    pulumi: PulumiCli, *, markdown: bool, as_json: bool, detailed: bool, refresh: bool = False
+) -> int:
+    """Print the plan. Returns 1 if it is refused or incomplete, and with `detailed` 2 for changes."""
+    found = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
+    if found.has_changes or not (found.refused or found.unknown):
         found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
-    width, _ = get_terminal_size((_WIDTH, 0))
-    text = json.dumps(asdict(found), indent=2) if as_json else ""
-    print(text or as_text(found, markdown=markdown, width=width))
-    return REFUSED if found.refused else CHANGED if detailed and found.has_changes else UNCHANGED
+    print(json.dumps(asdict(found), indent=2) if as_json else as_text(found, markdown=markdown))
+    if found.refused or found.unknown:
+        return REFUSED
+    return CHANGED if detailed and found.has_changes else UNCHANGED
+
+
+def _refreshed(pulumi: PulumiCli) -> Plan:
+    """A refresh takes a silent node for unchanged, so a survey tells what it cannot have seen."""
+    unknown, can_refresh = [], True
+    for cluster in recorded_clusters(pulumi):
+        survey = Survey(cluster, PATIENT)
+        gaps = (
+            one for one in survey.unknown if one in (Topic.SERVERS, Topic.DRIFT, Topic.COMPONENTS)
+        )
+        unknown += [f"{cluster.name}: {one}: {survey.unknown[one]}" for one in gaps]
+        # Without the API, the Kubernetes provider fails after a long wait.
+        can_refresh &= not all(survey.api_errors.values())
+    found = plan_of(next_run(pulumi, refresh=True)) if can_refresh else Plan(refused=())
+    return replace(found, unknown=unknown)
 
 
 def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:

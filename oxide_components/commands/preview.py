@@ -59,11 +59,11 @@ class Preview:
         return [step for step in self.steps.values() if step.kind == kind]
 
 
-def next_run(pulumi: PulumiCli) -> Preview:
+def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
     """The preview of the next `pulumi up`, also where that is refused. PulumiError if it fails for another reason."""
     os.environ[FACTS] = "true"
     try:
-        return read(pulumi.read("preview", "--json", "--show-sames"))
+        return read(pulumi.read("preview", "--json", "--show-sames", *["--refresh"] * refresh))
     except PulumiError as error:
         if error.output.startswith("{") and (found := read(error.output)).refusals:
             return found

@@ -74,7 +74,7 @@ class PulumiCli:
 
 def for_stack(advice: str, stack: str | None) -> str:
     """Advice whose commands act on this stack when they are pasted, whichever is selected."""
-    commands = r"(`pulumi config set|`pulumi up|`oxide recover|`oxide replace|\$\(bin/oxide access)"
+    commands = r"(`pulumi config set|`pulumi up|`oxide recover|`oxide replace|`oxide diagnose|\$\(bin/oxide access)"
     return re.sub(commands, rf"\1 --stack {stack}", advice) if stack else advice
 
 

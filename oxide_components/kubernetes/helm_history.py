@@ -28,6 +28,17 @@ _SUPERSEDED = "superseded"
 _UNFINISHED = frozenset({"pending-install", "pending-upgrade", "pending-rollback"})
 
 
+def owned_by(release: str) -> dict[str, dict[str, str | None]]:
+    """Return the metadata by which Helm recognizes an object of a release."""
+    return {
+        "labels": {"app.kubernetes.io/managed-by": "Helm"},
+        "annotations": {
+            "meta.helm.sh/release-name": release,
+            "meta.helm.sh/release-namespace": NAMESPACE,
+        },
+    }
+
+
 class Revision:
     """One entry of a release's history, from the Secret that holds it."""
 
@@ -76,14 +87,8 @@ class HelmHistory:
         Each name tells whether Helm keeps the Secret when the chart no longer has it, because somebody else renews it then.
         """
         for name, is_kept in secrets.items():
-            metadata = {
-                "labels": {"app.kubernetes.io/managed-by": "Helm"},
-                "annotations": {
-                    "meta.helm.sh/release-name": self._release,
-                    "meta.helm.sh/release-namespace": NAMESPACE,
-                    "helm.sh/resource-policy": "keep" if is_kept else None,
-                },
-            }
+            metadata = owned_by(self._release)
+            metadata["annotations"]["helm.sh/resource-policy"] = "keep" if is_kept else None
             self._api.request("PATCH", f"{_SECRETS}/{name}", {"metadata": metadata}, MERGE_PATCH)
 
     def clear_for_install(self) -> list[str]:

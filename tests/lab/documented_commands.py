@@ -9,7 +9,7 @@ ROOT = Path(__file__).parents[2]
 _INLINE = re.compile(r"`((?:talosctl|kubectl|pulumi|helm|hcloud|bin/oxide|make|git) [^`]+)`")
 
 RUN = re.compile(
-    r'eval "\$\(bin/oxide access|bin/oxide (access|diagnose|plan)|export HCLOUD_TOKEN='
+    r'eval "\$\(bin/oxide access|bin/oxide (access|diagnose|plan|status)|export HCLOUD_TOKEN='
     r"|talosctl (-n \S+ )?(containers|dmesg|get|list|logs|read|reboot|service|version)\b"
     r"|talosctl (-n \S+ )?etcd (defrag|members|snapshot|status)\b"
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
@@ -61,6 +61,7 @@ NOT_RUN = {
     r"helm .* history ": "test_interruptions.py::test_helm_shows_the_history_as_documented",
     r"helm .* rollback ": "test_interruptions.py::test_the_revision_before_can_be_taken_back_with_helm",
     r"bin/oxide secrets|age |pulumi config set .*secretsFile": "test_restore.py::test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost",
+    r"bin/oxide plan --refresh": "test_other_hands.py::test_a_deleted_daemon_set_is_found_and_restored",
     r"bin/oxide move-in": "test_move_in.py::test_a_cluster_moves_in_with_all_its_objects",
     r"bin/oxide recover": "test_killed_engine.py::test_growing_and_shrinking_that_were_killed_are_finished",
 }

@@ -22,6 +22,9 @@ _SUMMARY = re.compile(
     r"^\s+[+~\-> ]*(\d+) (created|updated|deleted|replaced|unchanged)\b", re.MULTILINE
 )
 
+HEALTHY = "No problems found."
+"""What `oxide diagnose` says."""
+
 TRACEBACK = "Traceback (most recent call last)"
 
 DESTROYED_WITHIN = 180.0
@@ -251,9 +254,12 @@ class Stack:
         return self._ended(command)
 
     def diagnose(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """`oxide diagnose`, whose answer is not kept in the log."""
+        return self.oxide("diagnose", *arguments)
+
+    def oxide(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """The command `oxide`, whose answer is not kept in the log."""
         return subprocess.run(
-            ["bin/oxide", "diagnose", *arguments],
+            ["bin/oxide", *arguments],
             cwd=self.project,
             env=self.env,
             capture_output=True,

@@ -14,7 +14,7 @@ from tests.soak import SOAK
 
 from . import node_events
 from .api_addresses import api_contexts, balancer_targets
-from .stacks import Stack
+from .stacks import HEALTHY, Stack
 
 NEEDS_REBOOT = 'machine: {udev: {rules: ["SUBSYSTEM==\\"block\\""]}}'
 STRANGERS = 'cluster: {apiServer: {extraArgs: {anonymous-auth: "true"}}}'
@@ -132,7 +132,7 @@ def test_control_planes_that_let_strangers_ask_are_healthy_too(edge: Stack) -> N
 
     assert len(_api(edge, "admin@edge-api").items("/api/v1/nodes")) == 4
     done = edge.diagnose()
-    assert done.stdout == "everything is well\n", done.stdout
+    assert HEALTHY in done.stdout, done.stdout
 
 
 def test_it_can_be_taken_away_and_set_up_again_on_a_living_cluster(edge: Stack) -> None:

@@ -27,7 +27,7 @@ from .availability import NAME, run_application
 from .hetzner_support import new_server
 from .killed_engines import server_ids
 from .node_events import last_order, of_stack
-from .stacks import SERVER, TRACEBACK, Run, Stack, typed
+from .stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, typed
 from .talos_support import eventually
 
 NODES = ["hands-cp-1", "hands-worker-1"]
@@ -112,9 +112,24 @@ def test_servers_whose_attachment_failed_are_attached_by_the_next_up(hands: Stac
     assert all(node["privateAddress"] for node in hands.outputs()["nodes"])
 
 
-def test_a_cluster_without_a_problem_is_well(hands: Stack) -> None:
+def test_a_cluster_without_a_problem_is_healthy(hands: Stack) -> None:
     done = hands.diagnose()
-    assert (done.returncode, done.stdout) == (0, "everything is well\n"), done.stderr
+    assert (done.returncode, HEALTHY in done.stdout) == (0, True), done.stdout + done.stderr
+
+
+def test_a_deleted_daemon_set_is_found_and_restored(hands: Stack) -> None:
+    drift = "plan", "--refresh", "--detailed-exitcode"
+    hands.kubectl("-n", "kube-system", "delete", "daemonset", "cilium")
+    state = hands.lab.state_of(hands.project, hands.name).read_bytes()
+    (found,) = (one for one in _reported(hands) if one["subject"] == "DaemonSet cilium")
+    plan = hands.oxide(*drift)
+
+    assert plan.returncode == 2, plan.stdout + plan.stderr
+    assert "DaemonSet cilium" in plan.stdout
+    assert hands.lab.state_of(hands.project, hands.name).read_bytes() == state
+    hands.ok(*found["next_step"].split("`")[1].split()[1:], "--yes", "--skip-preview")
+    assert HEALTHY in hands.diagnose().stdout
+    assert (plan := hands.oxide(*drift)).returncode == 0, plan.stdout + plan.stderr
 
 
 def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(hands: Stack) -> None:
@@ -186,7 +201,7 @@ def test_a_server_that_somebody_deleted_is_named_and_made_anew(hands: Stack) -> 
     hands.ok("up", "--refresh", "--yes", "--skip-preview")
 
     assert len(hands.agreed()) == 2
-    assert hands.diagnose().stdout == "everything is well\n"
+    assert HEALTHY in hands.diagnose().stdout
 
 
 def test_a_budget_that_blocks_drains_and_a_cordoned_node_are_named(hands: Stack) -> None:

@@ -20,7 +20,7 @@ from .addons import switch_on
 from .availability import NAME as APPLICATION
 from .availability import deployment
 from .documented_restore import SNAPSHOT, documented, perform, restoring, take_snapshot
-from .stacks import TRACEBACK, Stack
+from .stacks import HEALTHY, TRACEBACK, Stack
 
 CONTROL_PLANES = {"restore-cp-1", "restore-cp-2", "restore-cp-3"}
 WORKER = "restore-worker-1"
@@ -149,7 +149,7 @@ def test_a_backup_that_fails_is_reported_with_its_reason(
     assert "SignatureDoesNotMatch" in restore.diagnose().stdout
     monkeypatch.undo()
     _back_up(restore, "last", "condition=complete")
-    assert restore.diagnose().stdout == "everything is well\n"
+    assert HEALTHY in restore.diagnose().stdout
 
 
 def test_control_planes_that_took_the_quorum_with_them_are_not_made_anew(restore: Stack) -> None:

@@ -1,0 +1,168 @@
+"""Findings about servers, images and stock."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from math import inf
+
+from oxide_components.errors import listed
+from oxide_components.facts.hetzner_limits import alternatives
+from oxide_components.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
+from oxide_components.settings.catalogue import Catalogue
+from oxide_components.settings.hetzner_client import way_out
+from oxide_components.talos.etcd import Quorum
+
+from .accounts import token_fix, token_source
+from .finding import Finding, Severity
+from .survey import Survey, Topic
+from .survey_nodes import NodeReport
+
+_RESTORE = "restore a snapshot: docs/backups.md, 'All control planes are lost'"
+
+
+def server_findings(survey: Survey) -> Iterator[Finding]:
+    account = survey.cluster.account
+    if survey.servers is None:
+        problem, error = survey.unknown[Topic.SERVERS], survey.hetzner_error or Exception()
+        yield Finding("Hetzner", f"does not answer: {problem}", way_out(error), Severity.UNKNOWN)
+        return
+    if survey.servers.is_elsewhere:
+        yield Finding(
+            "Hetzner",
+            f"{token_source(account)} is of a project that has nothing of this cluster",
+            f"set {token_fix(account)}. Do not run `pulumi refresh` before that: it would remove "
+            "the cluster from the state",
+        )
+        return
+    yield from _missing([one for one in survey.nodes if one.recorded])
+    for report in survey.nodes:
+        yield from _unexpected(survey, report) if report.server else ()
+    # Only the next new server would notice.
+    for architecture, status in survey.servers.images.items():
+        if status != "available":
+            id_ = survey.cluster.join["images"][architecture]
+            yield Finding(
+                f"Talos image for {architecture}",
+                f"snapshot {id_} is {status}, and no new server can boot without it",
+                "run `pulumi up --refresh`; if talos.image names it, create that snapshot again",
+            )
+
+
+def kind_of(survey: Survey, report: NodeReport) -> str:
+    """Tell whose node it is: declared, autoscaled, removed, unrecorded or external."""
+    node = report.observed.node
+    labels = report.server.labels if report.server else node.labels if node else {}
+    if report.recorded:
+        return "declared"
+    if NODE_GROUP_LABEL in labels:
+        return "autoscaled"
+    if report.name in survey.cluster.server_ids:
+        return "removed"
+    # Another stack may have further pools.
+    pools = {one.pool for one in survey.cluster.nodes}
+    return "unrecorded" if labels.get(LABEL_POOL) in pools else "external"
+
+
+def _missing(reports: Sequence[NodeReport]) -> Iterator[Finding]:
+    created = [one for one in reports if one.recorded and one.recorded.has_server]
+    if created and not any(one.server for one in reports):
+        yield Finding("Hetzner", "has none of the cluster's servers", _RESTORE)
+        return
+    members = [one for one in created if one.observed.is_control_plane]
+    lost = [one.name for one in members if one.server is None]
+    if lost and not Quorum(members=len(members), voting=len(members) - len(lost)).holds:
+        yield Finding("etcd", f"has lost its quorum: {', '.join(lost)} have no server", _RESTORE)
+        reports = [one for one in reports if one.name not in lost]
+    for report in (one for one in reports if one.server is None):
+        if report.recorded and report.recorded.has_server:
+            step = "run `pulumi up --refresh`, which creates it again"
+            yield Finding(report.name, "has no server at Hetzner any more", step)
+        else:
+            yield Finding(report.name, "its server has not been created yet", "run `pulumi up`")
+
+
+def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
+    server, name, own, kind = report.server, report.name, report.recorded, kind_of(survey, report)
+    assert server is not None  # noqa: S101
+    address = server.public_net.ipv4.ip if server.public_net.ipv4 else "no public address"
+    if kind == "removed":
+        problem = "is removed from the settings, but its server still exists and is billed"
+        yield Finding(name, problem, "run `pulumi up`, which deletes it")
+    elif kind == "unrecorded" or (own and survey.cluster.server_ids.get(name) != str(server.id)):
+        step = "run `oxide recover`, which imports it without changing it"
+        yield Finding(name, "the stack's state does not know its server", step)
+    elif own and server.status == "off":
+        yield Finding(name, "its server is off", f"start it: `hcloud server poweron {server.name}`")
+    elif own and server.status != "running":
+        yield Finding(name, f"its server is {server.status}", "wait, then check again")
+    elif own and own.public_address not in ("", own.private_address, address):
+        # The addresses of control planes are resources of their own.
+        step = f"run `{'oxide recover' if own.is_control_plane else 'pulumi up --refresh'}`"
+        yield Finding(name, f"has {address} at Hetzner in place of {own.public_address}", step)
+
+
+def stock_findings(survey: Survey) -> Iterator[Finding]:
+    """Warn of types that cannot be ordered, and of fall-back types that are no longer needed."""
+    if (catalogue := survey.catalogue) is None:
+        return
+    pools = defaultdict[tuple[tuple[str, ...], str], list[str]](list)
+    for report in survey.nodes:
+        if report.server and report.recorded and (wanted := report.recorded.wanted):
+            types = wanted.server_type, *wanted.fallback_types
+            pools[types, report.server.location.name].append(wanted.pool)
+            yield from _cheaper(catalogue, report, types, report.server.location.name)
+    for pool in survey.cluster.inputs("AutoscaledPool"):
+        # Each node group is min:max:type:location:name.
+        if groups := [one.lower().split(":") for one in pool.get("option", "").split()]:
+            pools[tuple(one[2] for one in groups), groups[0][3]].append(pool["pool"])
+    for (types, location), names in pools.items():
+        if not catalogue.is_available(types[0], location):
+            yield _sold_out(catalogue, types, location, listed([*dict.fromkeys(names)]))
+
+
+def _sold_out(catalogue: Catalogue, types: Sequence[str], location: str, pools: str) -> Finding:
+    first = types[0]
+    state = "is listed as sold out" if catalogue.is_offered(first, location) else "is not sold"
+    problem = f"{state} in {location} (pool {pools})"
+    usable = [
+        one
+        for one in alternatives(first, catalogue.server_types)
+        if catalogue.can_stand_in(one, first) and catalogue.is_available(one, location)
+    ]
+    if stand_in := next((one for one in types if one in usable), None):
+        problem += f"; new servers get {_priced(catalogue, stand_in, first, location)}"
+        step = "no action is needed: existing servers keep their type"
+    elif usable:
+        best = min(usable, key=lambda one: catalogue.prices.get((one, location), inf))
+        problem += (
+            f" and has no stand-in; the cheapest is {_priced(catalogue, best, first, location)}"
+        )
+        step = f"before you need a new server, add {best} to fallbackServerTypes"
+    else:
+        problem += ", like all types that could stand in"
+        step = "keep the existing servers: `oxide replace NODE` orders no new one"
+    return Finding(f"server type {first}", problem, step, Severity.WARNING)
+
+
+def _cheaper(
+    catalogue: Catalogue, report: NodeReport, types: Sequence[str], location: str
+) -> Iterator[Finding]:
+    has = report.observed.server_type or ""
+    earlier = types[: types.index(has)] if has in types else ()
+    better = next((one for one in earlier if catalogue.is_available(one, location)), "")
+    if catalogue.prices.get((better, location), inf) < catalogue.prices.get((has, location), 0):
+        yield Finding(
+            report.name,
+            f"runs on the fall-back type {has}, and {_priced(catalogue, better, has, location)} "
+            "is available again",
+            f"to switch back, run `oxide replace {report.name} --new-server`",
+            Severity.WARNING,
+        )
+
+
+def _priced(catalogue: Catalogue, server_type: str, other: str, location: str) -> str:
+    price, usual = (catalogue.prices.get((one, location)) for one in (server_type, other))
+    if not (price and usual and catalogue.billing):
+        return server_type
+    return (
+        f"{server_type} ({price:.2f} {catalogue.billing.currency} a month instead of {usual:.2f})"
+    )

@@ -1,0 +1,186 @@
+"""Findings about access to the cluster, etcd and the nodes."""
+
+import json
+from collections.abc import Iterator
+from urllib.parse import urlsplit
+
+from oxide_components.facts.firewall_rules import FOR_CURRENT, OPEN_FIREWALL
+from oxide_components.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
+from oxide_components.hetzner.api import FIREWALL
+from oxide_components.talos.etcd import Quorum
+from oxide_components.talos.secret_drift import drift, drift_fix, secrets_patch
+
+from .finding import Finding, Severity
+from .findings_hetzner import kind_of
+from .survey import Survey
+from .survey_nodes import NodeReport
+
+
+def access_findings(survey: Survey) -> Iterator[Finding]:
+    """If no running control plane answers, the cluster itself may be healthy."""
+    running = [one for one in survey.nodes if one.observed.is_control_plane and not one.is_stopped]
+    if survey.is_reachable or not running:
+        return
+    admitted = survey.cluster.outputs.get("adminCidrs") or []
+    open_it = f"`{OPEN_FIREWALL}`"
+    if address := survey.refused_address:
+        wanted = json.dumps([*admitted, f"{address}/32"])
+        step = f"run `pulumi config set adminCidrs '{wanted}'`, then {open_it}"
+        rules = (rule for one in survey.cluster.inputs(FIREWALL) for rule in one.get("rules") or ())
+        if any(str(rule.get("description")).endswith(FOR_CURRENT) for rule in rules):
+            step = f"run {open_it}"
+        yield Finding(
+            "firewall",
+            f"does not admit your address {address}, but {', '.join(admitted)}",
+            step,
+            Severity.UNKNOWN,
+        )
+    else:
+        yield Finding(
+            "control planes",
+            "neither the Talos API nor the Kubernetes API answers from this machine",
+            f"check your connection, and that adminCidrs has your IP address (now: "
+            f"{', '.join(admitted) or 'none'}). After adding it, run {open_it}",
+            Severity.UNKNOWN,
+        )
+
+
+def etcd_findings(survey: Survey) -> Iterator[Finding]:
+    members = [
+        one
+        for one in survey.nodes
+        if one.observed.is_control_plane and one.recorded and one.recorded.has_server
+    ]
+    failed = [one for one in members if one.observed.is_voting is False]
+    for one in (one for one in failed if "etcd" in one.given_up):
+        step = f"run `talosctl -n {one.address} reboot`, since nothing else starts it again"
+        if not survey.may_have_etcd_data:
+            step = "run `pulumi up`, which bootstraps it again"
+        yield Finding(one.name, f"Talos has given its etcd up: {one.given_up['etcd']}", step)
+    quorum = Quorum(members=len(members), voting=len(members) - len(failed))
+    if failed and not quorum.holds:
+        reasons = (f"{one.name}: {one.etcd_reason or one.observed.down_reason}" for one in failed)
+        yield Finding(
+            "etcd",
+            f"has no quorum: {len(failed)} of {quorum.members} members are not healthy, and it "
+            f"needs {quorum.needed} healthy ones. {'; '.join(reasons)}",
+            "start servers that are off, revert a setting that has caused it, and run `pulumi up`. "
+            "Restore a snapshot only if disks are lost (docs/backups.md)",
+        )
+        return
+    for one in (one for one in failed if one.etcd_reason and "etcd" not in one.given_up):
+        step = (
+            f"look at `talosctl -n {one.address} service etcd`, or run `oxide replace {one.name}`"
+        )
+        yield Finding(one.name, f"etcd: {one.etcd_reason}", step)
+
+
+def secret_findings(survey: Survey) -> Iterator[Finding]:
+    secrets, cluster = survey.cluster.join.get("machine_secrets"), survey.cluster
+    for one in survey.nodes:
+        own, live = one.recorded, one.observed.config
+        # Parsing is slow, and a config that is as wanted has the right secrets.
+        if not (secrets and own and live) or (own.wanted and "config" not in one.drift):
+            continue
+        if problem := drift(live, secrets_patch(secrets, own.role)):
+            fix = drift_fix(own.role, one.address, cluster.name, cluster.stack or "")
+            yield Finding(one.name, problem, fix)
+
+
+def health_findings(survey: Survey) -> Iterator[Finding]:
+    for report in survey.nodes:
+        kind = kind_of(survey, report)
+        # The autoscaler itself deletes a server that does not join.
+        is_other = kind in ("autoscaled", "external") and report.observed.node
+        if is_other or (kind == "declared" and not report.is_stopped):
+            yield from _health(report)
+
+
+def _health(report: NodeReport) -> Iterator[Finding]:
+    name, seen, talosctl = report.name, report.observed, f"talosctl -n {report.address}"
+    if event := report.given_up.get("kubelet"):
+        step = f"run `{talosctl} service kubelet start`"
+        yield Finding(name, f"Talos has given its kubelet up: {event}", step)
+    elif seen.is_registered is False:
+        # Only a kubelet that starts registers its node.
+        step = (
+            f"run `{talosctl} service kubelet restart`, and look at `{talosctl} logs kubelet` if "
+            "that does not help"
+        )
+        yield Finding(name, "its server runs, but Kubernetes has no such node", step)
+    elif report.unhealthy:
+        step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
+        if seen.silent and report.recorded:
+            step = f"its Talos API does not answer. If it stays so, run `oxide replace {name}`"
+        yield Finding(name, report.unhealthy, step)
+    elif seen.node and seen.node.is_cordoned:
+        resume = "run `pulumi up`, which resumes the change"
+        step = resume if seen.node.is_marked else f"run `kubectl uncordon {name}`"
+        yield Finding(name, "takes no new pods: it is cordoned", step)
+
+
+def silent_findings(survey: Survey) -> Iterator[Finding]:
+    for one in survey.nodes if survey.is_reachable else ():
+        if one.recorded and not one.is_stopped and one.observed.config is None:
+            reason = one.observed.silent.get("Talos", "its IP address is unknown")
+            step = f"check again; `talosctl -n {one.address} version` waits longer"
+            yield Finding(
+                one.name, f"its Talos API does not answer: {reason}", step, Severity.UNKNOWN
+            )
+
+
+def drift_findings(survey: Survey) -> Iterator[Finding]:
+    pools = {one["pool"]: one for one in survey.cluster.inputs("AutoscaledPool")}
+    for one in survey.nodes:
+        held = one.recorded.held if one.recorded else {}
+        if open_ := [text for kind, text in one.drift.items() if kind not in held]:
+            yield Finding(one.name, f"has {', '.join(open_)}", "run `pulumi up --refresh`")
+        if waiting := {text: held[kind] for kind, text in one.drift.items() if kind in held}:
+            step = f"to continue, remove {' and '.join(sorted({*waiting.values()}))} and run `pulumi up`"
+            yield Finding(one.name, f"has {', '.join(waiting)}", step, Severity.WARNING)
+        pool = pools.get(one.server.labels.get(LABEL_POOL)) if one.server else None
+        if pool and one.server and one.server.labels.get(LABEL_CONFIG) != pool["config"]:
+            severity = Severity.WARNING if pool.get("held") else Severity.PROBLEM
+            step = f"remove {pool['held']} and run" if pool.get("held") else "run"
+            step += " `pulumi up`, which replaces it"
+            yield Finding(one.name, "has an outdated config", step, severity)
+
+
+def address_findings(survey: Survey) -> Iterator[Finding]:
+    """Addresses of the Kubernetes API that do not serve."""
+    errors = dict(sorted(survey.api_errors.items()))
+    if not survey.is_reachable:
+        return
+    if all(errors.values()):
+        reasons = "; ".join(f"{server}: {reason}" for server, reason in errors.items())
+        step = "fix the problems above; if there are none, run `pulumi up`"
+        yield Finding("Kubernetes API", f"does not answer: {reasons}", step)
+        return
+    owners = dict(_owners(survey))
+    for server, reason in errors.items():
+        host = str(urlsplit(server).hostname)
+        owner = owners.get(host, (host, "check its DNS record") if is_dns_name(host) else None)
+        if reason and owner:
+            problem = f"the Kubernetes API does not answer at {host}: {reason}"
+            yield Finding(owner[0], problem, owner[1])
+
+
+def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
+    """Yield the subject and the next step for each IP address that this machine should reach."""
+    control_planes = survey.cluster.control_planes
+    stopped = {one.name for one in survey.nodes if one.is_stopped}
+    for node in (one for one in control_planes if one.name not in stopped):
+        yield (
+            node.public_address,
+            (node.name, f"look at `talosctl -n {node.private_address} dmesg`"),
+        )
+    for one in survey.servers.load_balancers if survey.servers else ():
+        step = (
+            f"run `pulumi up`; `hcloud load-balancer describe {one.id}` shows its targets' health"
+        )
+        net = one.public_net
+        addresses = [net.ipv4.ip, net.ipv6.ip] if net.enabled else []
+        # A private one serves its network, and this machine need not be in there.
+        if net.enabled or not any(node.is_public for node in control_planes):
+            addresses += [link.ip for link in one.private_net or ()]
+        yield from ((address, (f"load balancer {one.name}", step)) for address in addresses)

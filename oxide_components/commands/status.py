@@ -1,0 +1,172 @@
+"""`oxide status`: what runs in a cluster now, and how that differs from the last `pulumi up`."""
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict
+from datetime import UTC, datetime
+from math import isnan
+from typing import Any, Final
+
+from oxide_components.facts.certificates import authority_expiry, client_expiry
+from oxide_components.facts.versions import KUBERNETES_ENDS, parse
+from oxide_components.settings.catalogue import Catalogue
+from oxide_components.settings.cost import current_cost
+
+from .diagnose import grouped
+from .finding import Finding
+from .findings import credentials_of, findings, verdict
+from .findings_hetzner import kind_of
+from .recorded_cluster import recorded_cluster
+from .stack import PulumiCli, for_stack
+from .survey import Survey, Topic, brief_timeout
+from .survey_nodes import NodeReport
+from .terminal import columns, wrapped
+
+_UNKNOWN: Final = "?"
+_NOT_APPLICABLE: Final = "-"
+
+
+def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
+    """Print the status. Returns 0 if the cluster is known to be healthy."""
+    cluster = recorded_cluster(pulumi)
+    survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
+    found = findings(survey)
+    data = _data(survey, found)
+    print(json.dumps(data, indent=2) if as_json else "\n".join(_lines(data, found, pulumi.stack)))
+    return int(data["health"] != "healthy")
+
+
+def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
+    """The status as `--json` prints it. None is unknown."""
+    cluster, components = survey.cluster, survey.components
+    configs = credentials_of(cluster)
+    ends = {name: client_expiry(config) for name, config in configs.items()}
+    ends["CAs"] = min(filter(None, map(authority_expiry, configs.values())), default=None)
+    last = survey.backups.last_success if survey.backups else None
+    backups = {"is_scheduled": bool(survey.backups), "last_success": last}
+    names = ("talos", "kubernetes", "cilium")
+    return {
+        "cluster": cluster.name,
+        "health": verdict(found),
+        "desired_versions": {name: cluster.identity.get(f"{name}_version") for name in names},
+        "nodes": [_node(survey, one) for one in survey.nodes],
+        "workloads": None if components is None else [asdict(one) for one in components],
+        "backups": None if Topic.BACKUPS in survey.unknown else backups,
+        "credentials_expire": {name: end and f"{end:%Y-%m-%d}" for name, end in ends.items()},
+        "kubernetes_support": _support(survey),
+        "monthly_cost": _cost(survey.catalogue),
+        "findings": [asdict(one) for one in found],
+        "not_checked": {topic: survey.unknown[topic] for topic in Topic if topic in survey.unknown},
+    }
+
+
+def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
+    seen, own, server, node = report.observed, report.recorded, report.server, report.observed.node
+    prices = survey.catalogue.prices if survey.catalogue else {}
+    is_compared = report.steps is not None and seen.is_registered is not None
+    # Talos is not asked about the nodes that the stack does not declare.
+    reported = node.talos_version if node and not own else None
+    return {
+        "name": report.name,
+        "kind": kind_of(survey, report),
+        "role": own.role if own else server and server.labels.get("role"),
+        "server": seen.power,
+        "server_type": seen.server_type,
+        "location": server and server.location.name,
+        "monthly_price": server and prices.get((seen.server_type or "", server.location.name)),
+        "talos": seen.talos_version or reported,
+        "kubernetes": (node and node.kubelet_version) or None,
+        "is_ready": None if seen.is_registered is None else report.is_ready,
+        "is_cordoned": node and node.is_cordoned,
+        "is_healthy": False if report.is_stopped else report.is_healthy,
+        "is_etcd_healthy": seen.is_voting,
+        "drift": report.drift if report.drift or is_compared else None,
+        "is_fully_compared": is_compared,
+    }
+
+
+def _cost(catalogue: Catalogue | None) -> dict[str, Any] | None:
+    if not (catalogue and (billing := catalogue.billing)):
+        return None
+    parts = current_cost(billing.servers, catalogue, billing)
+    if isnan(total := sum(parts.values())):
+        return None
+    rounded = {kind: round(price, 2) for kind, price in parts.items() if price}
+    return {"total": round(total, 2), "currency": billing.currency, "parts": rounded}
+
+
+def _support(survey: Survey) -> dict[str, Any]:
+    """The oldest minor version counts, whether it runs or is desired."""
+    running = [one.observed.node.kubelet_version[1:] for one in survey.nodes if one.observed.node]
+    texts = running or [survey.cluster.identity.get("kubernetes_version", "")]
+    minor = min((version.series for text in texts if (version := parse(text))), default=None)
+    end = KUBERNETES_ENDS.get(minor) if minor else None
+    return {"version": minor and str(minor), "ends": end and end.isoformat()}
+
+
+def _lines(data: Mapping[str, Any], found: Sequence[Finding], stack: str | None) -> Iterator[str]:
+    health = "health unknown" if data["health"] == "unknown" else data["health"]
+    yield f"Cluster {data['cluster']}: {health}"
+    if all(data["desired_versions"].values()):
+        desired = "Talos {talos}, Kubernetes v{kubernetes}, Cilium {cilium}"
+        yield f"Desired: {desired.format_map(data['desired_versions'])}"
+    yield ""
+    head = "NODE", "TYPE", "LOCATION", "TALOS", "KUBERNETES", "STATUS", "ETCD", "DRIFT"
+    yield from columns([head, *map(_node_row, data["nodes"])])
+    if data["workloads"]:
+        yield ""
+        yield from columns(
+            [("WORKLOAD", "KIND", "VERSION", "READY"), *map(_workload_row, data["workloads"])]
+        )
+    yield ""
+    for title, text in _facts(data):
+        yield wrapped(f"{title + ':':<14}{text}", indent=14)
+    if found:
+        yield ""
+        yield from (wrapped(f"- {text}") for text, _ in grouped(found))
+        yield for_stack("Run `oxide diagnose` for the fixes.", stack)
+
+
+def _node_row(node: Mapping[str, Any]) -> list[str]:
+    absent = _NOT_APPLICABLE if node["server"] == "gone" else _UNKNOWN
+    cells = [node[key] or absent for key in ("server_type", "location", "talos", "kubernetes")]
+    state = {True: "Ready", False: "NotReady", None: _UNKNOWN}[node["is_ready"]]
+    state = {"off": "Off", "gone": "NoServer"}.get(node["server"], state)
+    state += ",Cordoned" if node["is_cordoned"] else ""
+    if node["kind"] != "declared":
+        return [node["name"], *cells, state, _NOT_APPLICABLE, f"({node['kind']})"]
+    member = {True: "healthy", False: "unhealthy", None: _UNKNOWN}[node["is_etcd_healthy"]]
+    member = member if node["role"] == "control-plane" else _NOT_APPLICABLE
+    drift = [*(node["drift"] or ()), *([] if node["is_fully_compared"] else [_UNKNOWN])]
+    return [node["name"], *cells, state, member, ", ".join(drift) or "none"]
+
+
+def _workload_row(one: Mapping[str, Any]) -> list[str]:
+    pods = f"{one['ready']}/{one['desired']}" if one["exists"] else "missing"
+    return [one["name"], one["kind"], one["version"] or _NOT_APPLICABLE, pods]
+
+
+def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    if data["workloads"] is None:
+        yield "Workloads", "unknown"
+    yield "Last backup", _backup(data["backups"])
+    ends = (f"{name} until {end or _UNKNOWN}" for name, end in data["credentials_expire"].items())
+    yield "Credentials", ", ".join(ends)
+    if (support := data["kubernetes_support"])["version"]:
+        yield "Support", f"Kubernetes {support['version']} until {support['ends'] or _UNKNOWN}"
+    text = "unknown"
+    if cost := data["monthly_cost"]:
+        parts = ", ".join(f"{kind} {price:.2f}" for kind, price in cost["parts"].items())
+        text = f"{cost['total']:.2f} {cost['currency']} at list prices without VAT ({parts})"
+    yield "Monthly cost", text
+
+
+def _backup(backups: Mapping[str, Any] | None) -> str:
+    if backups is None:
+        return "unknown"
+    if not backups["last_success"]:
+        return "none yet" if backups["is_scheduled"] else "none (backup.schedule is not set)"
+    time = datetime.fromisoformat(backups["last_success"])
+    hours = (datetime.now(UTC) - time).total_seconds() / 3600
+    age = f"{hours:.1f} hours" if hours < 48 else f"{hours / 24:.0f} days"
+    return f"{time:%Y-%m-%d %H:%M} UTC, {age} ago"

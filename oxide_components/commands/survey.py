@@ -1,0 +1,246 @@
+"""One look at a whole cluster, which `status`, `diagnose` and `plan --refresh` share."""
+
+import time
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor, as_completed, wait
+from dataclasses import replace
+from enum import StrEnum
+from threading import Thread
+from typing import Any, Final, TypeVar
+from urllib.parse import urlsplit
+
+from hcloud import Client
+
+from oxide_components.cluster.admin_address import stranger_address
+from oxide_components.errors import OxideError, listed
+from oxide_components.hetzner import api as hetzner_api
+from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.kubeconfig import server_url
+from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.nodes.health import Health
+from oxide_components.nodes.observation import Observed
+from oxide_components.settings.catalogue import Catalogue
+from oxide_components.settings.hetzner_client import ERRORS
+from oxide_components.talos import etcd
+
+from .deadlines import TimedApi, TimedTalosctl
+from .recorded_cluster import RecordedCluster
+from .survey_hetzner import Servers, prices_of, servers_of
+from .survey_nodes import NodeReport, NodeSurvey, check_health
+from .survey_workloads import Backups, Component, backups_of, components_of
+
+_T = TypeVar("_T")
+
+PATIENT: Final = 10.0
+"""Seconds that a thorough look waits for a first answer."""
+
+_AFTER_ANSWER: Final = 10.0
+"""Seconds that a part of the cluster gets in addition, once it has answered."""
+
+
+class Topic(StrEnum):
+    """What a survey checks, in addition to the stack's state."""
+
+    SERVERS = "servers"
+    PRICES = "prices and stock"
+    API = "Kubernetes API"
+    NODES = "node health"
+    ETCD = "etcd"
+    DRIFT = "versions and machine configs"
+    COMPONENTS = "Cilium and add-ons"
+    BUDGETS = "PodDisruptionBudgets"
+    BACKUPS = "backups"
+
+
+def brief_timeout(nodes: int) -> float:
+    """Return the seconds for a first answer with which `oxide status` stays quick."""
+    return 2.0 + 0.03 * nodes
+
+
+class Survey:
+    """
+    What Hetzner, Kubernetes, Talos and etcd report of a cluster now. It changes nothing.
+
+    Everything is asked at the same time. What has not answered after `timeout` seconds is unknown:
+    its attribute is None, and `unknown` has the reason.
+    """
+
+    def __init__(self, cluster: RecordedCluster, timeout: float) -> None:
+        self.cluster, self._timeout, self._start = cluster, timeout, time.monotonic()
+        self.unknown: dict[Topic, str] = {}
+        self.servers: Servers | None = None
+        self.catalogue: Catalogue | None = None
+        self.hetzner_error: Exception | None = None
+        self.api_errors: dict[str, str | None] = {}
+        """Why each address of the Kubernetes API does not serve. None for one that does."""
+        self.components: list[Component] | None = None
+        self.budgets: list[dict[str, Any]] | None = None
+        self.backups: Backups | None = None
+        self.may_have_etcd_data = True
+        self.refused_address: str | None = None
+        """The IP address of this machine, if nothing answers and `adminCidrs` lacks it."""
+        self.nodes: list[NodeReport] = []
+        self._probes: list[Future[str]] = []
+        self._calls: list[Future[Any]] = []
+        with ThreadPoolExecutor(32) as self._threads:
+            self._look()
+        for call in self._calls:
+            call.result()
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether a control plane answers directly. A load balancer may admit everyone."""
+        own = {one.public_address for one in self.cluster.control_planes}
+        serving = (server for server, error in list(self.api_errors.items()) if not error)
+        return any(urlsplit(server).hostname in own for server in serving) or any(
+            one.observed.talos_version for one in self.nodes
+        )
+
+    def _look(self) -> None:
+        talosconfig, control_planes = (
+            self.cluster.outputs["talosconfig"],
+            self.cluster.control_planes,
+        )
+        servers = self._submit(self._ask_hetzner)
+        with (
+            TimedTalosctl(talosconfig, self._timeout) as quick,
+            TimedTalosctl(talosconfig, 2 * self._timeout) as retry,
+            TimedTalosctl(talosconfig, self._left()) as patient,
+        ):
+            kubernetes = self._submit(self._ask_kubernetes)
+            # These tell which nodes are worth waiting for.
+            hints: list[Future[Any]] = [servers, kubernetes]
+            wait(hints, self._timeout / 3)
+            self._list_nodes(*(_if_done(one) for one in hints))
+            survey = NodeSurvey(
+                quick=quick, retry=retry, patient=patient, control_planes=control_planes
+            )
+            survey.ask_talos(self.nodes, is_reachable=self.is_reachable)
+            self.servers = servers.result()
+            self._list_nodes(self.servers, answer := kubernetes.result())
+            if answer:
+                wait(self._probes)
+                errors = self.api_errors
+                failed = [
+                    one.name for one in control_planes if errors.get(server_url(one.public_address))
+                ]
+                check_health(self.nodes, Health(patient, answer[0], control_planes), failed)
+            members = [
+                one.observed.is_voting for one in self.nodes if one.observed.is_control_plane
+            ]
+            if all(one is False for one in members):
+                self.may_have_etcd_data = etcd.may_hold_data(patient, control_planes)
+        if not self.is_reachable:
+            self._look_up_address()
+        self._note_unknown_nodes()
+
+    def _left(self) -> float:
+        return self._start + self._timeout + _AFTER_ANSWER - time.monotonic()
+
+    def _submit(self, call: Callable[[], _T]) -> Future[_T]:
+        self._calls.append(future := self._threads.submit(call))
+        return future
+
+    def _ask_hetzner(self) -> Servers | None:
+        """Return the servers, and start the requests for their prices."""
+        cluster = self.cluster
+
+        def client() -> Client:
+            return hetzner_api.look(cluster.account, 1.5 * self._timeout)
+
+        def ask_prices(servers: Servers) -> None:
+            self.catalogue = self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers))
+
+        servers = self._try(Topic.SERVERS, lambda: servers_of(cluster, client()))
+        if servers and not servers.is_elsewhere:
+            self._submit(lambda: ask_prices(servers))
+        else:
+            self.unknown.setdefault(Topic.SERVERS, "the token is of a different project")
+            self.unknown[Topic.PRICES] = "the servers are unknown"
+        return servers
+
+    def _ask_kubernetes(self) -> tuple[KubernetesApi, list[KubeNode]] | None:
+        """Return the nodes, and start all other requests, through the first server that serves."""
+        kubeconfig = self.cluster.outputs["kubeconfig"]
+        quick = TimedApi(kubeconfig, self._timeout)
+
+        def probe(server: str) -> str:
+            self.api_errors[server] = quick.not_ready_reason(server)
+            return server
+
+        self._probes = [self._threads.submit(probe, one) for one in quick.servers]
+        probes = as_completed(self._probes)
+        serving = (server for one in probes if not self.api_errors[server := one.result()])
+        if (first := next(serving, None)) is None:
+            topics = Topic.NODES, Topic.COMPONENTS, Topic.BUDGETS, Topic.BACKUPS
+            self.unknown |= dict.fromkeys(topics, "the Kubernetes API does not answer")
+            return None
+        api = TimedApi(kubeconfig, self._left(), [first])
+        self._submit(lambda: self._ask_workloads(api))
+        nodes = self._try(Topic.NODES, api.list_nodes)
+        return None if nodes is None else (api, nodes)
+
+    def _ask_workloads(self, api: KubernetesApi) -> None:
+        budgets = "/apis/policy/v1/poddisruptionbudgets"
+        self.budgets = self._try(Topic.BUDGETS, lambda: api.items(budgets))
+        self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
+        self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
+
+    def _try(self, topic: Topic, ask: Callable[[], _T]) -> _T | None:
+        try:
+            return ask()
+        except (OxideError, *ERRORS) as error:
+            self.unknown[topic] = str(error)
+            if topic == Topic.SERVERS:
+                self.hetzner_error = error
+            return None
+
+    def _list_nodes(
+        self, servers: Servers | None, kubernetes: tuple[KubernetesApi, list[KubeNode]] | None
+    ) -> None:
+        """Have a report for each node that the state, Hetzner or Kubernetes knows."""
+        recorded = {one.name: one for one in self.cluster.nodes}
+        at_hetzner = servers.by_node if servers and not servers.is_elsewhere else None
+        objects = {one.name: one for one in kubernetes[1]} if kubernetes else None
+        reports = {one.name: one for one in self.nodes}
+        for name in [*recorded, *sorted({*(at_hetzner or ()), *(objects or ())} - {*recorded})]:
+            own = recorded.get(name)
+            seen = Observed(name=name, is_control_plane=bool(own and own.is_control_plane))
+            report = reports.setdefault(name, NodeReport(observed=seen, recorded=own))
+            report.server = at_hetzner.get(name) if at_hetzner else None
+            # A node that the stack does not declare may run elsewhere.
+            if report.server or (own and at_hetzner is not None):
+                report.observed = report.observed.with_server(report.server)
+            if report.is_stopped and seen.is_control_plane:
+                report.observed = replace(report.observed, is_voting=False)
+            if objects is not None:
+                report.observed = report.observed.with_node(objects.get(name))
+        self.nodes = list(reports.values())
+
+    def _look_up_address(self) -> None:
+        def look_up() -> None:
+            self.refused_address = stranger_address(admitted)
+
+        if admitted := self.cluster.outputs.get("adminCidrs") or []:
+            # The command does not wait for a slow service.
+            (thread := Thread(target=look_up, daemon=True)).start()
+            thread.join(self._timeout / 3)
+
+    def _note_unknown_nodes(self) -> None:
+        own = [one for one in self.nodes if one.recorded and not one.is_stopped]
+        gaps: Mapping[Topic, Iterator[NodeReport]] = {
+            Topic.NODES: (one for one in own if one.is_healthy is None),
+            Topic.ETCD: (
+                one
+                for one in own
+                if one.observed.is_control_plane and one.observed.is_voting is None
+            ),
+            Topic.DRIFT: (one for one in own if one.observed.config is None),
+        }
+        for topic, nodes in gaps.items():
+            if names := [one.name for one in nodes]:
+                self.unknown.setdefault(topic, f"no answer from {listed(names)}")
+
+
+def _if_done(future: Future[Any]) -> Any:
+    return future.result() if future.done() else None

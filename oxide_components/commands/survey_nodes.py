@@ -1,0 +1,184 @@
+"""Observes all nodes of a cluster at once, with few calls and within a time limit."""
+
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Any, Final
+
+from oxide_components.errors import OxideError
+from oxide_components.facts.nodes import Endpoint
+from oxide_components.nodes.health import Health
+from oxide_components.nodes.observation import Observed, Power
+from oxide_components.rollout.steps import Step, config_changes, needs_system, needs_type, steps
+from oxide_components.talos import etcd
+from oxide_components.talos.config_diff import summary
+from oxide_components.talos.many_nodes import TalosNodes
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl, TalosError
+
+from .recorded_cluster import RecordedNode
+
+_GROUP: Final = 25
+"""Nodes per talosctl process."""
+_PROCESSES: Final = 16
+
+
+@dataclass(kw_only=True)
+class NodeReport:
+    """One node or server of the cluster."""
+
+    observed: Observed
+    recorded: RecordedNode | None = None
+    """None for autoscaled and removed nodes, and for those of other stacks."""
+    server: Any | None = None
+    unhealthy: str | None = None
+    """Why it fails the health check of a rolling update."""
+    is_healthy: bool | None = None
+    etcd_reason: str = ""
+    given_up: dict[str, str] = field(default_factory=dict)
+    """The last event of each service that Talos does not start again."""
+
+    @property
+    def name(self) -> str:
+        return self.observed.name
+
+    @property
+    def address(self) -> str:
+        """Its private IP address; empty if that is unknown."""
+        node = self.observed.node
+        recorded = self.recorded.private_address if self.recorded else ""
+        return recorded or (node.internal_address if node else "")
+
+    @property
+    def is_ready(self) -> bool:
+        return bool(self.observed.node and self.observed.node.is_ready)
+
+    @property
+    def is_stopped(self) -> bool:
+        return self.observed.power in (Power.OFF, Power.GONE)
+
+    @cached_property
+    def steps(self) -> list[Step] | None:
+        """What `pulumi up --refresh` would do to it. None if that is unknown."""
+        wanted = self.recorded and self.recorded.wanted
+        if not wanted or self.observed.config is None:
+            return None
+        found = steps(self.observed, wanted)
+        return None if Step.WAIT in found else found
+
+    @cached_property
+    def drift(self) -> dict[str, str]:
+        """The known differences behind these steps, by what differs."""
+        seen, wanted, found = self.observed, self.recorded and self.recorded.wanted, {}
+        if not (self.recorded and wanted):
+            return {}
+        if needs_type(seen, wanted):
+            found["type"] = f"server type {seen.server_type} instead of {wanted.server_type}"
+        if seen.talos_version not in (None, wanted.talos_version):
+            found["Talos"] = f"Talos {seen.talos_version} instead of {wanted.talos_version}"
+        elif needs_system(seen, wanted):
+            found["extensions"] = "different Talos extensions"
+        if keys := config_changes(seen, wanted):
+            found["config"] = f"a different machine config ({summary(keys)})"
+        if self.steps and not found:
+            found["unfinished"] = "an unfinished change"
+        # Kubernetes has an upgrade of its own, which is not among the steps.
+        version, kubelet = self.recorded.kubernetes_version, seen.node and seen.node.kubelet_version
+        if version and kubelet and kubelet != f"v{version}":
+            found["Kubernetes"] = f"Kubernetes {kubelet} instead of v{version}"
+        return found
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeSurvey:
+    """Adds to the reports what Talos and etcd say. The three clients differ in their deadlines."""
+
+    quick: Talosctl
+    """For the first call to a node, which may be down or behind a closed firewall."""
+    retry: Talosctl
+    """For the first call to a Ready node whose group has not answered."""
+    patient: Talosctl
+    """For a node that has answered."""
+    control_planes: Sequence[Endpoint]
+
+    def ask_talos(self, reports: Sequence[NodeReport], *, is_reachable: bool) -> None:
+        """`is_reachable` tells that the firewall is known to admit this machine."""
+        asked = [one for one in reports if one.address and not one.is_stopped]
+        ready = [one for one in asked if one.is_ready and one.recorded and is_reachable]
+        groups = [ready[start : start + _GROUP] for start in range(0, len(ready), _GROUP)]
+        others = [one for one in asked if not (one.is_ready and (is_reachable or not one.recorded))]
+        with ThreadPoolExecutor(_PROCESSES) as threads:
+            calls = [threads.submit(self._ask_group, group) for group in groups]
+            calls += [threads.submit(self._ask_alone, one, self.quick) for one in others]
+        for call in calls:
+            call.result()
+
+    def _ask_group(self, group: Sequence[NodeReport]) -> None:
+        try:
+            self._read(group, self.quick)
+        except TalosError:
+            # A node that has just died is still Ready. Or this machine is slow.
+            _each(lambda one: self._ask_alone(one, self.retry), group)
+
+    def _ask_alone(self, report: NodeReport, first: Talosctl) -> None:
+        try:
+            self._read([report], first)
+        except TalosError as error:
+            report.observed = replace(report.observed, silent={"Talos": str(error)})
+
+    def _read(self, group: Sequence[NodeReport], first: Talosctl) -> None:
+        addresses = [one.address for one in group]
+        versions = TalosNodes(first, addresses, self.control_planes).versions()
+        nodes = TalosNodes(self.patient, addresses, self.control_planes)
+        wanted = [one.recorded.wanted for one in group if one.recorded and one.recorded.wanted]
+        with ThreadPoolExecutor() as threads:
+            configs = threads.submit(nodes.configs)
+            needs_schematics = any(one.needs_schematic for one in wanted)
+            schematics = threads.submit(nodes.schematics if needs_schematics else dict)
+            _each(self._ask_services, group)
+        for one in group:
+            one.observed = replace(
+                one.observed,
+                talos_version=versions.get(one.address),
+                schematic=schematics.result().get(one.address),
+                config=configs.result().get(one.address),
+            )
+
+    def _ask_services(self, report: NodeReport) -> None:
+        failing = [] if report.is_ready else ["kubelet"]
+        if me := [one for one in self.control_planes if one.name == report.name]:
+            reasons = etcd.unhealthy_reasons(self.patient, me)
+            report.etcd_reason = "; ".join(reasons).removeprefix(f"{report.name}: ")
+            report.observed = replace(report.observed, is_voting=not reasons)
+            failing += ["etcd"] if reasons else []
+        machine = TalosNode(self.patient, report.name, report.address, me or self.control_planes)
+        for name in failing:
+            with suppress(TalosError):
+                if (service := machine.service(name)).is_given_up:
+                    report.given_up[name] = service.event
+
+
+def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collection[str]) -> None:
+    """Apply the health check of a rolling update. `skipped` are those whose API does not serve."""
+
+    def check(report: NodeReport) -> None:
+        seen = report.observed
+        # A silent control plane would only time out again.
+        if (
+            seen.is_control_plane
+            and report.is_ready
+            and (seen.is_voting is None or report.name in skipped)
+        ):
+            return
+        with suppress(OxideError):
+            report.unhealthy = health.unhealthy_reason_of(report.name, seen.node)
+            report.is_healthy = report.unhealthy is None
+
+    _each(check, reports)
+
+
+def _each(action: Callable[[NodeReport], None], reports: Sequence[NodeReport]) -> None:
+    with ThreadPoolExecutor(_PROCESSES) as threads:
+        list(threads.map(action, reports))

@@ -1,0 +1,109 @@
+"""The workloads of Cilium and the add-ons, and the scheduled backups."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from oxide_components.facts.naming import ETCD_BACKUP
+from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.helm_history import NAMESPACE
+from oxide_components.kubernetes.release_objects import WORKLOADS, ready_pods, release_objects
+
+from .recorded_cluster import RecordedCluster
+
+RELEASE: Final = "Helm release"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Component:
+    """A workload of Cilium or an add-on, or another of their objects that is missing."""
+
+    kind: str
+    name: str
+    namespace: str = NAMESPACE
+    release: str = ""
+    """Empty for an object that is a resource of the stack."""
+    exists: bool = False
+    ready: int = 0
+    desired: int = 0
+    version: str = ""
+    """The tag of its first container's image."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Backups:
+    """The CronJob that backs etcd up."""
+
+    last_success: str | None
+    is_suspended: bool
+    failure: str
+    """Why the last job has failed. Empty if it has not."""
+
+
+def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Component]:
+    for release in sorted(one["name"] for one in cluster.inputs("kubernetes:helm.sh/v3:Release")):
+        objects = release_objects(api, release)
+        if objects is None:
+            yield Component(kind=RELEASE, name=release)
+        for one in objects or ():
+            if one.kind in WORKLOADS or one.live is None:
+                yield _component(one.manifest, one.live, release)
+    for given in cluster.inputs("kubernetes:apps/v1:Deployment"):
+        path = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
+        live = api.call("GET", path.format_map(given["metadata"]))
+        yield _component({**given, "kind": "Deployment"}, live, "")
+    for given in cluster.inputs("kubernetes:batch/v1:CronJob"):
+        path = "/apis/batch/v1/namespaces/{namespace}/cronjobs/{name}"
+        if api.call("GET", path.format_map(given["metadata"])) is None:
+            yield _component({**given, "kind": "CronJob"}, None, "")
+
+
+def _component(
+    wanted: Mapping[str, Any], live: Mapping[str, Any] | None, release: str
+) -> Component:
+    ready, desired = ready_pods(live) if live else (0, 0)
+    pod = ((live or {}).get("spec", {}).get("template") or {}).get("spec") or {}
+    image = next((one.get("image", "") for one in pod.get("containers", ())), "")
+    return Component(
+        kind=wanted["kind"],
+        name=wanted["metadata"]["name"],
+        namespace=wanted["metadata"].get("namespace") or NAMESPACE,
+        release=release,
+        exists=live is not None,
+        ready=ready,
+        desired=desired,
+        version=image.partition("@")[0].rpartition("/")[2].partition(":")[2],
+    )
+
+
+def backups_of(api: KubernetesApi) -> Backups | None:
+    """Return None if the cluster has no schedule."""
+    batch = f"/apis/batch/v1/namespaces/{NAMESPACE}"
+    label = f"?labelSelector=app.kubernetes.io%2Fname%3D{ETCD_BACKUP}"
+    schedules = api.items(f"{batch}/cronjobs{label}")
+    if not schedules:
+        return None
+    pods = api.items(f"/api/v1/namespaces/{NAMESPACE}/pods{label}")
+    return Backups(
+        last_success=(schedules[0].get("status") or {}).get("lastSuccessfulTime"),
+        is_suspended=bool(schedules[0]["spec"].get("suspend")),
+        failure=_failure(api.items(f"{batch}/jobs{label}"), pods),
+    )
+
+
+def _failure(jobs: Sequence[Mapping[str, Any]], pods: Sequence[Mapping[str, Any]]) -> str:
+    """Why the last job failed, in one line; empty if it did not."""
+    last = max(jobs, key=lambda job: str(job["metadata"]["creationTimestamp"]), default=None)
+    if last is None or last["status"].get("succeeded"):
+        return ""
+    reasons = [condition.get("message", "") for condition in last["status"].get("conditions", ())]
+    # One that was ended after its deadline has no pod any more.
+    if not last["status"].get("failed") and not reasons:
+        return ""
+    for pod in pods:
+        owners = [owner["name"] for owner in pod["metadata"].get("ownerReferences", ())]
+        if last["metadata"]["name"] in owners:
+            for container in pod["status"].get("containerStatuses", ()):
+                reasons.append(container["state"].get("terminated", {}).get("message", ""))
+    known = [reason.strip() for reason in reasons if reason.strip()]
+    return str(known[-1].splitlines()[-1]) if known else "no reason is known"

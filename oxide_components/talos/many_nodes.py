@@ -1,0 +1,59 @@
+"""Reads from many nodes with one talosctl process, whose start costs more than a request."""
+
+import json
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Any
+
+from oxide_components.facts.nodes import Endpoint
+
+from .talosctl import Talosctl, TalosError
+
+
+class TalosNodes:
+    """
+    Some nodes by their private addresses. Each method returns a value per node that has answered.
+
+    talosctl asks them in turn, so a node that hangs fails the call for all: TalosError.
+    """
+
+    def __init__(
+        self, talosctl: Talosctl, addresses: Sequence[str], control_planes: Sequence[Endpoint]
+    ) -> None:
+        self._talosctl, self._addresses = talosctl, addresses
+        # talosctl uses those to which it gets a connection.
+        self._endpoints = ",".join(one.public_address for one in control_planes)
+
+    def configs(self) -> dict[str, str]:
+        return {one["node"]: str(one["spec"]) for one in self._get("machineconfig", "v1alpha1")}
+
+    def versions(self) -> dict[str, str]:
+        return {one["node"]: one["spec"]["version"] for one in self._get("version")}
+
+    def schematics(self) -> dict[str, str]:
+        """A node whose image is not from the Image Factory has an empty schematic."""
+        found = dict.fromkeys(self._addresses, "")
+        for one in self._get("extensions"):
+            metadata = one["spec"].get("metadata") or {}
+            if metadata.get("name") == "schematic":
+                found[one["node"]] = metadata.get("version", "")
+        return found
+
+    def _get(self, *resource: str) -> list[dict[str, Any]]:
+        nodes = ",".join(self._addresses)
+        text = self._talosctl.run(
+            "get", *resource, "-o", "json", node=nodes, endpoint=self._endpoints
+        )
+        with suppress(ValueError):
+            return list(_documents(text))
+        # The parser's message could quote a machine config.
+        raise TalosError(f"talosctl get {resource[0]}: the answer is not JSON")
+
+
+def _documents(text: str) -> Iterator[dict[str, Any]]:
+    """talosctl prints one JSON object after another."""
+    decoder = json.JSONDecoder()
+    while text := text.lstrip():
+        document, end = decoder.raw_decode(text)
+        yield document
+        text = text[end:]

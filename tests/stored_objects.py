@@ -1,0 +1,74 @@
+"""A Kubernetes API that stores objects by their paths, below the real client."""
+
+import base64
+import gzip
+import json
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+import yaml
+
+from oxide_components.kubernetes.api import KubernetesApi
+
+SYSTEM = "/api/v1/namespaces/kube-system"
+APPS = "/apis/apps/v1/namespaces/kube-system"
+
+_KINDS = {
+    "/api/v1": {"ConfigMap": True, "Secret": True},
+    "/apis/apps/v1": {"DaemonSet": True, "Deployment": True},
+    "/apis/batch/v1": {"Job": True},
+    "/apis/rbac.authorization.k8s.io/v1": {"ClusterRole": False},
+}
+"""Whether each kind has a namespace."""
+
+
+class StoredObjects:
+    """Answers GET and POST for every `KubernetesApi` of a test. Workloads are ready at once."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.objects: dict[str, dict[str, Any]] = {}
+        self.silent: set[str] = set()
+        """Servers that do not answer."""
+        self.post_status = 201
+        monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
+
+    def install(self, release: str, manifest: str) -> None:
+        """Do what `helm install` does."""
+        packed = base64.b64encode(gzip.compress(json.dumps({"manifest": manifest}).encode()))
+        labels = {"owner": "helm", "name": release, "version": "1", "status": "deployed"}
+        secret = {"data": {"release": base64.b64encode(packed).decode()}}
+        self.add(f"{SYSTEM}/secrets", {"metadata": {"name": release, "labels": labels}, **secret})
+        for one in yaml.load_all(manifest, yaml.BaseLoader):
+            root = next(root for root in _KINDS if root.endswith(f"/{one['apiVersion']}"))
+            scope = "/namespaces/kube-system" * _KINDS[root][one["kind"]]
+            self.add(f"{root}{scope}/{one['kind'].lower()}s", one)
+
+    def add(self, collection: str, thing: Mapping[str, Any]) -> None:
+        pods = {"observedGeneration": 1, "readyReplicas": 1}
+        pods |= {"numberReady": 2, "desiredNumberScheduled": 2}
+        path = f"{collection}/{thing['metadata']['name']}"
+        self.objects[path] = {"spec": {}, "status": pods, **thing}
+
+    def _answer(
+        self, server: str, method: str, url: str, body: Any = None, *_: object
+    ) -> tuple[int, bytes]:
+        if server in self.silent:
+            raise TimeoutError("timed out")
+        path, _, query = url.partition("?")
+        if method == "POST":
+            if self.post_status == 201:
+                self.add(path, json.loads(json.dumps(body)))
+            return self.post_status, b"{}"
+        assert method == "GET"
+        found: Any = self.objects.get(path)
+        if path in _KINDS:
+            kinds = _KINDS[path].items()
+            resources = [{"kind": k, "name": f"{k.lower()}s", "namespaced": v} for k, v in kinds]
+            found = {"resources": resources}
+        elif not found and (path == "/readyz" or path.endswith("s")):
+            items = [one for at, one in self.objects.items() if at.rpartition("/")[0] == path]
+            if path.endswith("/secrets"):
+                items = [one for one in items if query.endswith(f"%3D{one['metadata']['name']}")]
+            found = {"items": items}
+        return (200, json.dumps(found).encode()) if found else (404, b"{}")
