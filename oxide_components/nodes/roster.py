@@ -5,7 +5,7 @@ A node that it no longer lists leaves in the roster's update (`removal`), which 
 succeeds, the engine deletes the server, because the program no longer declares it. `departures` keeps it from doing so before the node has left.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Self
@@ -13,7 +13,7 @@ from typing import Any, Self
 import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import log_info, log_warning
+from oxide_components.engine.progress import log_info, log_warning, stop_if_interrupted
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
@@ -22,7 +22,7 @@ from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.api import LOOK, PATIENCE
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
-from oxide_components.hetzner.project import Project
+from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
 from oxide_components.kubernetes.objects import not_ready_reason
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
@@ -169,6 +169,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             if names := _readmitted(olds, news):
                 _readmit(names, news)
             let_leave(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
+            _make_room(olds, news, {node.name for node in began} - news.names)
         except UntouchedError:
             # No node has begun to leave, so that setting the old number back needs no cluster that answers.
             raise
@@ -312,6 +313,22 @@ def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode
     kept = {one.name for one in olds.control_planes if one.is_public and one in endpoints}
     with_server = olds.with_server(moved)
     return [node for node in moved if node in with_server or node.name in kept]
+
+
+def _make_room(olds: RosterProps, news: RosterProps, left: Collection[str]) -> None:
+    """
+    Delete the servers of nodes that have left, if a node that stays still waits for its server.
+
+    The engine deletes them only after it has created that one, which a full project refuses.
+    """
+    if not left:
+        return
+    project, staying = news.project(REMOVAL_TIMEOUT), {one.name for one in _staying(olds, news)}
+    if staying - project.with_server(staying):
+        for name, server in project.by_node().items():
+            if name in left and server.status == server.STATUS_OFF:
+                stop_if_interrupted(f"deleting {name}")
+                remove_server(server)
 
 
 def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:

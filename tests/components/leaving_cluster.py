@@ -57,8 +57,14 @@ class LeavingCluster(FakeCluster):
             self.power("demo", name, on=on)
             return SimpleNamespace(wait_until_finished=lambda: None)
 
+        def delete() -> Any:
+            del self.addresses[name]
+            self.done.append(f"delete the server of {name}")
+            return SimpleNamespace(wait_until_finished=lambda: None)
+
         return SimpleNamespace(
             id=id_,
+            delete=delete,
             name=self.renamed.get(name, name),
             labels=_labels(name),
             protection={"delete": name in self.protected},

@@ -632,4 +632,5 @@ def test_nodes_leave_a_cluster_that_never_started_because_a_control_plane_got_no
 
     update_roster(roster_props(3, 3), roster_props(control_planes, 2))
 
-    assert "power off demo-worker-3" in cluster.done
+    # A full project has room for the missing server only after this.
+    assert "delete the server of demo-worker-3" in cluster.done
