@@ -12,6 +12,7 @@ from hcloud import APIException
 from oxide_components.facts.hetzner_limits import server_type_architecture
 
 from .program import PRIMARY_IP, SERVER
+from .stock import LIMIT, LOCATIONS, NO_STOCK, SIZES, exceeds
 from .things import Server
 from .world import World, labels_match
 
@@ -30,6 +31,14 @@ REPLACED_FOR: Mapping[str, frozenset[str]] = {
 
 class CloudError(Exception):
     """A provider's error."""
+
+
+class VanishedError(CloudError):
+    """A creation that failed after the server got an id. Pulumi records it."""
+
+    def __init__(self, id_: str, outputs: dict[str, Any]) -> None:
+        super().__init__(f"server {outputs['name']}: action failed: {NO_STOCK}")
+        self.id, self.outputs = id_, outputs
 
 
 class Cloud:
@@ -56,6 +65,9 @@ class Cloud:
             return id_, dict(inputs)
         if (type_, id_) in world.objects:
             raise CloudError(f"{type_} {inputs.get('name')}: uniqueness_error")
+        addresses = sum(kind == PRIMARY_IP for kind, _ in world.objects)
+        if type_ == PRIMARY_IP and exceeds(addresses + 1, world.stock.primary_ips):
+            raise CloudError(f"primary IP {inputs['name']}: {LIMIT}")
         world.objects[type_, id_] = dict(inputs)
         if type_ == PRIMARY_IP:
             world.objects[type_, id_]["address"] = f"198.51.{world.new_id()}.1"
@@ -90,6 +102,8 @@ class Cloud:
         self._world.call()
         self._require(type_)
         if type_ == SERVER:
+            if id_ not in self._world.servers:
+                raise CloudError(f"server {id_}: not_found")
             server = self._world.servers[id_]
             server.labels = dict(inputs["labels"])
             if changed & {"serverType", "publicNets", "placementGroupId", "networks"}:
@@ -124,10 +138,11 @@ class Cloud:
         world = self._world
         if world.server_named(inputs["name"]) is not None:
             raise CloudError(f"server {inputs['name']}: uniqueness_error")
-        if world.no_stock > 0:
-            world.no_stock -= 1
-            raise CloudError(f"server {inputs['name']}: resource_unavailable")
+        if code := _refusal(world, inputs["serverType"], inputs["location"]):
+            raise CloudError(f"server {inputs['name']}: {code}")
         id_ = world.new_id()
+        if world.stock.vanishes():
+            raise VanishedError(id_, {**inputs, "id": id_})
         address = inputs["networks"][0].get("ip") or world.free_worker_address()
         primary = inputs["publicNets"][0].get("ipv4")
         public = f"192.0.{id_}.1"
@@ -169,7 +184,10 @@ class Client:
 
     def __init__(self, world: World) -> None:
         self.servers = _Servers(world)
-        self.server_types = SimpleNamespace(get_by_name=_server_type)
+        self.server_types = SimpleNamespace(
+            get_by_name=partial(_server_type, world),
+            get_all=lambda: [_server_type(world, name) for name in SIZES],
+        )
         self.images = SimpleNamespace(get_by_id=_image)
         self.networks = _Objects(world, NETWORK)
         self.firewalls = _Objects(world, "hcloud:index/firewall:Firewall")
@@ -229,13 +247,50 @@ class _Servers:
     def get_all(self, *, label_selector: str | None = None) -> "list[_BoundServer]":
         return [
             _BoundServer(self._world, server)
-            for server in self._world.servers.values()
+            for server in (*self._world.servers.values(), *self._world.trials.values())
             if label_selector is None or labels_match(server.labels, label_selector)
         ]
 
     def get_by_id(self, id_: int) -> "_BoundServer":
         self._world.call()
         return _only([one for one in self.get_all() if one.id == id_])
+
+    def create(self, name: str, kind: Any, _image: Any, **options: Any) -> SimpleNamespace:
+        world = self._world
+        world.call()
+        assert not options["start_after_create"]
+        if any(one.name == name for one in world.trials.values()):
+            raise APIException("uniqueness_error", name, None)
+        if code := _refusal(world, kind.name, options["location"].name):
+            raise APIException(code, code, None)
+        unused: dict[str, Any] = dict.fromkeys(("private", "public", "user_data", "config"), "")
+        server = Server(
+            id=world.new_id(),
+            name=name,
+            labels=options["labels"],
+            type=kind.name,
+            on=False,
+            placement_group=0,
+            made_at=world.now,
+            up_at=0,
+            **unused,
+        )
+        if not (vanishes := world.stock.vanishes()):
+            world.trials[server.id] = server
+        world.call()
+        action = _Action(world, NO_STOCK if vanishes else None)
+        return SimpleNamespace(server=_BoundServer(world, server), action=action)
+
+
+def _types(world: World) -> list[str]:
+    return [one.type for one in (*world.servers.values(), *world.trials.values()) if one.type]
+
+
+def _refusal(world: World, kind: str, location: str) -> str | None:
+    if world.no_stock > 0:
+        world.no_stock -= 1
+        return NO_STOCK
+    return world.stock.refusal(kind, location, _types(world))
 
 
 def _only(found: list[Any]) -> Any:
@@ -254,10 +309,19 @@ def _delete(world: World, type_: str, id_: str) -> None:
 _PLACE = SimpleNamespace(name="nbg1")
 
 
-def _server_type(name: str) -> SimpleNamespace:
-    offer = SimpleNamespace(location=_PLACE, deprecation=None, available=True)
-    architecture = server_type_architecture(name)
-    return SimpleNamespace(name=name, architecture=architecture, disk=0, locations=[offer])
+def _server_type(world: World, name: str) -> SimpleNamespace:
+    offers = [
+        SimpleNamespace(
+            location=SimpleNamespace(name=location),
+            deprecation=None,
+            available=world.stock.is_listed(name, location, _types(world)),
+        )
+        for location in LOCATIONS
+    ]
+    (cores, memory), architecture = SIZES[name], server_type_architecture(name)
+    return SimpleNamespace(
+        name=name, architecture=architecture, cores=cores, memory=memory, disk=0, locations=offers
+    )
 
 
 def _image(id_: int) -> SimpleNamespace:
@@ -290,7 +354,7 @@ class _BoundServer:
 
     def _look(self) -> None:
         self.status = "running" if self._server.on else "off"
-        self.server_type = _server_type(self._server.type)
+        self.server_type = _server_type(self._world, self._server.type)
         self.primary_disk_size = 0
         self.location = _PLACE
         # Somebody has renamed all servers, which the nodes never hear of.
@@ -298,7 +362,11 @@ class _BoundServer:
         self.protection = dict.fromkeys(("delete", "rebuild"), self._server.protected)
 
     def delete(self) -> "_Action":
-        _delete(self._world, SERVER, self._server.id)
+        if self._server.id in self._world.trials:
+            self._world.call()
+            del self._world.trials[self._server.id]
+        else:
+            _delete(self._world, SERVER, self._server.id)
         return _Action(self._world)
 
     def shutdown(self) -> "_Action":
@@ -336,9 +404,12 @@ class _BoundServer:
     def change_type(self, server_type: Any, *, upgrade_disk: bool) -> "_Action":
         assert not self._server.on, "Hetzner changes only servers that are off"
         assert not upgrade_disk, "a larger disk never shrinks again"
-        if self._world.no_stock > 0:
-            self._world.no_stock -= 1
-            raise APIException("resource_unavailable", "no stock", None)
+        # It gives up the cores of its old type.
+        old, self._server.type = self._server.type, ""
+        code = _refusal(self._world, server_type.name, _PLACE.name)
+        self._server.type = old
+        if code:
+            raise APIException(code, "no stock", None)
         self._world.touch(self._server.name, "server type changed")
         self._server.type = server_type.name
         if self._world.random.random() < 0.5:
@@ -348,8 +419,15 @@ class _BoundServer:
 
 
 class _Action:
-    def __init__(self, world: World) -> None:
-        self._world = world
+    STATUS_ERROR, STATUS_SUCCESS = "error", "success"
+
+    def __init__(self, world: World, error: str | None = None) -> None:
+        self._world, self.id, self.command = world, 1, "action"
+        self.error = error and {"code": error, "message": error}
+        self.status = self.STATUS_ERROR if error else self.STATUS_SUCCESS
+
+    def reload(self) -> None:
+        self._world.call()
 
     def wait_until_finished(self, max_retries: int | None = None) -> None:
         self._world.call()

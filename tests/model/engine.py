@@ -20,7 +20,7 @@ from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
 from tests.by_text import LIFE_CYCLES, new_run
 
-from .cloud import REPLACED_FOR, Cloud, CloudError
+from .cloud import REPLACED_FOR, Cloud, CloudError, VanishedError
 from .fakes import in_place
 from .program import (
     IMAGE,
@@ -89,6 +89,14 @@ class Engine:
             except KilledError:
                 run.killed = True
                 self.world.calls_until_kill = None
+        return run
+
+    def destroy(self) -> Run:
+        """`pulumi state unprotect --all`, then `pulumi destroy`."""
+        run = self.last = Run()
+        with self.in_place():
+            new_run()
+            self._delete_rest((), run, None)
         return run
 
     def in_place(self) -> contextlib.AbstractContextManager[None]:
@@ -259,7 +267,7 @@ class Engine:
             del self.state.resources[goal.urn]
             # A new server gets today's values, whatever is ignored.
             self._create(goal, filled(goal.inputs, self._known))
-        elif changed and goal.type.startswith("hcloud:"):
+        elif (changed or old.init_errors) and goal.type.startswith("hcloud:"):
             run.ops.append(("update", goal.type, goal.name))
             self.cloud.update(goal.type, old.id, inputs, changed)
             self._record(goal, old.id, inputs, {**old.outputs, **inputs})
@@ -285,6 +293,9 @@ class Engine:
             id_, outputs = self.cloud.create(goal.type, goal.name, inputs)
         except KilledError:
             self._leave_pending(goal, inputs)
+            raise
+        except VanishedError as error:
+            self._record(goal, error.id, inputs, error.outputs, [str(error)])
             raise
         self._record(goal, id_, inputs, outputs)
 
@@ -367,6 +378,9 @@ class Engine:
             return (
                 LIFE_CYCLES[RUNNING_KUBERNETES].call({"cluster_name": CLUSTER})["version"] or None
             )
+        if output.startswith("chosen."):
+            found = (r for r in self.state.resources.values() if r.name == name)
+            return next((r.outputs["chosen"].get(output.partition(".")[2]) for r in found), None)
         for type_, outputs in _OUTPUTS.items():
             if output in outputs:
                 for resource in self.state.resources.values():

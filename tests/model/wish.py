@@ -41,6 +41,8 @@ class Wish:
     kubernetes: int = 0
     kubernetes_minor: int = 35
     skip: frozenset[str] = frozenset()
+    fallback_types: tuple[str, ...] = ()
+    location: str = "nbg1"
 
     @property
     def talos_version(self) -> str:
@@ -62,6 +64,8 @@ class Wish:
             "kubernetesVersion": f"1.{self.kubernetes_minor}.{2 + self.kubernetes}",
             # Snapshots would be files.
             "backup.directory": "",
+            "location": self.location,
+            "fallbackServerTypes": list(self.fallback_types),
             "controlPlanes": self.control_planes,
             "controlPlaneServerType": TYPES[self.control_plane_type],
             "workers": default.count,

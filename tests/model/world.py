@@ -11,6 +11,7 @@ from typing import Any
 
 from .flaws import Flaw, Part
 from .machine_config_text import kubelet_version, main_document
+from .stock import Stock
 from .things import FIRST_SCHEMATIC, FIRST_TALOS, Member, Node, Server
 
 KUBELET_SECONDS = 3.0
@@ -48,6 +49,9 @@ class World:
         self.calls_until_kill: int | None = None
         self.calls = 0
         self.no_stock = 0
+        self.stock = Stock()
+        self.trials: dict[str, Server] = {}
+        """Servers that were ordered through the API client. They never boot."""
         self.cloud_refusals = 0
         self.api_refusals = 0
         self.talos_refusals = 0
