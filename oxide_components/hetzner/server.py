@@ -1,10 +1,10 @@
 """Talos servers at Hetzner, with the options that keep a changed setting from ever replacing one."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
-from typing import Any
+from typing import Any, Self
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -20,6 +20,7 @@ from oxide_components.facts.nodes import PlannedNode
 from .attachment import Lacking
 from .deletion import SUFFIX, Deletion, DeletionProps
 from .ownership import with_stack, with_uid
+from .server_types import ServerTypes, ServerTypesProps
 
 _AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
 """
@@ -59,6 +60,8 @@ class ServerPool:
     ssh_key_id: pulumi.Input[str | None] = None
     generation: int = 1
     server_type: pulumi.Input[str]
+    fallback_types: Sequence[str] = ()
+    """Types for new servers if `server_type` is sold out. They need `with_types`."""
     image: pulumi.Input[str]
     subnet_id: pulumi.Input[str]
     firewall_ids: pulumi.Input[Sequence[pulumi.Input[int]]]
@@ -66,15 +69,40 @@ class ServerPool:
     ipv6: pulumi.Input[bool]
     rdns: str | None
     """DNS name of public addresses, with {name} for the server's name. None for Hetzner's own."""
+    _types: ServerTypes | None = None
     _groups: dict[int, hcloud.PlacementGroup] = field(default_factory=dict)
 
     def resource_name(self, node: PlannedNode) -> str:
         return f"{naming.generation_name(self.name, self.generation)}-{node.index}"
 
-    def primary_ip(self, node: PlannedNode, *, protect: bool) -> hcloud.PrimaryIp:
-        """An address that stays when its server goes, so that a replaced control plane has its old one."""
-        # The address belongs to the server, which stays where it is. Protection at Hetzner is people's business.
-        ignored = ["location", "delete_protection"]
+    def with_types(self, nodes: Sequence[PlannedNode], opts: pulumi.ResourceOptions) -> Self:
+        """Declare the choice between the types of these nodes, if there is one to make."""
+        if not self.fallback_types:
+            return self
+        props = ServerTypesProps(
+            cluster_name=later(self.cluster),
+            uid=later(self.uid),
+            pool=nodes[0].pool,
+            nodes=nodes,
+            server_type=later(self.server_type),
+            fallback_types=self.fallback_types,
+            ssh_key_id=later(self.ssh_key_id),
+        )
+        # The server that builds the image counts against the project's limits until it is done.
+        built: Any = fact(apply_all(lambda _: None, self.image))
+        options = child_options(self.parent, opts, depends_on=[built])
+        return replace(self, _types=ServerTypes(f"{self.name}-types", props, options))
+
+    def primary_ip(
+        self, node: PlannedNode, *, protect: bool, moves: bool = False
+    ) -> hcloud.PrimaryIp:
+        """
+        An address that stays when its server goes, so that a replaced control plane has its old one.
+
+        If it `moves`, it has no server and is replaced by one in the node's location.
+        """
+        # Protection at Hetzner is people's business.
+        ignored = ["delete_protection"] if moves else ["location", "delete_protection"]
         return hcloud.PrimaryIp(
             f"{self.resource_name(node)}-ipv4",
             name=f"{node.name}-ipv4",
@@ -82,7 +110,14 @@ class ServerPool:
             auto_delete=False,
             location=node.location,
             labels=self._labels(node),
-            opts=child_options(self.parent, self.opts, protect=protect, ignore_changes=ignored),
+            opts=child_options(
+                self.parent,
+                self.opts,
+                protect=protect and not moves,
+                ignore_changes=ignored,
+                # Its name is unique.
+                delete_before_replace=moves or None,
+            ),
         )
 
     def server(
@@ -116,7 +151,7 @@ class ServerPool:
         server = hcloud.Server(
             self.resource_name(node),
             name=node.name,
-            server_type=self.server_type,
+            server_type=self._type_to_order(node),
             location=node.location,
             image=fact(self.image),
             user_data=fact(config.apply(with_run_error(user_data))),
@@ -191,6 +226,15 @@ class ServerPool:
         if self.ipv6 is True:
             found.append(entry(f"{name}-ipv6", server.ipv6_address, server_id=server.id.apply(int)))
         return found
+
+    def _type_to_order(self, node: PlannedNode) -> pulumi.Input[str]:
+        if self._types is None:
+            return self.server_type
+
+        def of_node(chosen: Mapping[str, str] | None, otherwise: str) -> str:
+            return (chosen or {}).get(str(node.index), otherwise)
+
+        return apply_all(of_node, fact(self._types.chosen), self.server_type)
 
     def _group(self, node: PlannedNode) -> hcloud.PlacementGroup:
         """The spread group that a node shares with up to nine others, so that one failing host takes one of them."""

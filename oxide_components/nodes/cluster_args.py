@@ -101,6 +101,7 @@ def declare_node(
         names=servers.reverse_dns(node, server, primary_ip, opts),
         lacks=lacks,
         server_type=servers.server_type,
+        fallback_types=servers.fallback_types,
         image_id=servers.image,
         machine_configuration=config,
     )

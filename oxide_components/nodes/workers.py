@@ -7,6 +7,7 @@ from typing import NotRequired, TypedDict
 import pulumi
 
 from oxide_components.engine.component import computed
+from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import later
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
@@ -42,6 +43,8 @@ class WorkerPoolArgs(TypedDict):
     """Numbers of the workers to remove: count 3 with [2] keeps workers 1 and 3. Default: none."""
     server_type: NotRequired[str]
     """Hetzner server type of new workers. Default: cx33."""
+    fallback_server_types: NotRequired[Sequence[str]]
+    """Server types that a new worker takes, in this order, if `server_type` is sold out. Default: none."""
     name: NotRequired[str]
     """Name of the pool, unique in the cluster: part of server names and the node label oxide/pool. Default: the component's."""
     location: NotRequired[str]
@@ -96,6 +99,8 @@ class PlannedPool:
     What the servers wait for. If the whole pool waited, a destroy would delete its servers before those of the control planes instead of
     all at once: the engine goes by how many resources stand behind one another.
     """
+    ordered_after: Sequence[pulumi.Resource] = ()
+    """Servers that get stock and room in the project before those of this pool do."""
 
     @property
     def nodes(self) -> list[PlannedNode]:
@@ -132,6 +137,7 @@ def declare_workers(
         ssh_key_id=join.get("ssh_key_id"),
         generation=pool.generation,
         server_type=pool.server_type,
+        fallback_types=pool.fallback_types,
         image=image_for(join["images"], pool.server_type),
         subnet_id=join["subnet_id"],
         firewall_ids=join["firewall_ids"],
@@ -139,8 +145,9 @@ def declare_workers(
         ipv6=join.get("ipv6", True),
         rdns=plan.rdns,
     )
-    after = pulumi.ResourceOptions(depends_on=[plan.roster] if plan.roster else None)
-    ready = pulumi.ResourceOptions.merge(opts, after)
+    first = [*([plan.roster] if plan.roster else []), *waits_for(plan.ordered_after)]
+    ready = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=first))
+    servers = servers.with_types(plan.nodes, ready)
     return [
         declare_node(servers, node, worker_configuration(join, pool, node.name, parent), ready)
         for node in plan.nodes

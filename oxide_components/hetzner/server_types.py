@@ -1,0 +1,187 @@
+"""Chooses the type of each new server in a pool that has fall-back types.
+
+Only an order shows whether Hetzner has a type, and a failed `hcloud.Server` cannot try again within
+a run. So this resource orders trial servers first, all at once, and deletes them again. A refused
+order is free. An accepted one is billed for an hour.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Final
+
+import pulumi
+from hcloud import APIException
+from hcloud.server_types import BoundServerType
+from hcloud.servers import BoundServer, CreateServerResponse
+from hcloud.ssh_keys import SSHKey
+
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.progress import log_progress, log_warning, stop_if_interrupted
+from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.facts import naming
+from oxide_components.facts.nodes import PlannedNode
+
+from .api import LOOK, PATIENCE, cleaner, explained
+from .ownership import with_uid
+from .project import REMOVAL_TIMEOUT, Project
+from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
+
+_TRIAL: Final = "trial"
+
+
+@record
+class ServerTypesProps(Properties):
+    """The nodes of a pool, or the control planes, and the types that they may have."""
+
+    cluster_name: str
+    uid: str | None = None
+    pool: str
+    nodes: Sequence[PlannedNode] = ()
+    server_type: str
+    fallback_types: Sequence[str] = ()
+    ssh_key_id: str | None = None
+    chosen: Mapping[str, str] | None = None
+    """The type to order for each node, by its index."""
+
+    @property
+    def id(self) -> str:
+        return self.pool
+
+    @property
+    def trial_labels(self) -> dict[str, str]:
+        """With the image builder's label they count as no node, and a destroy deletes them."""
+        labels = with_uid(naming.labels(self.cluster_name, pool=self.pool), self.uid)
+        return {**labels, naming.LABEL_IMAGE: _TRIAL}
+
+    def is_trial(self, server: BoundServer) -> bool:
+        """Whether a server is a trial server of this pool."""
+        return bool(self.trial_labels.items() <= server.labels.items())
+
+    def servers(self, patience: float) -> dict[str, BoundServer]:
+        """Return the cluster's servers by the names of their nodes."""
+        found = Project.of(self.run, self.cluster_name, patience).servers(
+            [node.name for node in self.nodes]
+        )
+        return {naming.node_name(one.name, one.labels): one for one in found}
+
+
+class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
+    """Chooses again in each run in which a node has no server. It never changes a server."""
+
+    tells_changes = True
+
+    def diff(self, olds: ServerTypesProps, news: ServerTypesProps) -> bool:
+        """Whether nodes or types differ, a server is missing, or a trial server was left."""
+        before, after = ((one.nodes, one.server_type, one.fallback_types) for one in (olds, news))
+        if before != after:
+            return True
+        with suppress(OxideError):
+            servers = olds.servers(LOOK)
+            is_missing = any(node.name not in servers for node in olds.nodes)
+            return is_missing or any(map(olds.is_trial, servers.values()))
+        return False
+
+    def create(self, props: ServerTypesProps) -> ServerTypesProps:
+        """Choose the types. A node that has a server keeps its type, also for `--replace`."""
+        _delete_trial_servers(props)
+        servers = props.servers(PATIENCE)
+        has = {name: one.server_type.name for name, one in servers.items()}
+        chosen = {name: kind for name, kind in has.items() if kind in props.fallback_types}
+        if new := [node for node in props.nodes if node.name not in servers]:
+            try:
+                with explained(f"server types of pool {props.pool}"):
+                    chosen |= _Trial(props).choose(new)
+            finally:
+                _delete_trial_servers(props)
+        types = {str(node.index): chosen.get(node.name, props.server_type) for node in props.nodes}
+        return replace(props, chosen=types)
+
+    def delete(self, props: ServerTypesProps) -> None:
+        """Delete the trial servers of a killed run."""
+        _delete_trial_servers(props)
+
+
+class ServerTypes(Resource[ServerTypesProps], life_cycle=ServerTypesLifeCycle):
+    """The types with which the servers of a pool are ordered."""
+
+    chosen: pulumi.Output[Mapping[str, str] | None]
+    """The type for each node, by its index. None if the engine has skipped the resource."""
+
+
+class _Trial:
+    """Orders trial servers, which stay off and have no address. The caller deletes them."""
+
+    def __init__(self, props: ServerTypesProps) -> None:
+        self._props = props
+        self._hetzner = Project.of(props.run, props.cluster_name).client
+        self._kinds = {one.name: one for one in self._hetzner.server_types.get_all()}
+
+    def choose(self, nodes: Sequence[PlannedNode]) -> dict[str, str]:
+        """Return a type for each node. The last one that is left needs no trial."""
+        props = self._props
+        left = {node: self._candidates(node.location) for node in nodes}
+        waiting = list(nodes)
+        while waiting := [node for node in waiting if len(left[node]) > 1]:
+            orders = {}
+            for node in waiting:
+                try:
+                    orders[node] = self._order(node, left[node][0])
+                except APIException as error:
+                    if error.code != LIMIT_EXCEEDED:
+                        raise
+                    # This says nothing about the stock. The node's own order reports the limit.
+            waiting = [
+                node
+                for node, created in orders.items()
+                if not (created and is_delivered(created, props.urn))
+            ]
+            for node in waiting:
+                left[node].pop(0)
+        for node, (kind, *_) in left.items():
+            if kind != props.server_type:
+                reason = f"{props.server_type} is sold out in {node.location}"
+                log_warning(props.urn, f"{node.name} is ordered as {kind}, because {reason}")
+        return {node.name: types[0] for node, types in left.items()}
+
+    def _candidates(self, location: str) -> list[str]:
+        """Return the types that are large enough. Those listed as sold out come last."""
+        own = self._kinds.get(self._props.server_type)
+        kinds = [own, *map(self._kinds.get, self._props.fallback_types)]
+        flags = {
+            kind.name: _is_listed(kind, location)
+            for kind in kinds
+            if kind and kind.memory >= (own.memory if own else 0)
+        }
+        sold = [name for name, flag in flags.items() if flag is not None]
+        return sorted(sold, key=lambda name: not flags[name]) or [self._props.server_type]
+
+    def _order(self, node: PlannedNode, server_type: str) -> CreateServerResponse | None:
+        props = self._props
+        stop_if_interrupted("ordering a trial server")
+        log_progress(props.urn, f"{node.name}: trying {server_type} in {node.location}")
+        name = f"{_TRIAL}-{node.name[-naming.MAX_HOSTNAME_LENGTH + len(_TRIAL) + 1 :]}"
+        keys = [SSHKey(id=int(props.ssh_key_id))] if props.ssh_key_id else []
+        return order(
+            self._hetzner, name, server_type, node.location, props.trial_labels, keys, public=False
+        )
+
+
+def _is_listed(kind: BoundServerType, location: str) -> bool | None:
+    """Whether a location lists a type as available. None if it does not sell the type."""
+    for offer in kind.locations or ():
+        end = offer.deprecation and offer.deprecation.unavailable_after
+        if offer.location.name == location and not (end and end <= datetime.now(UTC)):
+            return offer.available is not False
+    return None
+
+
+def _delete_trial_servers(props: ServerTypesProps) -> None:
+    subject = f"cannot delete the trial servers of pool {props.pool}; run the same command again"
+    with explained(subject):
+        hetzner = cleaner(props.run.account, REMOVAL_TIMEOUT)
+        found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={_TRIAL}")
+        delete_all(filter(props.is_trial, found), REMOVAL_TIMEOUT)
