@@ -89,7 +89,7 @@ config:
     description: 'Image and machine configs of the nodes. Its keys: image, extensions, schematicId, patches.'
   rollout:
     default: {}
-    description: 'How changes reach existing nodes. Its keys: maxUnavailable, skipNodes, canary, pause, drainTimeout, nodeTimeout, untestedVersions, workersGeneration.'
+    description: 'How changes reach existing nodes. Its keys: maxUnavailable, skipNodes, canary, pause, drainTimeout, nodeTimeout, waitFor, untestedVersions, workersGeneration.'
   backup:
     default: {}
     description: 'Snapshots of etcd. Its keys: directory, bucket, schedule, restoreFrom, ageKeyFile, secretsFile, movedFrom.'

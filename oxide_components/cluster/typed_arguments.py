@@ -220,6 +220,29 @@ class TalosDict(TypedDict, total=False):
     """Talos' strategic merge patches of machine configs."""
 
 
+class WaitConditionDict(TypedDict, total=False):
+    """A state that Kubernetes objects have to be in before a node is drained."""
+
+    resource: Required[str]
+    """Required. Resource type as kubectl accepts it, such as `volumes.longhorn.io`."""
+    namespace: str | None
+    """Namespace of the objects. Default: all namespaces."""
+    name: str | None
+    """Name of one object. Default: all objects."""
+    selector: str | None
+    """Label selector, such as `app=db`. Default: all objects."""
+    json_path: Required[str]
+    """Required. The field to compare, such as `.status.phase`."""
+    value: Required[str]
+    """Required. The value that the field must have in every object."""
+    other_values: Sequence[str] | None
+    """More values that satisfy the condition."""
+    stable_for: int | None
+    """Seconds for which the condition must hold without a break, because a status can lag behind a reboot. Default: `30`."""
+    timeout: int | None
+    """Seconds to wait before each node, in addition to `stable_for`. Default: `3600`."""
+
+
 class RolloutDict(TypedDict, total=False):
     """How changes reach existing nodes."""
 
@@ -235,6 +258,8 @@ class RolloutDict(TypedDict, total=False):
     """Seconds that the drain of one node may take. Default: `600`."""
     node_timeout: int | None
     """Seconds that a new or changed node may take to be healthy. Default: `900`."""
+    wait_for: Sequence[WaitConditionDict] | None
+    """Conditions that must hold before each drain, for storage and databases that recover later than their node."""
     untested_versions: bool | None
     """Lets versions be one minor newer than this release of Oxide was tested with; Talos' own limits stay. Every preview warns. Default: `false`."""
     workers_generation: int | None

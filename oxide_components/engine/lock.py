@@ -16,7 +16,7 @@ PATIENCE = 1800.0
 """Seconds that a process waits for another one: as long as two nodes may take to join or to restart."""
 
 _held = threading.local()
-"""`keys` has the keys of the clusters that the thread has locked."""
+"""`paths` has the paths, without suffix, of the locks that the thread holds."""
 
 _guard = threading.Lock()
 """Held for a moment only, never while anybody waits: others need it to release theirs."""
@@ -30,18 +30,30 @@ def cluster_lock(key: str) -> Iterator[None]:
     A process that waits holds a second lock, the queue, which every thread has to pass. Otherwise
     threads that overlap would never release the cluster.
     """
-    keys: set[str] = vars(_held).setdefault("keys", set())
-    if key in keys:
-        yield
-        return
     digest = hashlib.sha256(key.encode()).hexdigest()[:16]
     path = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{digest}"
+    paths: set[Path] = vars(_held).setdefault("paths", set())
+    if path in paths:
+        yield
+        return
     with contextlib.ExitStack() as held:
         with _file_lock(path.with_suffix(".queue")):
             held.enter_context(_file_lock(path.with_suffix(".lock")))
-        keys.add(key)
-        held.callback(keys.remove, key)
+        paths.add(path)
+        held.callback(paths.remove, path)
         yield
+
+
+def keep_others_waiting() -> None:
+    """Extend the timeout of other processes. Call it often in a wait that can take hours."""
+    for path in vars(_held).get("paths", ()):
+        path.with_suffix(".alive").touch(0o600)
+
+
+def _last_sign_of_life(path: Path) -> int:
+    with contextlib.suppress(FileNotFoundError):
+        return path.with_suffix(".alive").stat().st_mtime_ns
+    return 0
 
 
 @contextlib.contextmanager
@@ -59,10 +71,14 @@ def _file_lock(path: Path) -> Iterator[None]:
         log_progress(None, "waits for other changes of this cluster")
         return False
 
-    if not comes_true(is_ours, PATIENCE):
-        raise OxideError(
-            "other changes of this cluster do not end: another run on this machine may hang; end it"
-        )
+    seen = _last_sign_of_life(path)
+    while not comes_true(is_ours, PATIENCE):
+        before, seen = seen, _last_sign_of_life(path)
+        if seen == before:
+            raise OxideError(
+                "other changes of this cluster do not end: another run on this machine may hang; "
+                "end it"
+            )
     try:
         yield
     finally:

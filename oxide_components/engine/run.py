@@ -33,6 +33,8 @@ class ClusterRun:
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")
     """Monotonic time until which previews do not query server types, after Hetzner timed out."""
+    has_checked_conditions: bool = False
+    """Whether a preview has reported the conditions of `rollout.waitFor` that fail."""
     is_api_silent: bool = False
     """Whether the Kubernetes API did not answer a preview, which then stops querying it."""
     is_talos_silent: bool = False

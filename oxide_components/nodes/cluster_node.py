@@ -1,6 +1,6 @@
 """A node that exists, in the hands of a change, a removal or an autoscaled pool: cordoned, drained, and put back if Oxide took it out."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from oxide_components.engine.progress import log_warning, stop_if_interrupted
@@ -13,6 +13,7 @@ from oxide_components.kubernetes.drain import drain, pod_name
 from oxide_components.kubernetes.objects import BY_OXIDE, KubeNode
 from oxide_components.kubernetes.places import Placement
 from oxide_components.kubernetes.scheduling import Pod
+from oxide_components.settings.wait_conditions import WaitCondition
 from oxide_components.talos.cluster_access import ClusterAccess
 
 DRAIN_TIMEOUT = 600
@@ -24,6 +25,8 @@ class DrainInputs(ClusterAccess):
 
     drain_timeout: float = DRAIN_TIMEOUT
     """Seconds that the drain of one node may take."""
+    wait_for: Sequence[WaitCondition] = ()
+    """The user's conditions that must hold before each drain."""
     load_balancer: str = ""
     """Name of the load balancer that control planes leave before they go down. Empty for none."""
 

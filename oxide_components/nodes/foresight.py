@@ -15,12 +15,15 @@ from oxide_components.kubernetes.scheduling import Place
 from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.talosctl import Talosctl
 
+from .cluster_node import DrainInputs
+from .conditions import warn_of_conditions
 from .reaching import fresh_kubeconfig
 
 
 def foresee(
     recorded: ClusterAccess,
     leaving: Collection[str],
+    wanted: DrainInputs,
     *,
     coming: Iterable[PlannedNode] = (),
     staying: Iterable[PlannedNode] = (),
@@ -31,6 +34,7 @@ def foresee(
     Report what removing some nodes and autoscaled pools does to their pods, or refuse it.
 
     Args:
+        wanted: The inputs of this run, which can have new conditions.
         coming: Nodes that are created or restarted first.
         staying: Nodes that should exist already, and remain.
         after_repairs: Whether the run first makes all other nodes healthy, so that their current
@@ -55,11 +59,13 @@ def foresee(
         try:
             with Talosctl(recorded.talosconfig) as talosctl:
                 kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, LOOK_UP_TIMEOUT)
-            found = placement(KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT), leaving, change)
+            api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+            found = placement(api, leaving, change)
         except OxideError as error:
             reason = str(error)
         else:
             _tell(urn, found, after_repairs=after_repairs)
+            warn_of_conditions(api, wanted)
             return
     log_info(urn, f"the run finds out whether their pods find a place: {reason}")
 

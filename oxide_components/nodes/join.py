@@ -42,6 +42,8 @@ class JoinArgs(ClusterArgs):
     """Talos credentials (secret)."""
     drain_timeout: NotRequired[pulumi.Input[int]]
     """Seconds that the drain of one node may take."""
+    wait_for: NotRequired[pulumi.Input[Sequence[Mapping[str, Any]]]]
+    """The entries of `rollout.waitFor`, with names in snake_case."""
     node_timeout: NotRequired[pulumi.Input[int]]
     """Seconds that a node may take to be healthy after it was made, changed or restarted."""
     pools: NotRequired[pulumi.Input[Sequence[str]]]

@@ -4,8 +4,8 @@ How removed nodes leave a running cluster, so that neither pods nor the quorum a
 `let_leave` first looks at all that could stop it, then has one `RemovedNode` after another `leave`. What an earlier run did is found done.
 """
 
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from oxide_components.engine.progress import (
     comes_true,
@@ -28,6 +28,7 @@ from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from . import departures
 from .cluster_node import ClusterNode, DrainInputs, back_on_failure
+from .conditions import wait_for_conditions
 from .etcd_membership import Membership, power_off
 from .health import Health
 from .reaching import NEVER_UP, answering, working_api
@@ -74,8 +75,10 @@ def let_leave(
     with cluster.locked() as talosctl:
         change = Change(leaving=names, staying=staying)
         nodes = _ready_to_leave(talosctl, removed, cluster, recorded, change)
-        _cordon_all(nodes, cluster.urn)
-        failures = _leave_in_turn(nodes, change)
+        if nodes:
+            wait_for_conditions(nodes[0].api, cluster, nodes[0].name)
+        with _cordoned(nodes, cluster.urn):
+            failures = _leave_in_turn(nodes, change)
     if failures:
         head = f"{len(failures)} of {len(removed)} nodes did not leave; no server was deleted:"
         fix = (
@@ -169,8 +172,9 @@ def _refuse_unhealthy(
         )
 
 
-def _cordon_all(nodes: Sequence["RemovedNode"], urn: str | None) -> None:
-    """All at once, so that no pod moves from one that leaves to the next."""
+@contextmanager
+def _cordoned(nodes: Sequence["RemovedNode"], urn: str | None) -> Iterator[None]:
+    """Cordon all at once, so that no pod moves from one to the next. An exception uncordons them."""
 
     def put_back() -> None:
         for node in nodes:
@@ -179,6 +183,7 @@ def _cordon_all(nodes: Sequence["RemovedNode"], urn: str | None) -> None:
     with back_on_failure(urn, ", ".join(node.name for node in nodes), put_back):
         for node in nodes:
             node.cordon()
+        yield
 
 
 def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
@@ -193,6 +198,7 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
                 node.put_back()
             failures.append(f"{node.name}: not tried, because {why}")
             return False
+        wait_for_conditions(node.api, node.cluster, node.name)
         try:
             node.leave(change)
         except OxideError as error:

@@ -16,6 +16,7 @@ from oxide_components.kubernetes.places import LeftBehindError
 
 from . import departures
 from .cluster_node import DrainInputs
+from .conditions import OF_REMOVED_POOL, UnmetConditionError
 from .foresight import foresee
 from .removal import ProtectedError, let_leave
 
@@ -43,7 +44,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             departures.allow_deletion(news.run, names)
             return olds.pool != news.pool
         if names:
-            foresee(olds, names, after_repairs=True)
+            foresee(olds, names, news, after_repairs=True)
         return True
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:
@@ -60,6 +61,8 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             let_leave(pool, props, recorded=props.control_planes)
         except (ProtectedError, LeftBehindError):
             raise
+        except UnmetConditionError as error:
+            raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
         except UntouchedError as error:
             if props.run.has_program and _has_running_control_plane(props):
                 # The cluster may be healthy, and only unreachable from here.

@@ -244,6 +244,7 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
         foresee(
             olds,
             leaving,
+            news,
             coming=[*_new(olds, news), *readmitted],
             staying=_staying(olds, news),
             ended_pools=ended,

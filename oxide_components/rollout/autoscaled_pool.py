@@ -40,6 +40,12 @@ from oxide_components.kubernetes.places import (
     wait_for_removal,
 )
 from oxide_components.nodes.cluster_node import ClusterNode, back_on_failure
+from oxide_components.nodes.conditions import (
+    OF_REMOVED_POOL,
+    UnmetConditionError,
+    wait_for_conditions,
+    warn_of_conditions,
+)
 
 from . import autoscaler_groups
 from .gates import Gate
@@ -126,6 +132,8 @@ class AutoscaledNode(ClusterNode):
     def replace(self, gate: Gate) -> None:
         """Let the node go once others have its pods. If the pool may not grow, it has to go first."""
         api, pool = self.api, self._pool
+        if not ((node := api.node(self.name)) and node.is_taken_out):
+            wait_for_conditions(api, pool, self.name)
         has_room = len(pool.servers()) < pool.most
         gate.before_worker(self.name, pool.pool, pool.max_unavailable)
         owners = owners_of(pods_to_move(api, self.name))
@@ -144,6 +152,13 @@ class AutoscaledNode(ClusterNode):
         self.remove()
         if not has_room:
             wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
+
+    def wait_before_removal(self) -> None:
+        """Wait for `rollout.waitFor`, in a pool that the settings no longer have."""
+        try:
+            wait_for_conditions(self.api, self._pool, self.name)
+        except UnmetConditionError as error:
+            raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
 
     def empty(self, found: Placement | None = None, *, hint: str = "") -> None:
         """Drain it. The error names the node, because the resource is that of its pool."""
@@ -250,6 +265,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         with _one_removal:
             change = Change(ended_groups=[props.id])
             refuse_left_behind(api, [node.name for node in nodes()], change, props.urn)
+            for node in nodes()[:1] if props.wait_for else ():
+                node.wait_before_removal()
             stop_if_interrupted(f"removing pool {props.pool}")
             before = autoscaler_groups.command(api)
 
@@ -266,6 +283,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                     node.cordon()
                 change = replace(change, leaving=[node.name for node in last])
                 for node in last:
+                    node.wait_before_removal()
                     node.empty(wait_for_removal(api, [node.name], change, props.urn))
                     node.remove()
 
@@ -293,6 +311,7 @@ def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: Autoscaled
         names = [AutoscaledNode(api, props, server).name for server in outdated]
         erased = placement(api, names).erased_reason()
         homeless = homeless_reason(api, names, props.pool, props.expected)
+        warn_of_conditions(api, props)
     except OxideError:
         # A cluster that does not answer fails no preview; the run checks again.
         return

@@ -25,6 +25,7 @@ from .fallback_types import fallback_problems
 from .profile_checks import node_problems
 from .schema import BackupSettings, Settings, TalosSettings
 from .unread import check, known
+from .wait_conditions import condition_problems
 
 
 def problems(
@@ -68,6 +69,9 @@ def problems(
         groups.generation_problems,
         talos.user_data_problems,
         groups.node_name_problems,
+        lambda settings: condition_problems(
+            settings.rollout.wait_for, settings.rollout.max_unavailable
+        ),
         backup.directory_problems,
         partial(backup.bucket_problems, is_secret=is_secret),
         backup.schedule_problems,

@@ -28,6 +28,7 @@ from .entries import WorkerPoolConfig as WorkerPoolConfig
 from .kinds import Patch as Patch
 from .kinds import Role as Role
 from .unread import Part
+from .wait_conditions import WaitCondition
 
 MAX_CONTROL_PLANES: Final = 9
 """etcd gets slower with every member; beyond seven to nine more of them only cost."""
@@ -159,6 +160,8 @@ class RolloutSettings(Part):
     """Seconds that the drain of one node may take."""
     node_timeout: kinds.Seconds = 900
     """Seconds that a new or changed node may take to be healthy."""
+    wait_for: tuple[WaitCondition, ...] = ()
+    """Conditions that must hold before each drain, for storage and databases that recover later than their node (docs/operations.md)."""
     untested_versions: bool = False
     """Lets versions be one minor newer than this release of Oxide was tested with; Talos' own limits stay. Every preview warns."""
     workers_generation: kinds.Generation = 1

@@ -146,3 +146,17 @@ def test_a_process_whose_threads_overlap_lets_a_waiting_one_in(
                 assert process.poll() is None
         finally:
             process.kill()
+
+
+def test_a_holder_that_waits_for_the_users_conditions_is_not_taken_for_hung(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(lock, "PATIENCE", 0.5)
+    waits = "for _ in range(15): time.sleep(0.1); keep_others_waiting()"
+    script = f"import time; from {lock.__name__} import keep_others_waiting{HOLD}"
+    command = [sys.executable, "-c", script.replace("input()", waits)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == b"held\n"
+        with lock.cluster_lock(TESTED):
+            assert process.wait(timeout=10) == 0

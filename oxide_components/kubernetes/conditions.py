@@ -1,0 +1,118 @@
+"""Evaluates the conditions of `rollout.waitFor` against the objects of a cluster."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import urlencode
+
+from oxide_components.errors import listed
+from oxide_components.facts.json_path import values_at
+from oxide_components.settings.wait_conditions import WaitCondition
+
+from .api import ApiUnavailableError, KubernetesApi
+
+
+class NoMatchError(ApiUnavailableError):
+    """A condition selects no object. That is never a success: a typo would disable the check."""
+
+
+@dataclass
+class ConditionCheck:
+    """One condition in one cluster."""
+
+    api: KubernetesApi
+    condition: WaitCondition
+
+    def unmet_reason(self) -> str | None:
+        """Return the objects that violate the condition, or None if it holds."""
+        wanted = self.condition
+        reasons = [
+            f"{_name(one)} {reason}" for one in self._objects() if (reason := self._violation(one))
+        ]
+        if not reasons:
+            return None
+        return f"{wanted.resource} {wanted.json_path} is not {wanted.value}: {listed(reasons)}"
+
+    def _violation(self, one: Mapping[str, Any]) -> str | None:
+        wanted = self.condition
+        observed = values_at(one, ".status.observedGeneration")
+        if observed and observed[0].isdigit():  # noqa: SIM102  some operators store a hash
+            if int(observed[0]) < one["metadata"].get("generation", 0):
+                return "has an outdated status"
+        values = values_at(one, wanted.json_path)
+        if not values:
+            return "lacks the field"
+        accepted = {_comparable(value) for value in (wanted.value, *wanted.other_values)}
+        if not (wrong := [value for value in values if _comparable(value) not in accepted]):
+            return None
+        return "has a different value" if self._path.endswith("/secrets") else f"has {wrong[0]:.80}"
+
+    def _objects(self) -> list[dict[str, Any]]:
+        wanted = self.condition
+        by_name = f"metadata.name={wanted.name}" if wanted.name else ""
+        selectors = {"labelSelector": wanted.selector, "fieldSelector": by_name}
+        path = f"{self._path}?{urlencode({key: one for key, one in selectors.items() if one})}"
+        try:
+            objects = self.api.items(path)
+        except ApiUnavailableError as error:
+            if wanted.selector and self.api.request("GET", path)[0] == HTTPStatus.BAD_REQUEST:
+                raise NoMatchError(f"selector {wanted.selector} is invalid: {error}") from None
+            raise
+        if not objects:
+            where = [wanted.name, wanted.selector, wanted.namespace and f"in {wanted.namespace}"]
+            raise NoMatchError(" ".join(filter(None, [f"no {wanted.resource} match", *where])))
+        return objects
+
+    @cached_property
+    def _path(self) -> str:
+        """The API path of the objects, found by discovery."""
+        wanted = self.condition
+        name, _, group = wanted.resource.partition(".")
+        for prefix, resource in self._resources(group):
+            names = [resource["name"], resource["kind"].lower(), *resource.get("shortNames", ())]
+            if name in names and "/" not in resource["name"]:
+                is_scoped = wanted.namespace and resource["namespaced"]
+                scope = f"/namespaces/{wanted.namespace}" if is_scoped else ""
+                return f"{prefix}{scope}/{resource['name']}"
+        raise NoMatchError(f"the cluster has no resource type {wanted.resource}")
+
+    def _resources(self, group: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
+        """The resource types of an API group, or of all groups, each with its group's path."""
+        groups = (self.api.call("GET", "/apis") or {}).get("groups", ())
+        prefixes = [] if group else ["/api/v1"]
+        for one in groups:
+            if group in ("", one["name"]):
+                # A resource can be missing from the preferred version of its group.
+                versions = [one["preferredVersion"], *one["versions"]]
+                prefixes += [f"/apis/{version['groupVersion']}" for version in versions]
+        for prefix in dict.fromkeys(prefixes):
+            # An unrelated aggregated API, such as that of the metrics server, can be down.
+            with suppress(*(() if group else (ApiUnavailableError,))):
+                listing = self.api.call("GET", prefix) or {}
+                yield from ((prefix, resource) for resource in listing.get("resources", ()))
+
+
+def unmet_conditions(api: KubernetesApi, conditions: Sequence[WaitCondition]) -> list[str]:
+    """Return a line for each condition that fails now. Raises ApiUnavailableError."""
+    lines = []
+    for index, condition in enumerate(conditions):
+        try:
+            reason = ConditionCheck(api, condition).unmet_reason()
+        except NoMatchError as error:
+            reason = str(error)
+        if reason:
+            lines.append(f"rollout.waitFor[{index}]: {reason}")
+    return lines
+
+
+def _name(one: Mapping[str, Any]) -> str:
+    metadata = one["metadata"]
+    return "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
+
+
+def _comparable(value: str) -> str:
+    """YAML turns an unquoted True, the status of a condition, into true."""
+    return value.lower() if value in ("True", "False") else value

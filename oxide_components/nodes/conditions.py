@@ -1,0 +1,105 @@
+"""Waits for the user's own conditions, `rollout.waitFor`, before a node is drained."""
+
+import time
+from contextlib import suppress
+
+from oxide_components.engine.lock import keep_others_waiting
+from oxide_components.engine.progress import log_warning, wait_until
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError
+from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.conditions import ConditionCheck, NoMatchError, unmet_conditions
+
+from .cluster_node import DrainInputs
+
+NO_MATCH_TIMEOUT = 120.0
+"""Seconds that a condition may select no object. After that, it most likely has a typo."""
+
+OF_REMOVED_POOL = (
+    "A removed pool uses the entries of its last update: to change them, restore the pool for one "
+    "`pulumi up`"
+)
+
+
+class UnmetConditionError(OxideError):
+    """A condition of `rollout.waitFor` was not met in time."""
+
+
+def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str) -> None:
+    """
+    Wait until all conditions hold at the same time, each for its `stableFor`.
+
+    Call it before the cordon, because storage does not rebuild replicas on a cordoned node. A node
+    that is down does not wait: it may be the cause, and its drain takes nothing more away.
+    """
+    if not cluster.wait_for:
+        return
+    start = time.monotonic()
+    watches = [_Watch(ConditionCheck(api, condition), start) for condition in cluster.wait_for]
+
+    def reason() -> str | None:
+        keep_others_waiting()
+        with suppress(ApiUnavailableError):
+            if not ((node := api.node(node_name)) and node.is_ready):
+                return None
+        reasons = [(index, watch.reason()) for index, watch in enumerate(watches)]
+        for index, why in reasons:
+            if why and (limit := watches[index].exceeded_limit()):
+                raise _unmet(node_name, f"rollout.waitFor[{index}]", f"{limit:.0f} s: {why}")
+        return "; ".join(why for _, why in reasons if why) or None
+
+    # Each condition has its own limit, which ends the wait.
+    wait_until(f"rollout.waitFor before {node_name}", cluster.urn, float("inf"), reason, interval=5)
+
+
+def warn_of_conditions(api: KubernetesApi, cluster: DrainInputs) -> None:
+    """In a preview that drains a node, report the conditions that fail now, once per cluster."""
+    run = cluster.run.cluster(cluster.cluster_name)
+    if run.has_checked_conditions or not (cluster.wait_for and is_known(cluster.wait_for)):
+        return
+    run.has_checked_conditions = True
+    with suppress(ApiUnavailableError):
+        for line in unmet_conditions(api, cluster.wait_for):
+            log_warning(cluster.urn, f"Drains will wait for {line}")
+
+
+class _Watch:
+    """The history of one condition during one wait."""
+
+    def __init__(self, check: ConditionCheck, start: float) -> None:
+        self._check, self._start = check, start
+        self._met_since: float | None = None
+        self._empty_since: float | None = None
+
+    def reason(self) -> str | None:
+        """Check the condition again, and return why the wait continues."""
+        now, condition = time.monotonic(), self._check.condition
+        empty_since, self._empty_since = self._empty_since, None
+        try:
+            reason = self._check.unmet_reason()
+        except ApiUnavailableError as error:
+            reason = str(error)
+            if isinstance(error, NoMatchError):
+                self._empty_since = now if empty_since is None else empty_since
+        if reason:
+            self._met_since = None
+            return reason
+        if self._met_since is None:
+            self._met_since = now
+        if now - self._met_since < condition.stable_for:
+            return f"{condition.resource} must stay {condition.value} for {condition.stable_for} s"
+        return None
+
+    def exceeded_limit(self) -> float | None:
+        """Return the time limit that has passed, if any. A condition that holds now has none."""
+        now, timeout = time.monotonic(), self._check.condition.timeout
+        if self._empty_since is not None and now - self._empty_since >= NO_MATCH_TIMEOUT:
+            return NO_MATCH_TIMEOUT
+        return timeout if self._met_since is None and now - self._start >= timeout else None
+
+
+def _unmet(node_name: str, setting: str, reason: str) -> UnmetConditionError:
+    return UnmetConditionError(
+        f"{node_name} is not drained: {setting} is not met after {reason}. Let the objects "
+        "recover, or correct or remove the entry"
+    )
