@@ -32,7 +32,11 @@ def _lines(survey: Survey, found: Sequence[Finding]) -> Iterator[str]:
         yield f"{text}\n  -> {step}"
     if verdict(list(found)) == "healthy":
         yield "No problems found."
-    checked = ["stack state", "credentials", *(one for one in Topic if one not in survey.unknown)]
+    checked = [
+        "stack state",
+        "credentials",
+        *(one for one in survey.topics if one not in survey.unknown),
+    ]
     yield ""
     yield wrapped(f"Checked: {', '.join(checked)}.")
     if unknown := [one for one in Topic if one in survey.unknown]:

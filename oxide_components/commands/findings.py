@@ -55,7 +55,7 @@ def findings(survey: Survey) -> list[Finding]:
     with_other_secrets = {one.subject for one in secret_findings(survey)}
     found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
     found += [*_unfinished(cluster), *_components(survey), *_budgets(survey), *_backups(survey)]
-    found += [*stock_findings(survey), *_support(cluster)]
+    found += [*_conditions(survey), *stock_findings(survey), *_support(cluster)]
     if all(one.severity == Severity.WARNING for one in found):
         found += _unchecked(survey)
     return [replace(one, next_step=for_stack(one.next_step, cluster.stack)) for one in found]
@@ -157,6 +157,13 @@ def _is_of_operator(metadata: Mapping[str, Any]) -> bool:
     labels = (metadata.get("labels") or {}).items()
     is_known = any({(key, None), (key, value)} & _OPERATOR_LABELS for key, value in labels)
     return is_known or bool(metadata.get("ownerReferences"))
+
+
+def _conditions(survey: Survey) -> Iterator[Finding]:
+    for line in survey.unmet_conditions or ():
+        setting, _, reason = line.partition(": ")
+        step = "let the objects recover, or correct the entry. Until then, each drain waits"
+        yield Finding(setting, reason, step)
 
 
 def _backups(survey: Survey) -> Iterator[Finding]:

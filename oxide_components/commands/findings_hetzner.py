@@ -112,7 +112,8 @@ def stock_findings(survey: Survey) -> Iterator[Finding]:
             yield from _cheaper(catalogue, report, types, report.server.location.name)
     for pool in survey.cluster.inputs("AutoscaledPool"):
         # Each node group is min:max:type:location:name.
-        if groups := [one.lower().split(":") for one in pool.get("option", "").split()]:
+        options = filter(None, (pool.get("option"), *(pool.get("fallback_options") or ())))
+        if groups := [one.lower().split(":") for one in options]:
             pools[tuple(one[2] for one in groups), groups[0][3]].append(pool["pool"])
     for (types, location), names in pools.items():
         if not catalogue.is_available(types[0], location):

@@ -1,11 +1,13 @@
 """Findings about access to the cluster, etcd and the nodes."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from urllib.parse import urlsplit
 
-from oxide_components.facts.firewall_rules import FOR_CURRENT, OPEN_FIREWALL
+from oxide_components.errors import listed
+from oxide_components.facts.firewall_rules import FOR_CURRENT, OPEN_FIREWALL, covers_port
 from oxide_components.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
+from oxide_components.facts.ports import TALOS_API_PORT
 from oxide_components.hetzner.api import FIREWALL
 from oxide_components.talos.etcd import Quorum
 from oxide_components.talos.secret_drift import drift, drift_fix, secrets_patch
@@ -23,7 +25,11 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
         return
     admitted = survey.cluster.outputs.get("adminCidrs") or []
     open_it = f"`{OPEN_FIREWALL}`"
-    if address := survey.refused_address:
+    if lost := _lost_admin_cidrs(survey):
+        problem = f"was changed at Hetzner, and no longer admits {listed(lost)} to the Talos API"
+        step = f"run `{OPEN_FIREWALL.replace('--target', '--refresh --target')}`"
+        yield Finding("firewall", problem, step, Severity.UNKNOWN)
+    elif address := survey.refused_address:
         wanted = json.dumps([*admitted, f"{address}/32"])
         step = f"run `pulumi config set adminCidrs '{wanted}'`, then {open_it}"
         rules = (rule for one in survey.cluster.inputs(FIREWALL) for rule in one.get("rules") or ())
@@ -43,6 +49,23 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
             f"{', '.join(admitted) or 'none'}). After adding it, run {open_it}",
             Severity.UNKNOWN,
         )
+
+
+def _lost_admin_cidrs(survey: Survey) -> list[str]:
+    """Return the sources that the state allows to reach Talos, and the firewall does not."""
+    recorded = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
+    lost = set[str]()
+    for firewall in survey.servers.firewalls if survey.servers else ():
+        before = [
+            (one.get("port"), one.get("sourceIps")) for one in recorded.get(firewall.name, ())
+        ]
+        lost |= _to_talos(before) - _to_talos((one.port, one.source_ips) for one in firewall.rules)
+    return sorted(lost)
+
+
+def _to_talos(rules: Iterable[tuple[str | None, Sequence[str] | None]]) -> set[str]:
+    matching = (cidrs for port, cidrs in rules if covers_port(port or "", TALOS_API_PORT))
+    return {cidr for cidrs in matching for cidr in cidrs or ()}
 
 
 def etcd_findings(survey: Survey) -> Iterator[Finding]:

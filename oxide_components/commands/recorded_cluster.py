@@ -1,15 +1,19 @@
 """One cluster as the stack's state describes it: what the last `pulumi up` wanted, and left open."""
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any, Final
 
 from oxide_components.engine.compression import unpack
+from oxide_components.engine.properties import load
+from oxide_components.engine.shared_credentials import CREDENTIALS
+from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, WantedNode
 from oxide_components.hetzner.api import SERVER
+from oxide_components.settings.wait_conditions import WaitCondition
 
 from .accounts import Accounts, stack_account
 from .stack import PulumiCli, exported, identities_of, outputs_of, resources_of
@@ -46,28 +50,17 @@ class RecordedNode:
 class RecordedCluster:
     """The cluster of a stack. The outputs can be older than the resources after a failed run."""
 
-    def __init__(
-        self,
-        outputs: Mapping[str, Any],
-        deployment: Mapping[str, Any],
-        accounts: Accounts,
-        stack: str | None,
-    ) -> None:
-        self.outputs, self.deployment, self.accounts, self.stack = (
-            outputs,
-            deployment,
-            accounts,
-            stack,
-        )
+    def __init__(self, outputs: Mapping[str, Any], state: "_State") -> None:
+        self.outputs, self.stack = outputs, state.stack
+        self.deployment, self.accounts = state.deployment, state.accounts
         self.join: Mapping[str, Any] = outputs.get("join") or {}
-        everything = resources_of(deployment)
-        identities = identities_of(deployment)
-        own = (one for one in identities if self.join.get("identity") in (None, one["urn"]))
-        identity = next(own, {})
-        self.identity: Mapping[str, Any] = identity.get("outputs") or {}
-        self.name: str = self.identity.get("cluster_name") or self.join.get("name") or ""
-        self._resources = list(_of_cluster(everything, identity if len(identities) > 1 else None))
-        self.account = self.accounts.of(identity)
+        self.name: str = self.join.get("name") or next(iter(state.names), "")
+        self._resources = list(_of_cluster(state, self.name))
+        self.identity: Mapping[str, Any] = next(
+            iter(self._properties("ClusterIdentity", "outputs")), {}
+        )
+        rosters = (one for one in self._resources if one["type"] == f"{_OWN}Roster")
+        self.account = self.accounts.of(next(rosters, {}))
         self.server_ids = {
             naming.node_name(given["name"], given.get("labels") or {}): str(one.get("id"))
             for one in self._resources
@@ -78,6 +71,8 @@ class RecordedCluster:
 
     @property
     def control_planes(self) -> list[Endpoint]:
+        """A stack that has only a `WorkerPool` knows them from its `join`."""
+        joined = (way for one in self.inputs("Roster") for way in one.get("control_planes") or ())
         return [
             Endpoint(
                 name=node.name,
@@ -86,6 +81,14 @@ class RecordedCluster:
             )
             for node in self.nodes
             if node.is_control_plane and node.private_address
+        ] or [Endpoint(**way) for way in joined]
+
+    @property
+    def wait_conditions(self) -> list[WaitCondition]:
+        """`rollout.waitFor`, from the first resource that a run gives it to."""
+        rosters = self.inputs("Roster")[:1]
+        return [
+            load(WaitCondition, one) for roster in rosters for one in roster.get("wait_for") or ()
         ]
 
     def inputs(self, kind: str) -> list[dict[str, Any]]:
@@ -156,49 +159,69 @@ class RecordedCluster:
         )
 
 
+class _State:
+    """A stack's state with plain secrets."""
+
+    def __init__(self, pulumi: PulumiCli) -> None:
+        # Each call of Pulumi can take a second.
+        with ThreadPoolExecutor() as threads:
+            account = threads.submit(stack_account, pulumi)
+            self.deployment = exported(pulumi, "--show-secrets")
+        self.stack, self.resources = pulumi.stack, resources_of(self.deployment)
+        self.accounts = Accounts(pulumi, self.deployment, account.result())
+        self._ways_in = [
+            _plain(one["inputs"])
+            for one in self.resources
+            if one["type"] in (f"{_OWN}Roster", f"{_OWN}ApiGate")
+        ]
+        self.names = list(dict.fromkeys(one["cluster_name"] for one in self._ways_in))
+        """The clusters in which the stack has nodes."""
+
+    def outputs(self) -> dict[str, Any]:
+        roots = (one for one in self.resources if one["type"] == "pulumi:pulumi:Stack")
+        return dict(_plain(next(roots, {}).get("outputs") or {}))
+
+    def unexported(self, name: str) -> RecordedCluster | None:
+        """Return a cluster from its resources alone. None if they have no credentials yet."""
+        own = [one for one in self._ways_in if one["cluster_name"] == name]
+        found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}
+        outputs = {**found, "nodes": [], "join": {"name": name}}
+        return RecordedCluster(outputs, self) if found.keys() == CREDENTIALS else None
+
+
 def recorded_cluster(pulumi: PulumiCli) -> RecordedCluster:
     """Return the cluster that the command line names, or the only one."""
-    outputs, state, accounts = _read(pulumi)
-    return RecordedCluster(
-        outputs_of(outputs, pulumi.cluster, _NEEDED), state, accounts, pulumi.stack
-    )
+    state = _State(pulumi)
+    try:
+        return RecordedCluster(outputs_of(state.outputs(), pulumi.cluster, _NEEDED), state)
+    except OxideError:
+        # The first run has failed, or the program exports nothing.
+        names = [name for name in state.names if pulumi.cluster in (None, name)]
+        if len(names) == 1 and (cluster := state.unexported(names[0])):
+            return cluster
+        raise
 
 
 def recorded_clusters(pulumi: PulumiCli) -> list[RecordedCluster]:
-    """Return all clusters that the stack exports."""
-    outputs, state, accounts = _read(pulumi)
-    exports = (one for one in (outputs, *outputs.values()) if isinstance(one, dict))
-    return [
-        RecordedCluster(one, state, accounts, pulumi.stack)
-        for one in exports
-        if one.keys() >= {*_NEEDED}
-    ]
+    """Return all clusters in which the stack has nodes, whatever it exports."""
+    state = _State(pulumi)
+    return list(filter(None, map(state.unexported, state.names)))
 
 
-def _read(pulumi: PulumiCli) -> tuple[dict[str, Any], dict[str, Any], Accounts]:
-    """Return the outputs, the state and the accounts. Each call of Pulumi can take a second."""
-    with ThreadPoolExecutor() as threads:
-        account = threads.submit(stack_account, pulumi)
-        deployment = exported(pulumi, "--show-secrets")
-    roots = (one for one in resources_of(deployment) if one["type"] == "pulumi:pulumi:Stack")
-    outputs = _plain(next(roots, {}).get("outputs") or {})
-    return outputs, deployment, Accounts(pulumi, deployment, account.result())
-
-
-def _of_cluster(resources: Sequence[Resource], identity: Resource | None) -> Iterator[Resource]:
-    """Select what Oxide's components have declared; with an identity, only for its cluster."""
-    inside = {identity["parent"]} if identity else set()
-    name = identity["inputs"]["cluster_name"] if identity else None
-    for one in resources:
+def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
+    """Select what Oxide's components have declared for one cluster."""
+    identities = identities_of(state.deployment)
+    inside = {one.get("parent") for one in identities if one["inputs"]["cluster_name"] == name}
+    for one in state.resources:
         inputs = one.get("inputs") or {}
-        labels = inputs.get("labels") or {}
         if one.get("parent") in inside:
             inside.add(one["urn"])
-        # A pool beside its cluster is no child of it.
-        is_named = name in (inputs.get("cluster_name"), labels.get(naming.LABEL_CLUSTER))
-        is_own = identity is None or one["urn"] in inside or is_named
-        if is_own and _OWN in one["urn"] and not one.get("delete"):
-            yield one
+        if _OWN in one["urn"] and not one.get("delete"):
+            # A pool beside its cluster is no child of it.
+            label = (_plain(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
+            is_named = name in (inputs.get("cluster_name"), label)
+            if len(state.names) <= 1 or one["urn"] in inside or is_named:
+                yield one
 
 
 def _name(resource: Resource) -> str:

@@ -15,6 +15,7 @@ from oxide_components.cluster.admin_address import stranger_address
 from oxide_components.errors import OxideError, listed
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.conditions import unmet_conditions
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.health import Health
@@ -50,6 +51,7 @@ class Topic(StrEnum):
     COMPONENTS = "Cilium and add-ons"
     BUDGETS = "PodDisruptionBudgets"
     BACKUPS = "backups"
+    CONDITIONS = "rollout.waitFor"
 
 
 def brief_timeout(nodes: int) -> float:
@@ -76,6 +78,9 @@ class Survey:
         self.components: list[Component] | None = None
         self.budgets: list[dict[str, Any]] | None = None
         self.backups: Backups | None = None
+        self.unmet_conditions: list[str] | None = None
+        self._conditions = cluster.wait_conditions
+        self.topics = [one for one in Topic if one != Topic.CONDITIONS or self._conditions]
         self.may_have_etcd_data = True
         self.refused_address: str | None = None
         """The IP address of this machine, if nothing answers and `adminCidrs` lacks it."""
@@ -131,6 +136,7 @@ class Survey:
             if all(one is False for one in members):
                 self.may_have_etcd_data = etcd.may_hold_data(patient, control_planes)
         if not self.is_reachable:
+            self.unknown[Topic.API] = "no control plane answers"
             self._look_up_address()
         self._note_unknown_nodes()
 
@@ -172,7 +178,8 @@ class Survey:
         probes = as_completed(self._probes)
         serving = (server for one in probes if not self.api_errors[server := one.result()])
         if (first := next(serving, None)) is None:
-            topics = Topic.NODES, Topic.COMPONENTS, Topic.BUDGETS, Topic.BACKUPS
+            topics = [Topic.NODES, Topic.COMPONENTS, Topic.BUDGETS, Topic.BACKUPS]
+            topics += [Topic.CONDITIONS] if self._conditions else []
             self.unknown |= dict.fromkeys(topics, "the Kubernetes API does not answer")
             return None
         api = TimedApi(kubeconfig, self._left(), [first])
@@ -185,6 +192,9 @@ class Survey:
         self.budgets = self._try(Topic.BUDGETS, lambda: api.items(budgets))
         self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
         self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
+        self.unmet_conditions = self._try(
+            Topic.CONDITIONS, lambda: unmet_conditions(api, self._conditions)
+        )
 
     def _try(self, topic: Topic, ask: Callable[[], _T]) -> _T | None:
         try:

@@ -27,6 +27,7 @@ class Servers:
     """The status of each Talos image by its architecture."""
     load_balancers: Sequence[Any]
     """All of the project."""
+    firewalls: Sequence[Any]
 
 
 def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
@@ -37,8 +38,12 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
         servers = threads.submit(lambda: view.servers_of_nodes)
         images = threads.map(lambda id_: by_id(client.images, id_), ids.values())
         balancers = threads.submit(client.load_balancers.get_all)
+        selector = f"{LABEL_CLUSTER}={cluster.name}"
+        firewalls = threads.submit(client.firewalls.get_all, label_selector=selector)
         if view.is_elsewhere:
-            return Servers(is_elsewhere=True, by_node={}, images={}, load_balancers=())
+            return Servers(
+                is_elsewhere=True, by_node={}, images={}, load_balancers=(), firewalls=()
+            )
     return Servers(
         is_elsewhere=False,
         by_node={
@@ -49,6 +54,7 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
         },
         images={key: one.status if one else "gone" for key, one in zip(ids, images, strict=True)},
         load_balancers=balancers.result(),
+        firewalls=firewalls.result(),
     )
 
 

@@ -7,6 +7,7 @@ The tests build on each other. Each screen is saved in pytest's temporary direct
 import base64
 import json
 import re
+import shlex
 import socket
 import time
 from collections.abc import Callable, Iterator
@@ -26,17 +27,22 @@ DRIFT = "plan", "--refresh", "--detailed-exitcode"
 UP = "up", "--yes", "--skip-preview"
 
 
-@pytest.fixture(scope="module")
-def prod(new_stack: Callable[..., Stack]) -> Iterator[Stack]:
+@pytest.fixture(scope="module", autouse=True)
+def _environment() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch, socket.socket() as refusing:
         # The look-up of the own IP address ends at this proxy.
         refusing.bind(("127.0.0.1", 0))
         for name in ("HTTPS_PROXY", "https_proxy"):
             patch.setenv(name, f"http://127.0.0.1:{refusing.getsockname()[1]}")
         patch.setenv("COLUMNS", "120")
-        stack = new_stack("shop", controlPlanes=3, workers=2, talosVersion="v1.14.8")
-        stack.up()
-        yield stack
+        yield
+
+
+@pytest.fixture(scope="module")
+def prod(new_stack: Callable[..., Stack]) -> Stack:
+    stack = new_stack("shop", controlPlanes=3, workers=2, talosVersion="v1.14.8")
+    stack.up()
+    return stack
 
 
 def _screen(stack: Stack, name: str, code: int) -> str:
@@ -81,12 +87,12 @@ def test_a_closed_firewall(prod: Stack) -> None:
     firewall = prod.cloud.firewalls.get_by_name("shop-control-plane")
     for action in firewall.set_rules([]):
         action.wait_until_finished()
-    try:
-        assert "health unknown" in _screen(prod, "closed-firewall", 1)
-        assert "drift unknown" in _plan(prod, 1)
-    finally:
-        for action in firewall.set_rules(firewall.rules):
-            action.wait_until_finished()
+    assert "health unknown" in _screen(prod, "closed-firewall", 1)
+    assert "drift unknown" in _plan(prod, 1)
+
+    (found,) = json.loads(prod.diagnose("--json").stdout)
+    prod.ok(*shlex.split(found["next_step"].split("`")[1])[1:], "--yes")
+    assert HEALTHY in (said := prod.diagnose().stdout), said
 
 
 def _expire(stack: Stack) -> None:
@@ -152,3 +158,14 @@ def test_a_failed_upgrade_that_also_removes_a_worker(prod: Stack) -> None:
     assert prod.outputs()["versions"]["talos"] == "v1.14.9"
     assert prod.up().changes == {}
     eventually("the cluster is healthy", lambda: prod.diagnose().returncode == 0)
+
+
+def test_a_hundred_nodes(new_stack: Callable[..., Stack]) -> None:
+    large = new_stack("large", controlPlanes=3, workers=97, podCidr="10.0.128.0/17")
+    large.ok(*UP, "--parallel=16")
+    start = time.monotonic()
+    done = large.oxide("status")
+
+    assert done.returncode == 0, done.stdout
+    assert time.monotonic() - start < 15
+    _screen(large, "hundred", 0)

@@ -13,6 +13,7 @@ from hcloud.server_types import ServerType
 from lab.hetzner.testing import TOKEN, ask
 from oxide_components.commands import survey
 from oxide_components.commands.__main__ import main
+from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.facts import naming
 from oxide_components.hetzner.api import SERVER
 from oxide_components.talos.secret_drift import secrets_patch
@@ -101,6 +102,7 @@ class SurveyedCluster:
             "kubeconfig": kubeconfig(300, *self.hosts),
             "talosconfig": talosconfig(300),
         }
+        self.record("ApiGate", "api", **{key: self.outputs[key] for key in CREDENTIALS})
         python = f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -IS {folder}/talos.py "$@"\n'
         for name, text in {"pulumi": _PULUMI, "talosctl": python, "talos.py": _TALOSCTL}.items():
             (folder / name).write_text(text)
@@ -137,6 +139,7 @@ class SurveyedCluster:
         self.resources[-1]["id"] = str(server.id)
         self.roster["nodes"].append({"name": name, **place})
         wanted = {"server_type": "cx33", "machine_configuration": config, **place, **wanted}
+        wanted |= {"private_address": address, "public_address": server.public_net.ipv4.ip}
         self.record("Node", name, node_name=name, server_id=str(server.id), **wanted)
         addresses = {"privateAddress": address, "publicAddress": server.public_net.ipv4.ip}
         self.outputs["nodes"].append({"name": name, **place, **addresses})

@@ -11,7 +11,9 @@ import pytest
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.commands.survey_workloads import backups_of
+from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.facts.naming import NODE_GROUP_LABEL
+from oxide_components.hetzner.api import FIREWALL
 from tests.certificates import day, kubeconfig, talosconfig
 from tests.stored_objects import APPS
 
@@ -121,8 +123,22 @@ def test_behind_a_closed_firewall_everything_is_unknown_soon(
     assert found["problem"] == "does not admit your address 198.51.100.9, but 203.0.113.7/32"
 
 
+def test_the_fix_for_a_closed_firewall_depends_on_its_rules(demo: SurveyedCluster) -> None:
+    demo.close_firewall()
+    demo.own_address = "198.51.100.9"
+    rule = {"port": "50000", "sourceIps": ["203.0.113.7/32"], "description": f"Talos{FOR_CURRENT}"}
+    demo.record(FIREWALL, "firewall", rules=[rule])["name"] = "demo-control-plane"
+    assert demo.findings()["firewall"].endswith("-> run `pulumi up --target '**Firewall**'`\n")
+
+    demo.cloud.firewalls.create("demo-control-plane", labels={"cluster": "demo"})
+    said = demo.findings()["firewall"]
+    assert "no longer admits 203.0.113.7/32 to the Talos API -> run `pulumi up --refresh" in said
+
+
 def test_a_plan_does_not_call_a_silent_node_unchanged(demo: SurveyedCluster) -> None:
     demo.machine(WORKER_1)["refuses"] = True
+    # A program need not export its cluster.
+    demo.outputs.clear()
     code, text = demo.run("plan", "--refresh", "--detailed-exitcode")
 
     assert (code, text.splitlines()[0]) == (1, "Nodes: drift unknown")
@@ -242,6 +258,26 @@ def test_only_the_healthy_budget_of_an_operator_is_no_problem(demo: SurveyedClus
 
     severities = [text.partition(":")[0] for text in demo.findings().values()]
     assert severities == ["warning", "warning", "problem", "problem"]
+
+
+def test_a_condition_that_would_hold_up_a_drain(demo: SurveyedCluster) -> None:
+    agents = {"resource": "daemonsets.apps", "namespace": "kube-system"}
+    demo.roster["wait_for"] = [
+        {**agents, "json_path": ".status.numberReady", "value": value} for value in "23"
+    ]
+    demo.kubernetes.objects["/apis"] = {
+        "groups": [
+            {
+                "name": "apps",
+                "preferredVersion": {"groupVersion": "apps/v1"},
+                "versions": [{"groupVersion": "apps/v1"}],
+            }
+        ]
+    }
+
+    ((subject, said),) = demo.findings().items()
+    assert subject == "rollout.waitFor[1]"
+    assert "is not 3: cilium has 2" in said
 
 
 def test_a_suspended_backup_is_named_with_the_last_good_one(demo: SurveyedCluster) -> None:
