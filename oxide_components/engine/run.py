@@ -25,6 +25,8 @@ class ClusterRun:
     """A lock for each node, held by its turn or by its repair."""
     repaired: set[str] = field(default_factory=set)
     """Names of the nodes that were down and went first. A run tries that once."""
+    server_ids: set[str] = field(default_factory=set)
+    """The ids of all servers of the project. Empty until the bootstrap's check has listed them."""
     declared: set[tuple[str, str]] = field(default_factory=set)
     """Kind and name of each server and placement group that the program declares."""
     recorded_ids: dict[tuple[str, str], str] = field(default_factory=dict)

@@ -12,6 +12,7 @@ from oxide_components.engine.properties import flattened, is_known, record
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import LABEL_CLUSTER
 from oxide_components.facts.nodes import Endpoint
+from oxide_components.hetzner.ownership import by_node
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.talos import etcd
 from oxide_components.talos.cluster_access import ClusterAccess
@@ -87,7 +88,10 @@ class BootstrapProps(ClusterAccess):
     def _seen(self) -> Seen | None:
         recorded = {node.name: node.server_id for node in self.control_planes}
         with suppress(OxideError):
-            return Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT).by_node(recorded)
+            project = Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT)
+            servers = project.all("server")
+            self.run.cluster(self.cluster_name).server_ids = {str(one.id) for one in servers}
+            return by_node(servers, {self.cluster_name: project.uid}, recorded)
         return None
 
     def has_leftovers(self) -> bool:

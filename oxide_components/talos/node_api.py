@@ -156,11 +156,16 @@ class TalosNode:
         error = TalosError(f"{self.name}: no control plane to go through")
         for via in self._endpoints:
             try:
-                return via, self._talosctl.run(
+                answer = self._talosctl.run(
                     *args, node=self._address, endpoint=via.public_address, timeout=timeout
                 )
             except TalosError as caught:
                 error = caught
+            else:
+                # The next call starts with this one, unless it is the node itself.
+                if via.name != self.name:
+                    self._endpoints = [via, *(one for one in self._endpoints if one != via)]
+                return via, answer
         raise error
 
 

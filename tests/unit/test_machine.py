@@ -60,6 +60,16 @@ def test_a_way_that_is_closed_is_left_for_the_next_and_itself_is_the_last() -> N
     assert [endpoint for _, endpoint in talosctl.calls] == ["192.0.2.1", "192.0.2.3", "192.0.2.2"]
 
 
+def test_a_silent_control_plane_is_waited_for_only_once() -> None:
+    talosctl = _Talosctl()
+    talosctl.dead = {"192.0.2.1"}
+    machine = _machine(talosctl)
+    for _ in range(2):
+        machine.ask("version")
+
+    assert [endpoint for _, endpoint in talosctl.calls] == ["192.0.2.1", "192.0.2.3", "192.0.2.3"]
+
+
 def test_a_node_that_nobody_reaches_says_why() -> None:
     talosctl = _Talosctl()
     talosctl.dead = {way["public_address"] for way in WAYS}
