@@ -56,6 +56,7 @@ NOT_RUN = {
     r"pulumi state unprotect": "test_errors.py::test_a_protected_cluster_whose_api_hangs_is_destroyed_without_asking_it",
     r"pulumi destroy": "test_life.py::test_destroy_without_any_flag_leaves_nothing_at_hetzner",
     r"pulumi refresh( --preview-only)?$": "test_life.py::test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing",
+    r"pulumi refresh --target '\*\*hcloud:index/\*": "soak_gone.py::test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed",
     r"pulumi refresh --target": "test_restore.py::test_control_planes_that_are_gone_come_back_with_the_objects_of_the_snapshot",
     r"talosctl .* reset ": "test_restore.py::test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers",
     r"helm .* history ": "test_interruptions.py::test_helm_shows_the_history_as_documented",

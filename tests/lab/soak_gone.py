@@ -1,0 +1,59 @@
+"""Servers that are gone or off, in the situations that take too long for every run."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from lab.instance import Lab
+
+from .released_state import released_stack, use_checkout
+from .stacks import Stack
+
+_QPS = "cilium.values.k8sClientRateLimit.qps"
+
+
+def _delete(stack: Stack, name: str) -> None:
+    stack.cloud.servers.get_by_name(name).delete().wait_until_finished()
+
+
+def test_every_run_without_the_first_control_plane_works_or_names_the_command_that_does(
+    new_stack: Callable[..., Stack],
+) -> None:
+    stack = new_stack("headless", controlPlanes="3", workers="0")
+    stack.up()
+    _delete(stack, "headless-cp-1")
+
+    stack.set(_QPS, 21)
+    assert ("update", "kubernetes:helm.sh/v3:Release") in stack.planned()
+    assert "`pulumi up --refresh`" in stack.up().text
+    second = ("--kube-context", "admin@headless-cp-2", "-n", "kube-system")
+    assert "qps: 21" in stack.helm(*second, "get", "values", "cilium")
+
+    replace = ("--replace", stack.server_urn("headless-cp-1"))
+    failed = stack.run("up", "--yes", "--skip-preview", *replace)
+    assert failed.code != 0
+    assert "Run `pulumi up --refresh` instead" in failed.text
+
+    stack.set("talos.patches.all", [{"machine": {"sysctls": {"vm.max_map_count": "262144"}}}])
+    failed = stack.run("up", "--yes", "--skip-preview", timeout=60)
+    assert failed.code != 0
+    assert "pulumi up --refresh" in failed.text
+
+    stack.ok("up", "--refresh", "--yes", "--skip-preview")
+    assert len(stack.agreed()) == 3
+    assert stack.planned() == {}
+    stack.destroy()
+    assert stack.cloud_objects() == {}
+
+
+def test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed(
+    lab: Lab, tmp_path: Path
+) -> None:
+    stack = released_stack(lab, tmp_path, "0.3.0", "unaware")
+    use_checkout(stack.project)
+    _delete(stack, "unaware-cp-1")
+
+    failed = stack.run("destroy", "--yes", "--skip-preview")
+    assert "`pulumi refresh --target '**hcloud:index/**'`" in failed.text
+    stack.ok("refresh", "--target", "**hcloud:index/**", "--yes")
+    stack.destroy()
+    assert stack.cloud_objects() == {}
