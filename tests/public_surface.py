@@ -16,7 +16,9 @@ from oxide_components import exports
 from oxide_components.cluster.languages import package_schema
 from oxide_components.commands.__main__ import main as oxide
 from oxide_components.settings.schema import SETTINGS_BY_KEY
-from tests.released import golden
+from tests.released import VERSIONS, golden
+
+_LAST_RECORDED = [one for one in VERSIONS if golden(one, "surface").exists()][-1]
 
 
 def surface() -> dict[str, Any]:
@@ -83,13 +85,22 @@ def _names_of(thing: Any) -> dict[str, list[str]]:
 
 
 def _parameters(thing: Any) -> list[str]:
-    """Names in their order; those with a default end in =."""
+    """
+    Names in their order; those with a default end in =.
+
+    If all are keyword-only, they have no order. Then those of the last release come first.
+    """
     try:
         found = inspect.signature(thing).parameters
     except ValueError:
         # An exception's are Python's own.
         return []
-    return [f"{name}{'' if one.default is one.empty else '='}" for name, one in found.items()]
+    names = [f"{name}{'' if one.default is one.empty else '='}" for name, one in found.items()]
+    if any(one.kind != one.KEYWORD_ONLY for one in found.values()):
+        return names
+    released = json.loads(golden(_LAST_RECORDED, "surface").read_text())["names"]
+    before = released.get(thing.__name__, {}).get("parameters", [])
+    return [*(one for one in before if one in names), *(one for one in names if one not in before)]
 
 
 def _taken(*command: str) -> list[str]:
