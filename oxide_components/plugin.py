@@ -28,7 +28,7 @@ from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
 from .hetzner import deletion, ssh_key, talos_image
 from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
-from .rollout import autoscaled_pool, kubernetes_version, node, node_config
+from .rollout import autoscaled_pool, kubernetes_version, node, node_config, repairs
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     api_gate.ApiGate,
@@ -46,6 +46,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     node_config.NodeConfig,
     random_secrets.IpsecKey,
     random_secrets.Passphrase,
+    repairs.Repairs,
     replaced_workers.ReplacedWorkers,
     roster.Roster,
     running_kubernetes.RunningKubernetes,

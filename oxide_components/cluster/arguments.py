@@ -16,8 +16,7 @@ from oxide_components.nodes.cluster_args import ClusterArgs
 from oxide_components.nodes.control_plane import ControlPlane, ControlPlaneArgs
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.workers import PlannedPool, worker_facts
-from oxide_components.rollout.inputs import ChangeInputs
-from oxide_components.rollout.node import WantedSystem
+from oxide_components.rollout.inputs import ChangeInputs, WantedSystem
 from oxide_components.rollout.stored_snapshot import snapshot_file
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of

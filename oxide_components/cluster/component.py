@@ -19,7 +19,7 @@ from oxide_components.hetzner.ownership import labelled
 from oxide_components.nodes.control_plane import ControlPlane
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.node_info import NodeInfo, node_table
-from oxide_components.rollout.order import nodes_as_wanted
+from oxide_components.rollout.order import broken_nodes_first, deferred_repairs, nodes_as_wanted
 from oxide_components.settings.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.talos.patch_preview import preview_patches
@@ -107,26 +107,33 @@ class Cluster(pulumi.ComponentResource):
         after_network = scope.options(depends_on=[base.network.last, *base.firewalls])
         network_id = base.network.network_id
         cleanup = cloud_cleanup(config, network_id, after_network, scope)
-        # Its roster lists the workers too, and lets removed nodes leave.
-        control_plane = ControlPlane(
-            scope.name(naming.CONTROL_PLANE_POOL),
-            arguments.control_plane(base, facts, plans),
-            scope.options(depends_on=[identity]),
-            protect=protect,
-            after=[cleanup],
-            is_validated=True,
-            upgrade_held=arguments.held(config),
-        )
-        join_now: JoinArgs = {**join, "kubernetes_version": control_plane.kubernetes_version}
-        pools = [
-            WorkerPool(
-                scope.name(plan.pool.name),
-                replace(plan, join=join_now, roster=control_plane.roster),
+        system = arguments.wanted_system(config, identity)
+        with deferred_repairs() as repairs:
+            # Its roster lists the workers too, and lets removed nodes leave.
+            control_plane = ControlPlane(
+                scope.name(naming.CONTROL_PLANE_POOL),
+                arguments.control_plane(base, facts, plans),
                 scope.options(depends_on=[identity]),
+                protect=protect,
+                after=[cleanup],
+                before_roster=[repairs.output],
+                is_validated=True,
+                upgrade_held=arguments.held(config),
             )
-            for plan in plans
-        ]
-        self.nodes = [*control_plane.nodes, *(node for pool in pools for node in pool.nodes)]
+            join_now: JoinArgs = {**join, "kubernetes_version": control_plane.kubernetes_version}
+            pools = [
+                WorkerPool(
+                    scope.name(plan.pool.name),
+                    replace(plan, join=join_now, roster=control_plane.roster),
+                    scope.options(depends_on=[identity]),
+                )
+                for plan in plans
+            ]
+            self.nodes = [*control_plane.nodes, *(node for pool in pools for node in pool.nodes)]
+            rollout = arguments.rollout(base, control_plane)
+            repairs.declared = broken_nodes_first(
+                self.nodes, rollout, system, after=cleanup, scope=scope
+            )
 
         kubeconfig = control_plane.provider_kubeconfig
         in_cluster = scope.options(
@@ -154,12 +161,11 @@ class Cluster(pulumi.ComponentResource):
             after=addons.before_cilium,
             scope=scope,
         )
-        rollout = arguments.rollout(base, control_plane)
         finished = nodes_as_wanted(
             [control_plane.nodes, *(pool.nodes for pool in pools)],
             rollout,
             control_plane.roster,
-            arguments.wanted_system(config, identity),
+            system,
             after=[
                 control_plane.gate,
                 cilium,

@@ -26,9 +26,8 @@ from oxide_components.nodes.workers import (
     declare_workers,
     worker_facts,
 )
-from oxide_components.rollout.inputs import ChangeInputs
-from oxide_components.rollout.node import WantedSystem
-from oxide_components.rollout.order import nodes_as_wanted
+from oxide_components.rollout.inputs import ChangeInputs, WantedSystem
+from oxide_components.rollout.order import broken_nodes_first, deferred_repairs, nodes_as_wanted
 from oxide_components.settings.worker_pools import read_pool
 
 
@@ -100,32 +99,37 @@ class WorkerPool(pulumi.ComponentResource):
             child_options(self, opts),
         )
         join = {**join, "kubernetes_version": running.for_new_servers}
-        roster = Roster(
-            scope.name("roster"),
-            RosterProps(
-                cluster_name=rollout.cluster_name,
-                nodes=plan.nodes,
-                control_planes=rollout.control_planes,
-                talosconfig=rollout.talosconfig,
-                drain_timeout=rollout.drain_timeout,
-                subnet_id=later(join["subnet_id"]),
-                taken_pools=later(join.get("pools", ())),
-            ),
-            child_options(self, opts, depends_on=[running]),
+        system = WantedSystem(
+            talos_version=later(join["talos_version"]),
+            schematic_id=join["schematic_id"],
+            # Whatever its cluster runs is meant for these workers, too.
+            talos_is_chosen=True,
+            held=lambda _: later(join.get("held", "")),
         )
-        nodes = declare_workers(name, replace(plan, join=join, roster=roster), self, opts)
+        with deferred_repairs() as repairs:
+            roster = Roster(
+                scope.name("roster"),
+                RosterProps(
+                    cluster_name=rollout.cluster_name,
+                    nodes=plan.nodes,
+                    control_planes=rollout.control_planes,
+                    talosconfig=rollout.talosconfig,
+                    drain_timeout=rollout.drain_timeout,
+                    subnet_id=later(join["subnet_id"]),
+                    taken_pools=later(join.get("pools", ())),
+                ),
+                child_options(self, opts, depends_on=[running, repairs.output]),
+            )
+            nodes = declare_workers(name, replace(plan, join=join, roster=roster), self, opts)
+            repairs.declared = broken_nodes_first(
+                nodes, rollout, system, after=running, scope=scope
+            )
         finished = nodes_as_wanted(
             # No control planes.
             [[], nodes],
             rollout,
             roster,
-            WantedSystem(
-                talos_version=later(join["talos_version"]),
-                schematic_id=join["schematic_id"],
-                # Whatever its cluster runs is meant for these workers, too.
-                talos_is_chosen=True,
-                held=lambda _: later(join.get("held", "")),
-            ),
+            system,
             after=[],
             scope=scope,
             leaves_with=(plan.nodes, in_this_stack(join["identity"])),

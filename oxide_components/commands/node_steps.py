@@ -16,7 +16,6 @@ from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledP
 from oxide_components.rollout.inputs import NodeInputs
 from oxide_components.rollout.kubernetes_version import KubernetesVersion, KubernetesVersionProps
 from oxide_components.rollout.node import Node, NodeProps
-from oxide_components.rollout.node_config import NodeConfig, NodeConfigProps
 
 from .preview import Preview, Step
 
@@ -131,13 +130,6 @@ def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
         yield from _announced(preview, urn, news)
 
 
-def _config(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
-    olds, news = step.both(NodeConfigProps)
-    # A new server boots with its config.
-    if olds and news and olds.server_id == news.server_id:
-        yield from _announced(preview, urn, news)
-
-
 def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     olds, news = step.both(KubernetesVersionProps)
     for one in preview.of(Node.type_token):
@@ -168,7 +160,6 @@ READERS: Final[Mapping[str, Callable[[Preview, str, Step], Iterator[NodeStep]]]]
     Node.type_token: _node,
     ReplacedWorkers.type_token: _leaving,
     KubernetesVersion.type_token: _kubernetes,
-    NodeConfig.type_token: _config,
     AutoscaledPool.type_token: _autoscaled,
 }
 """What tells of nodes, by the type of the resource."""

@@ -40,6 +40,9 @@ class LifeCycle(Generic[P]):
     reads_inputs: ClassVar[bool] = False
     """Whether `read` gets the inputs of the last run; outputs are those of the last change, which may be years old."""
 
+    secret_outputs: ClassVar[tuple[str, ...]] = ()
+    """Outputs that are secret also in a refresh of a state that does not know them yet."""
+
     kind: ClassVar[type[Any]]
     """`P`."""
 

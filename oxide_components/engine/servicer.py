@@ -30,6 +30,9 @@ from .shared_credentials import CREDENTIALS, NOT_RECORDED, SharedCredentials, ex
 THREADS: Final = 64
 """Calls at a time. Each may wait for minutes; the SDK's server has one event loop, which none of them may stop."""
 
+_SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
+"""The signature of a secret value in Pulumi's protocol."""
+
 
 class ComponentInputs(dict[str, Any]):
     """Inputs of a component: secrets and what hangs on resources are outputs."""
@@ -219,6 +222,8 @@ def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
     """Properties as the engine records them. For threads only, because it runs an event loop."""
     left_out = NOT_RECORDED if life_cycle.shares_credentials else ()
     values = {name: value for name, value in dump(properties).items() if name not in left_out}
+    for name in filter(values.get, life_cycle.secret_outputs):
+        values[name] = {**_SECRET, "value": values[name]}
     return asyncio.run(rpc.serialize_properties(values, {}))
 
 

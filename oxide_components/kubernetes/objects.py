@@ -11,6 +11,9 @@ from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 CORDONED: Final = "oxide/cordoned"
 """Annotation of a node that Oxide has cordoned. A node that is cordoned without it stays so, whatever is done to it."""
 
+CHANGING: Final = "oxide/change"
+"""Annotation of a node whose change has started and has not finished."""
+
 BY_OXIDE: Final = "oxide"
 """Value of the label on a node that Oxide has taken out of the load balancers. With any other value the label is a person's."""
 
@@ -35,6 +38,8 @@ class KubeNode:
         """What is different after every change of the object."""
         self.is_marked = CORDONED in (metadata.get("annotations") or {})
         """Whether it carries Oxide's mark. `kubectl uncordon` leaves that behind."""
+
+        self.change: str = (metadata.get("annotations") or {}).get(CHANGING, "")
 
         self._spec = self.raw.get("spec") or {}
         self.is_cordoned = bool(self._spec.get("unschedulable"))
@@ -77,6 +82,11 @@ class KubeNode:
         if self.is_ready or not since:
             return 0.0
         return (datetime.now(UTC) - datetime.fromisoformat(since)).total_seconds()
+
+    @property
+    def awaits_cni(self) -> bool:
+        """Whether its kubelet reports, and is not Ready only because no CNI plugin runs yet."""
+        return "NetworkPluginNotReady" in ready_condition(self.raw).get("message", "")
 
     @property
     def no_network_reason(self) -> str | None:

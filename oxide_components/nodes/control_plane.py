@@ -134,12 +134,14 @@ class ControlPlane(pulumi.ComponentResource):
         *,
         protect: bool = False,
         after: Sequence[pulumi.Resource] = (),
+        before_roster: Sequence[pulumi.Input[pulumi.Resource]] = (),
         is_validated: bool = False,
         upgrade_held: str | None = None,
     ) -> None:
         """
         Args:
             after: What has to be there before the first server, and stays until the last one is gone.
+            before_roster: What else the roster waits for. It may use the endpoints and the configs.
             is_validated: Whether the caller has validated the machine configs, as `Cluster` does.
             upgrade_held: From a caller that upgrades Kubernetes: the setting that holds the upgrade
                 back, or an empty string. New servers then get the version that the cluster runs.
@@ -224,7 +226,7 @@ class ControlPlane(pulumi.ComponentResource):
                 load_balancer=balancer_name,
                 autoscaled_pools=args.get("autoscaled_pools", ()),
             ),
-            child_options(self, opts, depends_on=list(after)),
+            child_options(self, opts, depends_on=[*after, *before_roster]),
         )
         ready = pulumi.ResourceOptions(depends_on=[self.roster])
         patches = [*_certificate_patches(balancer), *args.get("config_patches", ())]

@@ -1,23 +1,30 @@
-"""One existing node under change: taken out of service, restarted, waited for and put back."""
+"""The operations on one node under change: take it out of service, restart it, wait, put it back."""
 
 import threading
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
+from typing import Any
 
-from oxide_components import go_yaml
+from hcloud.servers import BoundServer
+
 from oxide_components.engine.progress import comes_true, is_interrupted, log_progress, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
+from oxide_components.hetzner.api import explained
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.drain import drain
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.places import Answer, Change, placement
 from oxide_components.kubernetes.scheduling import Taint
-from oxide_components.nodes.cluster_node import ClusterNode
+from oxide_components.nodes.cluster_node import ClusterNode, back_on_failure
+from oxide_components.nodes.health import Health
+from oxide_components.nodes.observation import Observed
 from oxide_components.nodes.waiting import wait_for
+from oxide_components.settings.hetzner_client import by_id
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
@@ -25,9 +32,14 @@ from oxide_components.talos.talosctl import Talosctl, TalosError
 from . import taints
 from .gates import GATE_TIMEOUT, Gate
 from .inputs import NodeInputs
+from .mark import Mark, set_mark
+from .revival import Revival
 
 ANSWER_TIMEOUT = 60.0
 """Seconds that a node that is to be changed may take to answer."""
+
+BOOT_PATIENCE = 60.0
+"""Seconds without an answer after which Hetzner is asked whether a new server runs at all."""
 
 JOIN_PATIENCE = 180.0
 """Seconds that a member may be without a name once it was seen: etcd knows it, and it is yet to start. After that it counts as abandoned."""
@@ -42,46 +54,111 @@ class ChangingNode(ClusterNode):
     """A node with its Talos API, and with the gates that keep it from going down together with others."""
 
     def __init__(
-        self, talosctl: Talosctl, props: NodeInputs, *, is_unfinished: bool, is_new: bool = False
+        self,
+        talosctl: Talosctl,
+        props: NodeInputs,
+        *,
+        is_new: bool = False,
+        yields: Callable[[], object] = lambda: None,
     ) -> None:
+        """`yields` lets nodes that are down go first. It is called when a gate has to wait."""
         super().__init__(KubernetesApi(props.kubeconfig), props, props.node_name)
-        self.talosctl, self.props = talosctl, props
+        self.talosctl, self.props, self._yields = talosctl, props, yields
+        self.is_control_plane = props.is_control_plane
+        self.endpoint = next((one for one in props.control_planes if one.name == self.name), None)
         self.machine = TalosNode(talosctl, self.name, props.private_address, props.control_planes)
-        self.gate = Gate(talosctl, self.api, props, self.machine)
+        self.health = Health(talosctl, self.api, props.control_planes)
+        self.gate = Gate(talosctl, self.api, props, yields)
+        self._revival = Revival(talosctl, self.api, self.machine, self.endpoint, self.urn)
         self.is_new = is_new
         """The server is new under this name, so that nothing runs on it yet."""
-        self.is_unfinished = is_unfinished
-        """The last run has waited for this node already, and in vain."""
-        self._boot_id = ""
-        """The last boot that was seen, which its kubelet has to report before the node is healthy. Empty until one is known."""
+        self.is_down = False
+        """It is out of service already. It passes the gates, and may be without an API."""
+        self.was_awaited = False
+        """A boot has taken all of its time, so that another wait is of no use."""
+        self.boot_id = ""
+        """The last boot that was seen. Its kubelet has to report it before the node is healthy."""
+        self.mark: Mark | None = None
+        """The unfinished change on its Node object."""
+        self.next_mark: Mark | None = None
+        """What that becomes before the first step that changes the node."""
+        self._sign_of_life: Callable[[], str | None] | None = None
 
-    @property
-    def endpoint(self) -> Endpoint:
-        """The node among the control planes."""
-        return next(node for node in self.props.control_planes if node.name == self.name)
+    def server(self) -> BoundServer | None:
+        """Return its server, or None if Hetzner does not have it."""
+        with explained(self.name):
+            found: BoundServer | None = by_id(self.project.client.servers, self.props.server_id)
+        return found
 
-    def wait_for_others(self, *, goes_down: bool, waits: bool = True) -> None:
-        """Wait until the others are healthy enough for this node to be touched, or to restart if it `goes_down`. A new worker runs nothing yet."""
+    def write_mark(self, **changes: Any) -> None:
+        """Note on the Node object that a change is under way."""
+        if self.next_mark is None:
+            return
+        self.next_mark = replace(self.next_mark, **changes)
+        if self.next_mark == self.mark:
+            return
+        try:
+            set_mark(self.api, self.name, self.next_mark)
+        except ApiUnavailableError:
+            if not self.is_down:
+                raise
+        else:
+            self.mark = self.next_mark
+
+    def wait_for_others(self, *, goes_down: bool) -> None:
+        """Wait until the others allow this node to be changed, or to restart if it `goes_down`."""
+        if self.is_down:
+            if goes_down and self.is_control_plane:
+                self.gate.before_restart_of_down(self.name)
+        elif not self._passes_gate(goes_down=goes_down):
+            self._yields()
+            self._pass_gate(self._gate_timeout, goes_down=goes_down)
+
+    def _passes_gate(self, *, goes_down: bool) -> bool:
+        with suppress(OxideError):
+            self._pass_gate(0, goes_down=goes_down)
+            return True
+        return False
+
+    def _pass_gate(self, timeout: float, *, goes_down: bool) -> None:
         name, props = self.name, self.props
-        timeout = self._gate_timeout if waits else 0
-        if props.is_control_plane:
+        if self.is_control_plane:
             self.gate.before_control_plane(name, goes_down=goes_down, timeout=timeout)
         elif not self.is_new:
-            self.gate.before_worker(name, props.pool, props.max_unavailable, timeout)
+            # Workers that this run creates can take over the pods.
+            expected = self._planned_peers() if goes_down else ()
+            self.gate.before_worker(name, props.pool, props.max_unavailable, timeout, expected)
+
+    def _planned_peers(self) -> list[str]:
+        wanted = self.props.run.cluster(self.props.cluster_name).wanted.values()
+        return [one.name for one in wanted if one.pool == self.props.pool]
 
     @property
     def _gate_timeout(self) -> float:
         props = self.props
-        if props.is_control_plane or props.max_unavailable == 1:
-            return GATE_TIMEOUT
-        # Of several at a time, one may have to wait for another's whole turn.
-        return GATE_TIMEOUT + STEP_TIMEOUT + props.drain_timeout + 2 * props.node_timeout
+        if not self.is_control_plane and props.max_unavailable > 1:
+            # Of several at a time, one may have to wait for another's whole turn.
+            return GATE_TIMEOUT + STEP_TIMEOUT + props.drain_timeout + 2 * props.node_timeout
+        with suppress(ApiUnavailableError):
+            if {*self._planned_peers()} - {node.name for node in self.api.list_nodes()}:
+                # Their servers are new, and their own turns come after this one.
+                return max(GATE_TIMEOUT, props.node_timeout)
+        return GATE_TIMEOUT
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
         """Drain the node, too, and take it off the API's load balancer, for a restart inside. Afterwards the caller has to `finish` it."""
+        if self.is_down:
+            self.wait_for_others(goes_down=True)
+            if self.node() is None:
+                # There is no API, or no Node object to cordon.
+                yield
+                return
         with super().out_of_service():
-            self.drain(self.gate.before_drain(self.name, self._gate_timeout), comes_back=True)
+            if not self.is_down:
+                self.drain(self.gate.before_drain(self.name, self._gate_timeout), comes_back=True)
+            elif (node := self.node()) and node.is_ready:
+                self.drain(placement(self.api, [self.name], comes_back=True), comes_back=True)
             # Much may have happened while pods were moving.
             self.wait_for_others(goes_down=True)
             self.leave_load_balancer()
@@ -95,7 +172,7 @@ class ChangingNode(ClusterNode):
         Unlike for a restart, pods without another node are evicted too, so that their PDBs decide.
         Afterwards the caller has to `finish` the node.
         """
-        if not new_taints:
+        if not new_taints or (self.is_down and not ((node := self.node()) and node.is_ready)):
             yield
             return
         stays = partial(taints.survives, taints=new_taints)
@@ -103,26 +180,31 @@ class ChangingNode(ClusterNode):
             drain(self.api, self.name, self.props.drain_timeout, self.urn, stays=stays)
             yield
 
+    def put_back_on_failure(self) -> AbstractContextManager[None]:
+        """Return a context that puts a node back if its work fails, unless the node is down."""
+        return back_on_failure(
+            self.urn, self.name, lambda: None if self.is_down else self.put_back()
+        )
+
     def cordon(self) -> None:
         """Cordon the node at a moment at which it may go down."""
         while True:
             # Of two that look at the same time, each would see the other in service. Waiting here would keep others from changing first.
             with _one_at_a_time:
-                if self._may_go_down():
+                if self.is_down or self._may_go_down():
                     return super().cordon()
             self.wait_for_others(goes_down=True)
             self.gate.before_drain(self.name, self._gate_timeout)
 
     def _may_go_down(self) -> bool:
         with suppress(OxideError):
-            self.wait_for_others(goes_down=True, waits=False)
+            self._pass_gate(0, goes_down=True)
             self.gate.before_drain(self.name, timeout=0)
             return True
         return False
 
     def restart(self) -> None:
         """Reboot the node and wait until it has booted."""
-        self.note_boot()
         self.say("reboots")
         self.machine.reboot()
         self.went_down = True
@@ -133,45 +215,39 @@ class ChangingNode(ClusterNode):
         wait_for(f"{self.name} to tell its boot", self.urn, ANSWER_TIMEOUT, self._read_boot)
 
     def _read_boot(self) -> None:
-        self._boot_id = self.machine.boot_id()
+        self.boot_id = self.machine.boot_id()
 
     def wait_booted(self) -> None:
         """Wait until the node runs with a different boot than the last one that was seen."""
-        before = self._boot_id
+        if before := self.boot_id:
+            # A report from the new boot is the better sign.
+            self._sign_of_life = None
 
         def reason() -> str | None:
             self._read_boot()
-            return None if self._boot_id != before else "has not restarted yet"
+            return None if self.boot_id != before else "has not restarted yet"
 
+        self.was_awaited = True
         try:
             wait_for(f"{self.name} to boot", self.urn, self.props.node_timeout, reason)
         except OxideError as error:
-            raise self._silent(str(error)) from None
+            raise self.silent_error(str(error)) from None
+        self.was_awaited = False
 
-    def wait_up(self) -> None:
-        """Wait until it is known with which boot the node runs."""
-        if not self._boot_id:
-            self.wait_booted()
-
-    def version(self) -> str:
-        """Talos version that the node runs. Where its kubelet has told since the boot that is known to run, it is not asked."""
-        node = self.node() if self._boot_id else None
-        if node and node.talos_version and node.boot_id == self._boot_id:
-            return node.talos_version
-        self.wait_answer()
-        return self.machine.version()
-
-    def schematic(self) -> str:
-        """Schematic of the node's image; empty for one that is not from the Image Factory."""
+    def await_boot(self) -> None:
+        """The same for a node that was down, which has other steps left if it does not boot."""
         try:
-            documents = go_yaml.load_all(self.machine.ask("get", "extensions", "-o", "yaml"))
-        except go_yaml.YAMLError:
-            raise OxideError(f"{self.name} has not answered with its extensions") from None
-        for document in documents:
-            metadata = ((document or {}).get("spec") or {}).get("metadata") or {}
-            if metadata.get("name") == "schematic":
-                return str(metadata.get("version", ""))
-        return ""
+            self.wait_booted()
+        except OxideError:
+            if is_interrupted() or not self.is_down:
+                raise
+
+    def await_first_boot(self) -> None:
+        """Wait for a new server, unless it is off or gone."""
+        if self.boot_id or self.was_awaited or self._answers_within(BOOT_PATIENCE):
+            return
+        if (server := self.server()) and server.status != "off":
+            self.wait_booted()
 
     def node(self) -> KubeNode | None:
         """The Node object; None also where the API does not tell, as before the repair of the only control plane."""
@@ -186,30 +262,101 @@ class ChangingNode(ClusterNode):
             super().put_back()
         finally:
             # Which control planes have left is not recorded: each run finds out, however the last one ended.
-            if self.props.is_control_plane and self.set_balancer_target(on=True):
+            if self.is_control_plane and self.set_balancer_target(on=True):
                 self.say(f"is behind load balancer {self.props.load_balancer} again")
 
     def leave_load_balancer(self) -> None:
-        if self.props.is_control_plane and self.set_balancer_target(on=False):
+        if self.is_control_plane and self.set_balancer_target(on=False):
             self.say(f"leaves load balancer {self.props.load_balancer}")
 
     def server_id(self) -> int:
         return int(self.props.server_id)
 
+    def expect_sign_of_life(self, before: KubeNode | None) -> None:
+        """Have `finish` wait for the kubelet. Pass the Node object if the kubelet may restart."""
+        self._sign_of_life = self.health.sign_of_life(
+            self.name, before.reported_at if before else None
+        )
+
     def finish(self) -> None:
-        """Wait until the node is healthy, then let it take pods again."""
-        # An earlier run may have restarted it, and the Node object still shows how it was before.
-        self.wait_up()
-        self.gate.after(self.name, self.props.node_timeout, self._boot_id, is_new=self.is_new)
+        """Wait until the node is healthy, with a sign of life from after its change. Put it back."""
+        if not self.boot_id:
+            # An earlier run may have restarted it, and the Node object still shows the old boot.
+            self.wait_booted()
+        node: KubeNode | None = None
+
+        def reason() -> str | None:
+            nonlocal node
+            node = self.api.node(self.name) if self.is_new else self._revival.registered_node()
+            if node and node.is_ready and self._sign_of_life:
+                if why := self._sign_of_life():
+                    return why
+                self._sign_of_life = None
+            return self.health.unhealthy_reason_of(self.name, node, self.boot_id)
+
+        self._wait(reason)
         self.put_back()
+        if node and node.change:
+            set_mark(self.api, self.name, None)
+
+    def wait_until_back(self) -> None:
+        """
+        Wait until a repaired node is no longer down, and let it take pods.
+
+        It may not get Ready yet: in a new cluster, the bootstrap and Cilium come after repairs.
+        """
+        if self.is_control_plane and not etcd.may_hold_data(self.talosctl, self._existing()):
+            return
+        if self.is_control_plane or self.node() is not None:
+            self._wait(self._down_reason)
+            self.put_back()
+
+    def _existing(self) -> list[Endpoint]:
+        servers = self.project.by_node()
+        return [one for one in self.props.control_planes if one.name in servers]
+
+    def has_recovered(self) -> bool:
+        with suppress(ApiUnavailableError):
+            return self._down_reason() is None
+        return False
+
+    def _down_reason(self) -> str | None:
+        node = self._revival.registered_node()
+        if node and self.went_down and self.boot_id not in ("", node.boot_id):
+            return "its kubelet has not reported since the restart"
+        found = Observed(name=self.name, is_control_plane=self.is_control_plane)
+        if not (node and node.awaits_cni):
+            found = found.with_node(node)
+        return found.with_control_plane(self.health).down_reason
+
+    def _wait(self, reason: Callable[[], str | None]) -> None:
+        def revive() -> None:
+            if self._revival.start_services():
+                # The id of the new boot is not known yet.
+                self.boot_id = ""
+
+        cause = partial(self.health.cause, self.machine)
+        wait_for(self.name, self.urn, self.props.node_timeout, reason, revive, cause)
+
+    def revive(self, observed: Observed) -> None:
+        """Start what Talos has given up on a control plane that another node is waiting for."""
+        self._revival.start_services()
+        if observed.is_registered is False and observed.is_voting and observed.serves_api:
+            comes_true(lambda: self._revival.registered_node() is not None, ANSWER_TIMEOUT)
+        elif observed.is_voting is False and observed.is_registered and observed.config:
+            self.clear_stale_member()
 
     def clear_stale_member(self) -> None:
         """Remove what an earlier server of this name has left in etcd; the new one cannot join beside it."""
         me, left_out = self.endpoint, (self.name, *self.props.skip_nodes)
+        if me is None:
+            return
         others = [node for node in self.props.control_planes if node.name not in left_out]
         first_seen: dict[str, float] = {}
 
         def reason() -> str | None:
+            if etcd.holds_data(self.talosctl, me):
+                return None
             # In this order: a node that is found as a member first and without data then cannot have joined in between.
             # On the others etcd may be yet to start, where the cluster is new.
             member = etcd.member_of(etcd.members_of_any(self.talosctl, [*others, me]), me)
@@ -228,7 +375,7 @@ class ChangingNode(ClusterNode):
         if others:
             wait_for(f"{self.name} to join etcd", self.urn, self.props.node_timeout, reason)
 
-    def answers_within(self, seconds: float) -> bool:
+    def _answers_within(self, seconds: float) -> bool:
         def answers() -> bool:
             try:
                 if self.is_new:
@@ -243,29 +390,57 @@ class ChangingNode(ClusterNode):
 
         return comes_true(answers, seconds)
 
-    def wait_answer(self) -> None:
-        """Wait until the node answers. One that an earlier run has taken out may be restarting: it gets the rest of a restart's time."""
-        if self.answers_within(ANSWER_TIMEOUT):
-            return
+    def answers_soon(self) -> bool:
+        """Wait for an answer. A node that an earlier run has restarted gets the rest of its time."""
+        if self._answers_within(ANSWER_TIMEOUT):
+            return True
         node = self.node()
-        if node and node.is_marked:
-            rest = self.props.node_timeout - max(node.not_ready_for, ANSWER_TIMEOUT)
-            if rest > 0 and self.answers_within(rest):
-                return
-        reason = self.machine.silent_reason()
-        raise self._silent(f"{self.name} does not answer and cannot be changed: {reason}")
+        if node is None or not node.is_marked:
+            return False
+        rest = self.props.node_timeout - max(node.not_ready_for, ANSWER_TIMEOUT)
+        return rest > 0 and self._answers_within(rest)
 
-    def _silent(self, reason: str) -> OxideError:
+    def silent_error(self, reason: str) -> OxideError:
         if is_interrupted():
             return OxideError(f"{reason}. It may still be booting: leave it running")
+        reset = f"`hcloud server reset {self.props.server_id}`"
+        fix = f"give it a new system with `oxide replace {self.name}`, or set rollout.skipNodes"
+        if self.is_control_plane and len(self.props.control_planes) == 1:
+            fix = "restore a snapshot of etcd (docs/backups.md, 'All control planes are lost')"
         return OxideError(
-            f"{reason}. Its console at Hetzner may tell why. A reset may bring it back (`hcloud server reset {self.props.server_id}`), "
-            "else it can be replaced (docs/troubleshooting.md) or left alone (rollout.skipNodes)"
+            f"{reason}. Its console at Hetzner may tell why. If a setting is the cause, revert it. "
+            f"Otherwise a reset may bring it back ({reset}); if not, {fix}"
+        )
+
+    def gone_error(self) -> OxideError:
+        return OxideError(
+            f"the server {self.props.server_id} of {self.name} does not exist in this Hetzner "
+            "project. If it was deleted, `pulumi up --refresh` creates a new one"
         )
 
     def say(self, text: str) -> None:
         """Show what is going on beside the resource."""
         log_progress(self.urn, text)
+
+
+def foresee_repair(node: NodeInputs) -> bool:
+    """In a preview, announce what happens to a node that a change has left down, if it is."""
+    run = node.run.cluster(node.cluster_name)
+    if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
+        return False
+    try:
+        found = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT).node(node.node_name)
+    except OxideError:
+        run.is_api_silent = True
+        return False
+    if found and found.is_ready:
+        return False
+    log_warning(
+        node.urn,
+        f"{node.node_name} is down and goes first, without a drain. If its Talos API does not "
+        "answer after a reset, its server is rebuilt, unless it has local volumes",
+    )
+    return True
 
 
 def foresee_restart(node: NodeInputs) -> None:

@@ -1,7 +1,7 @@
 """What every change of a node is told: the facts of its cluster, and which node it is."""
 
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
 from typing import Annotated
 
 from oxide_components.engine.progress import is_interrupted
@@ -11,6 +11,25 @@ from oxide_components.facts import naming
 from oxide_components.nodes.cluster_node import DrainInputs
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.settings.etcd_snapshots import Bucket
+
+
+@dataclass(frozen=True, kw_only=True)
+class WantedSystem:
+    """The system that nodes are meant to run."""
+
+    talos_version: str
+    """Talos version, such as v1.13.9."""
+    schematic_id: str
+    kubernetes_version: str | None = None
+    """Kubernetes version without v. None where it is none of these nodes' business."""
+    cilium_version: str = ""
+    """Version of Cilium; needed with a Kubernetes version."""
+    talos_is_chosen: bool
+    """Whether somebody has set the Talos version. One that is only on record moves no node."""
+    kubernetes_is_chosen: bool = False
+    """The same for Kubernetes."""
+    held: Callable[[NodeInfo | None], str]
+    """Setting that makes a node, or without one Kubernetes, wait. Empty for none."""
 
 
 @record
@@ -54,11 +73,9 @@ class NodeInputs(ChangeInputs):
         return self.node_name in self.skip_nodes
 
 
-def node_inputs(
-    node: NodeInfo, rollout: ChangeInputs, *, takes_snapshots: bool = False
-) -> NodeInputs:
-    """A node of a program. Only a control plane whose resource `takes_snapshots` of etcd is told where they are kept."""
-    if not takes_snapshots or node["role"] != naming.ROLE_CONTROL_PLANE:
+def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
+    """A node of a program. Only control planes are told where snapshots of etcd are kept."""
+    if node["role"] != naming.ROLE_CONTROL_PLANE:
         rollout = replace(rollout, etcd_snapshot_directory=None, etcd_snapshot_bucket=None)
     return NodeInputs(
         **vars(rollout),

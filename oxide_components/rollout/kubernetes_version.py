@@ -16,6 +16,7 @@ from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.talos_manifests import coredns_reset_warning
+from oxide_components.nodes.health import COMPONENTS
 from oxide_components.settings.upgrade_steps import (
     kubernetes_step_problem,
     order_problem,
@@ -24,7 +25,7 @@ from oxide_components.settings.upgrade_steps import (
 
 from . import etcd_snapshot
 from .announcement import Effect, announce
-from .gates import COMPONENTS, Gate
+from .gates import Gate
 from .inputs import ChangeInputs
 
 UPGRADE_TIMEOUT_PER_NODE = 600

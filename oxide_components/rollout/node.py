@@ -1,61 +1,48 @@
-"""A node of the cluster, as opposed to the server it runs on: Ready, serving if it is a control plane, on its server type and Talos version."""
+"""The owner of a node: it has joined, is healthy, and has its server type, Talos and config."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 
 import pulumi
 
+from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import is_interrupted, log_warning
-from oxide_components.engine.properties import dump, is_known, later, record
+from oxide_components.engine.progress import log_warning
+from oxide_components.engine.properties import Secret, dump, is_known, later, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.attachment import Lacking, restore_missing
 from oxide_components.hetzner.project import Project
-from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.node_info import NodeInfo
+from oxide_components.nodes.observation import Observed
 from oxide_components.settings.upgrade_steps import talos_step_problem
+from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
-from . import server_type
+from . import config_change, server_type
 from .announcement import Effect, announce
-from .changing_node import ChangingNode, foresee_restart
-from .inputs import ChangeInputs, NodeInputs, failure, node_inputs
-from .server_type import TypeChange
-from .talos_upgrade import System, TalosUpgrade
+from .changing_node import ChangingNode, foresee_repair, foresee_restart
+from .inputs import ChangeInputs, NodeInputs, WantedSystem, failure, node_inputs
+from .mark import digest, mark_of
+from .repairs import in_turn, repair_others
+from .steps import config_changes
+from .turn import History, Turn
 
-BOOT_PATIENCE = 60.0
-"""Seconds without an answer after which Hetzner is asked whether a new node's server runs at all: one that has left is off."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class WantedSystem:
-    """The system that nodes are meant to run."""
-
-    talos_version: str
-    """Talos version, such as v1.13.9."""
-    schematic_id: str
-    kubernetes_version: str | None = None
-    """Kubernetes version without v. None where it is none of these nodes' business."""
-    cilium_version: str = ""
-    """Version of Cilium; needed with a Kubernetes version."""
-    talos_is_chosen: bool
-    """Whether somebody has set the Talos version. One that is only on record moves no node."""
-    kubernetes_is_chosen: bool = False
-    """The same for Kubernetes."""
-    held: Callable[[NodeInfo | None], str]
-    """Setting that makes a node, or without one Kubernetes, wait. Empty for none."""
+_RESUMES = "resumes: its last change was not finished"
 
 
 @record
 class NodeProps(NodeInputs):
-    """One node, and the system that it is meant to run."""
+    """One node. The inputs are what it is meant to be, and the outputs what it was last seen as."""
 
     server_type: str
+    fallback_types: Sequence[str] = ()
     made_as: str = ""
     """Server type with which the server was created."""
     server_urn: str = ""
@@ -67,82 +54,118 @@ class NodeProps(NodeInputs):
     """Whether somebody has set the Talos version."""
     held: str = ""
     """Setting for which the node waits with a different version."""
+    machine_configuration: Secret = ""
+    """An output: the last config that the node got, packed. The input is that of `NodeConfig`."""
     pending: bool | None = None
     """Whether the node is not yet what it is meant to be."""
     boots_other: bool | None = None
-    """Whether an unfinished node may start a different Talos with its next boot. None where a run was cut off, so that nobody knows."""
+    """Whether an unfinished node may start another Talos with its next boot."""
 
     @property
-    def system(self) -> System:
-        return System(self.talos_version, self.schematic_id)
+    def wanted(self) -> WantedNode:
+        """What the node is meant to be. Without a config if the run leaves `NodeConfig` out."""
+        declared = None
+        if is_known(self.cluster_name) and is_known(self.node_name):
+            declared = self.run.cluster(self.cluster_name).wanted.get(self.node_name)
+        own = WantedNode(
+            name=self.node_name,
+            role=self.role,
+            pool=self.pool,
+            server_type=self.server_type,
+            fallback_types=self.fallback_types,
+            talos_version=self.talos_version,
+            schematic_id=self.schematic_id,
+        )
+        if declared is None:
+            return own
+        return replace(
+            own,
+            image_id=declared.image_id,
+            config=declared.config,
+            is_unfinished=declared.is_unfinished,
+        )
 
 
 class NodeLifeCycle(LifeCycle[NodeProps]):
-    """Brings the node into the cluster, on every new server that carries its name, and gives it its server type and its Talos version."""
+    """Gives a node its turn when its settings change, and on each new server with its name."""
 
     shares_credentials = True
     tells_changes = True
+    secret_outputs = ("machine_configuration",)
 
-    def check(self, _olds: NodeProps | None, news: NodeProps) -> Iterable[str]:
+    def check(self, olds: NodeProps | None, news: NodeProps) -> Iterable[str]:
         problem = server_type.architecture_problem(news, news.made_as, news.server_type)
-        return [problem] if problem and not news.is_skipped else []
+        if problem and not news.is_skipped:
+            yield problem
+        if olds is None and (config := news.wanted.config) and is_known(config):
+            yield from config_change.ineffective_on_new_node(news, config)
 
     def diff(self, olds: NodeProps, news: NodeProps) -> bool:
-        """Announce what changes. Refuses a version or a server type that the existing node cannot get."""
-        # A refresh compares without a program: nobody wants anything, and `recover` may be about to finish an upgrade.
-        if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
-            _check_step(olds.talos_version, news)
-            if olds.server_type != news.server_type and is_known(news.server_type):
-                client = hetzner_api.client(news.run.account, server_type.PREVIEW_PATIENCE)
-                server_type.preview(client, news, news.server_type)
+        """Announce what changes, and refuse what the existing node cannot get."""
+        needs_record = bool(news.wanted.config) and not olds.machine_configuration
+        olds = _with_older_record(olds)
         changes = dict(_changes(olds, news))
-        if olds.pending and {*changes.values()} <= {Effect.WAITING}:
-            changes["resumes: its last change was not finished"] = Effect.REBOOTED
-        if not changes:
-            return False
+        # A refresh compares without a program: `recover` may be about to finish an upgrade.
+        if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
+            _refuse(olds, news, has_changes=bool(changes or olds.pending))
+        is_resumed = olds.pending or news.wanted.is_unfinished
+        if is_resumed and {*changes.values()} <= {Effect.WAITING}:
+            changes[_RESUMES] = Effect.REBOOTED
+        if not any(changes):
+            return bool(changes or needs_record) and not news.is_skipped
         effect = next(one for one in Effect if one in changes.values())
-        what = "; ".join(changes)
+        what = "; ".join(filter(None, changes))
         if news.is_skipped:
-            what, effect = f"skipped (rollout.skipNodes); {what}", Effect.WAITING
+            announce(news.urn, f"skipped (rollout.skipNodes); {what}", Effect.WAITING)
+            return False
+        if "" in changes and {changes[one] for one in changes if one} == {Effect.WAITING}:
+            announce(news.urn, what, Effect.WAITING)
+            return True
         announce(news.urn, what, effect)
-        if effect == Effect.REBOOTED:
+        is_down = bool(olds.pending) and _RESUMES not in changes and foresee_repair(news)
+        if effect.takes_out and not is_down:
             foresee_restart(news)
-        return effect != Effect.WAITING
+        return effect != Effect.WAITING or needs_record
 
     def create(self, props: NodeProps) -> NodeProps:
-        return _Turn(props, None).take()
+        return _take_turn(props, None)
 
     def update(self, olds: NodeProps, news: NodeProps) -> NodeProps:
-        return _Turn(news, olds).take()
+        return _take_turn(news, _with_older_record(olds))
 
     def delete(self, props: NodeProps) -> None:
         departures.refuse_deletion(props.run, props.node_name)
+        ids = props.run.cluster(props.cluster_name).recorded_ids
+        ids["server", props.node_name] = props.server_id
 
     def read(self, props: NodeProps) -> NodeProps:
-        """Record the Talos version that the node shows, and whether a run was cut off at it; silent nodes stay as recorded."""
+        """Record what is observed of the node. What is unknown stays as it is recorded."""
         # A refresh renews what the state tells of the server.
         props = replace(props, lacks=Lacking())
         if props.is_skipped:
             return props
-        # A refresh has to work with a broken cluster, too.
-        with suppress(Exception):
-            if node := KubernetesApi(props.kubeconfig, timeout=5).node(props.node_name):
-                version = node.talos_version or props.talos_version
-                pending = node.is_left_out or props.pending
-                return replace(props, talos_version=version, pending=pending)
-        return props
+        observed = _observe(props)
+        if observed.is_registered is not None:
+            node = observed.node
+            if node is None or node.is_left_out or mark_of(node, props.server_id):
+                props = replace(props, pending=True)
+            if node and node.talos_version:
+                props = replace(props, talos_version=node.talos_version)
+        recorded = replace(props.wanted, config=unpack(props.machine_configuration))
+        with suppress(OxideError):
+            if observed.config and (not recorded.config or config_changes(observed, recorded)):
+                props = replace(props, machine_configuration=pack(observed.config))
+        return replace(props, server_type=observed.server_type or props.server_type)
 
 
-class Node(Resource[NodeProps], life_cycle=NodeLifeCycle):
-    """One node that has joined and is Ready."""
-
-    private_address: pulumi.Output[str]
-    """Address in the cluster's network, also where the state has none of the server."""
+class Node(
+    Resource[NodeProps], life_cycle=NodeLifeCycle, secret_outputs=NodeLifeCycle.secret_outputs
+):
+    """One node that has joined and is healthy."""
 
     @classmethod
     def of(
         cls,
-        name: str,
         node: NodeInfo,
         rollout: ChangeInputs,
         system: WantedSystem,
@@ -151,8 +174,9 @@ class Node(Resource[NodeProps], life_cycle=NodeLifeCycle):
         """Declare a node of a program."""
         lacks = node.get("lacks", pulumi.Output.from_input(Lacking()))
         properties = NodeProps(
-            **vars(node_inputs(node, rollout, takes_snapshots=True)),
+            **vars(node_inputs(node, rollout)),
             server_type=later(node["server_type"]),
+            fallback_types=node.get("fallback_types", ()),
             made_as=later(node["server"].server_type),
             server_urn=later(node["server"].urn),
             lacks=later(lacks.apply(dump)),
@@ -161,11 +185,55 @@ class Node(Resource[NodeProps], life_cycle=NodeLifeCycle):
             is_chosen=system.talos_is_chosen,
             held=system.held(node),
         )
-        return cls(name, properties, opts)
+        return cls(node["resource_name"], properties, opts)
+
+
+def _with_older_record(olds: NodeProps) -> NodeProps:
+    """Until Oxide 0.3, `NodeConfig` recorded the config, and an unknown next boot was a risk."""
+    if olds.machine_configuration:
+        return olds
+    config, pending = olds.run.cluster(olds.cluster_name).older_records.get(
+        olds.node_name, ("", False)
+    )
+    return replace(
+        olds,
+        machine_configuration=config,
+        pending=olds.pending or pending,
+        boots_other=bool(olds.pending) and olds.boots_other is not False,
+    )
+
+
+def _observe(props: NodeProps) -> Observed:
+    """Observe a node for a refresh, which has to work with a broken cluster too."""
+    found = Observed(name=props.node_name, is_control_plane=props.is_control_plane)
+    with suppress(Exception):
+        found = found.with_kubernetes(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT))
+    with suppress(Exception):
+        project = Project.for_preview(props.run, props.cluster_name)
+        found = found.with_server(project.client.servers.get_by_id(int(props.server_id)))
+    # Each silent node would cost a time-out per control plane.
+    if found.node and found.node.is_ready:
+        with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
+            address, ways = props.private_address, props.control_planes
+            found = found.with_config(TalosNode(talosctl, props.node_name, address, ways))
+    return found
+
+
+def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
+    """Refuse a version, type or config that the node cannot get. `check` does not know the node."""
+    _check_step(olds.talos_version, news)
+    if _needs_type(olds, news) and is_known(news.server_type):
+        client = hetzner_api.client(news.run.account, server_type.PREVIEW_PATIENCE)
+        server_type.preview(client, news, news.server_type)
+    before, after = unpack(olds.machine_configuration), news.wanted.config
+    if has_changes and before and after:
+        # A new config has the secrets of the recorded one.
+        config_change.foresee_secrets(news, olds, after if is_known(after) else before)
+        if is_known(after) and before != after:
+            config_change.refuse_fixed_changes(news, before, after)
 
 
 def _check_step(before: str, news: NodeProps) -> None:
-    """Refuse a version that the node cannot reach from the one that it runs, which `check` does not know."""
     after = news.talos_version
     if before == after or not is_known(after):
         return
@@ -178,139 +246,163 @@ def _check_step(before: str, news: NodeProps) -> None:
         raise OxideError(f"talosVersion: {news.node_name}: {problem}")
 
 
+def _needs_type(olds: NodeProps, news: NodeProps) -> bool:
+    return olds.server_type not in (news.server_type, *news.fallback_types)
+
+
 def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
-    """What is different about the node, and what each change costs it."""
+    """Yield what differs and what it costs the node. An empty text is not worth announcing."""
     if olds.server_id != news.server_id:
         yield "a new server joins under this name", Effect.CREATED
         return
     # The state tells what a server lacks until the next refresh, also where it has got everything back.
     if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
         yield f"its server gets back what it lacks: {news.lacks}", Effect.SERVING
-    if olds.server_type != news.server_type:
+    if _needs_type(olds, news):
         change = f"{olds.server_type} -> {news.server_type}, with its disk kept, from then on at today's price"
         yield change, Effect.REBOOTED
-    before, after = olds.talos_version, news.talos_version
-    if not is_known(after):
-        # A preview may not know what another program's cluster is to run.
-        return
-    upgrade = f"Talos {before} -> {after}" if before != after else ""
-    if not upgrade and olds.schematic_id != news.schematic_id:
-        upgrade = f"schematic {news.schematic_id[:8]}..."
-    if upgrade and news.held and is_known(news.held):
-        yield f"waits ({news.held}): {upgrade}", Effect.WAITING
-    elif upgrade:
-        yield upgrade, Effect.REBOOTED
-
-
-class _Turn:
-    """One node on its way from what is recorded to what is wanted, with at most one drain and one restart."""
-
-    def __init__(self, wanted: NodeProps, recorded: NodeProps | None) -> None:
-        self.wanted, self.recorded = wanted, recorded
-        self.is_new = recorded is None or recorded.server_id != wanted.server_id
-        self.had = recorded if recorded and not self.is_new else wanted
-        """The type and the system that the server has had. A new one counts as created as it is wanted."""
-        self.talos: TalosUpgrade | None = None
-
-    def take(self) -> NodeProps:
-        """Bring the node there, and return what is recorded then."""
-        wanted = self.wanted
-        if wanted.is_skipped:
-            return self._unfinished()
-        try:
-            if wanted.lacks:
-                say = partial(log_warning, wanted.urn)
-                address = restore_missing(
-                    Project.of(wanted.run, wanted.cluster_name),
-                    wanted.server_id,
-                    wanted.lacks,
-                    wanted.private_address,
-                    say,
-                )
-                self.wanted = replace(wanted, private_address=address)
-            if self._concerns_node():
-                with wanted.locked() as talosctl:
-                    self._change(talosctl)
-        except OxideError as error:
-            reason = failure(error)
-            if self.is_new and not is_interrupted():
-                reason += (
-                    ". A server that was made with a wrong config does not see the corrected one; replace it: "
-                    f"pulumi up --replace '{wanted.server_urn}'"
-                )
-            raise UnfinishedError(reason, self._unfinished()) from None
-        return replace(self.wanted, pending=False)
-
-    def _change(self, talosctl: Talosctl) -> None:
-        """Give the node its Talos and its server type, and wait until it is healthy."""
-        wanted, had = self.wanted, self.had
-        is_unfinished = not self.is_new and bool(had.pending)
-        node = ChangingNode(talosctl, wanted, is_new=self.is_new, is_unfinished=is_unfinished)
-        # While a setting holds its upgrade back, the node is to keep the system that it has.
-        is_paused = bool(wanted.held) and not self.is_new
-        self.talos = talos = TalosUpgrade(
-            node,
-            had.system if is_paused else wanted.system,
-            needs_schematic=had.schematic_id != wanted.schematic_id,
-            boots_other=is_unfinished and had.boots_other is not False,
-        )
-        new_type = self._start(node)
-        if is_paused:
-            # The upgrade is still to come, unless the node has got it in a run in which only its type was refused.
-            running = talos.revert_unbooted()
-            self.wanted = replace(wanted, talos_version=running, schematic_id=had.schematic_id)
+    # A preview may not know what another program's cluster is to run.
+    if is_known(news.talos_version) and (upgrade := _upgrade(olds, news)):
+        if news.held and is_known(news.held):
+            yield f"waits ({news.held}): {upgrade}", Effect.WAITING
         else:
-            if self.recorded and self.recorded.talos_version == wanted.talos_version:
-                # The version may have been set back after a failed upgrade, whose installation would still boot next.
-                talos.revert_unbooted()
-            talos.run(self._running(node), new_type.restart if new_type else node.restart)
-        if new_type and not node.went_down:
-            with node.out_of_service():
-                new_type.restart()
-        node.finish()
+            yield upgrade, Effect.REBOOTED
+    before, after = unpack(olds.machine_configuration), news.wanted.config
+    if after and (of_config := config_change.foreseen(news, before, after)):
+        yield of_config
 
-    def _running(self, node: ChangingNode) -> str:
-        """Its Talos version. After an upgrade by hand or an unfinished one, the preview has checked the step from the wrong one."""
-        running = node.version()
-        if not (node.is_new or node.is_unfinished):
-            self.had = replace(self.had, talos_version=running)
-        # The way back from an unfinished upgrade is always open.
-        if not node.is_new and self.wanted.talos_version != self.had.talos_version:
-            _check_step(running, self.wanted)
-        return running
 
-    def _start(self, node: ChangingNode) -> TypeChange | None:
-        """Have the server run, with nothing in the way of its etcd. Returns the change of its type, where that needs a restart."""
-        wanted, new_type = self.wanted, None
-        if wanted.is_control_plane and node.is_new:
-            node.clear_stale_member()
-        is_as_created = self.recorded is None and wanted.made_as == wanted.server_type
-        # If such a server answers, it runs with the wanted type; that spares the question to Hetzner.
-        if not (is_as_created and node.answers_within(BOOT_PATIENCE)):
-            new_type = server_type.prepare(node, wanted.server_type)
-        if wanted.is_control_plane and node.is_unfinished:
-            # A dead node says so here, once its power has been looked at.
-            node.wait_answer()
-            node.clear_stale_member()
-        if node.is_new:
-            # Until the new server reports, the Node object shows how its predecessor was.
-            node.wait_up()
-        return new_type
+def _upgrade(olds: NodeProps, news: NodeProps) -> str:
+    if olds.talos_version != news.talos_version:
+        return f"Talos {olds.talos_version} -> {news.talos_version}"
+    return f"schematic {news.schematic_id[:8]}..." if olds.schematic_id != news.schematic_id else ""
 
-    def _concerns_node(self) -> bool:
-        """False where its server has only got a firewall, labels or a name back, of which the node has noticed nothing."""
-        wanted, had = self.wanted, self.had
-        if self.is_new or had.pending or not wanted.lacks or wanted.lacks.subnet_id:
-            return True
-        return (had.server_type, had.system) != (wanted.server_type, wanted.system)
 
-    def _unfinished(self) -> NodeProps:
-        """What is recorded until the node has got there: the type and the system that it has had."""
-        return replace(
-            self.wanted,
-            server_type=self.had.server_type,
-            talos_version=self.had.talos_version,
-            schematic_id=self.had.schematic_id,
-            boots_other=(self.talos or self.had).boots_other,
-            pending=True,
+def _take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
+    """Bring the node to what is wanted, and return what is recorded then."""
+    had = olds if olds and olds.server_id == news.server_id else None
+    if news.is_skipped:
+        return _unfinished(news, olds, None)
+    turn = None
+    try:
+        if news.lacks:
+            project, say = Project.of(news.run, news.cluster_name), partial(log_warning, news.urn)
+            address = restore_missing(
+                project, news.server_id, news.lacks, news.private_address, say
+            )
+            news = replace(news, private_address=address)
+        if had and not _concerns_node(had, news):
+            return _recorded(news, had, None)
+        with news.locked() as talosctl, in_turn(news):
+            yields = partial(repair_others, talosctl, news)
+            node = ChangingNode(talosctl, news, is_new=had is None, yields=yields)
+            turn = Turn(node, _planned(news, had), _history(news, olds, had))
+            turn.take()
+            if not turn.is_unnoticed:
+                node.finish()
+    except OxideError as error:
+        raise UnfinishedError(failure(error), _unfinished(news, olds, turn)) from None
+    return _recorded(news, had, turn)
+
+
+def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
+    """False if only the record changes, or the server has got back labels, a name or a firewall."""
+    if had.pending or news.wanted.is_unfinished or (news.lacks and news.lacks.subnet_id):
+        return True
+    if _needs_type(had, news) or (_upgrade(had, news) and not news.held):
+        return True
+    if not had.machine_configuration:
+        return bool(news.wanted.config)
+    recorded = Observed(
+        name=had.node_name,
+        is_control_plane=had.is_control_plane,
+        config=unpack(had.machine_configuration),
+    )
+    return bool(config_changes(recorded, news.wanted))
+
+
+def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
+    wanted = news.wanted
+    if had is None:
+        return wanted
+    attempted = replace(wanted, config=unpack(had.machine_configuration))
+    return replace(
+        wanted,
+        needs_schematic=had.schematic_id != news.schematic_id or bool(had.boots_other),
+        is_held=bool(news.held),
+        has_changed=bool(had.pending) and digest(attempted) != digest(wanted),
+        is_unfinished=wanted.is_unfinished or bool(had.pending),
+    )
+
+
+def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> History:
+    config = unpack(olds.machine_configuration) if olds else ""
+    if had is None:
+        is_as_created = olds is None and news.made_as in (news.server_type, *news.fallback_types)
+        return History(
+            config=config,
+            has_old_taints=olds is not None,
+            created_as=news.made_as if is_as_created else "",
         )
+    return History(
+        config=config,
+        talos_version=had.talos_version if had.pending else "",
+        boots_other=bool(had.pending and had.boots_other),
+        has_old_taints=bool(had.pending) or news.wanted.is_unfinished,
+        expects_type=_needs_type(had, news),
+        expects_talos=bool(_upgrade(had, news)),
+    )
+
+
+def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> NodeProps:
+    """Return the record of a node after its turn: what it runs, which a setting may have held."""
+    before = had or news
+    found, is_held = before, True
+    if turn is not None:
+        observed, is_held = turn.observed, turn.wanted.is_held
+        found = replace(
+            before,
+            server_type=observed.server_type or before.server_type,
+            talos_version=observed.talos_version or before.talos_version,
+        )
+        _warn_of_changes_by_hand(news, found)
+    config = news.wanted.config
+    return replace(
+        news,
+        server_type=found.server_type,
+        talos_version=found.talos_version,
+        schematic_id=before.schematic_id if is_held else news.schematic_id,
+        machine_configuration=pack(config) if config else before.machine_configuration,
+        pending=False,
+    )
+
+
+def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
+    """A restart that the preview has not announced waits for the next run."""
+    differences = []
+    if _needs_type(found, news):
+        differences.append(f"has the server type {found.server_type}, not {news.server_type}")
+    if found.talos_version != news.talos_version and not news.held:
+        differences.append(f"runs Talos {found.talos_version}, not {news.talos_version}")
+    if differences:
+        fix = "Change the setting, or run `pulumi up` again to change the node"
+        log_warning(news.urn, f"{news.node_name} {', and '.join(differences)}. {fix}")
+
+
+def _unfinished(news: NodeProps, olds: NodeProps | None, turn: Turn | None) -> NodeProps:
+    """Return the record of a node whose turn has failed or is skipped."""
+    had = olds if olds and olds.server_id == news.server_id else news
+    # Until the node has the new taints, the old config tells which of its taints are Oxide's.
+    config = olds.machine_configuration if olds else ""
+    if news.wanted.config and (not config or (turn and turn.has_taints)):
+        config = pack(news.wanted.config)
+    upgrade = turn.upgrade if turn else None
+    return replace(
+        news,
+        server_type=had.server_type,
+        talos_version=had.talos_version,
+        schematic_id=had.schematic_id,
+        machine_configuration=config,
+        boots_other=upgrade.boots_other if upgrade else had.boots_other,
+        pending=True,
+    )

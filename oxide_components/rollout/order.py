@@ -1,10 +1,13 @@
-"""The order in which existing nodes are changed: control planes one after another, then the workers, pool by pool."""
+"""The order in which nodes are changed: those that are down, control planes one by one, workers."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Any
 
 import pulumi
 
-from oxide_components.engine.component import apply_all
+from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import later
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.nodes import PlannedNode
@@ -12,10 +15,54 @@ from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.nodes.replaced_workers import ReplacedWorkers, ReplacedWorkersProps
 from oxide_components.nodes.roster import Roster
 
-from .inputs import ChangeInputs
+from .inputs import ChangeInputs, WantedSystem
 from .kubernetes_version import KubernetesVersion, KubernetesVersionProps
-from .node import Node, WantedSystem
+from .node import Node
 from .node_config import NodeConfig
+from .repairs import Repairs, RepairsProps
+
+
+@dataclass
+class DeferredRepairs:
+    """Lets a roster depend on `Repairs`, which needs the nodes and so is declared after it."""
+
+    output: pulumi.Output[Any]
+    declared: Repairs | None = None
+
+
+@contextmanager
+def deferred_repairs() -> Iterator[DeferredRepairs]:
+    """Resolve the dependency at the end, also after an error: Pulumi would wait for it forever."""
+    output: pulumi.Output[Any]
+    resolve: Callable[[pulumi.Output[Any]], None]
+    output, resolve = pulumi.deferred_output()
+    deferred = DeferredRepairs(output)
+    try:
+        yield deferred
+    finally:
+        resolve(pulumi.Output.from_input(deferred.declared))
+
+
+def broken_nodes_first(
+    nodes: Sequence[NodeInfo],
+    rollout: ChangeInputs,
+    system: WantedSystem,
+    *,
+    after: pulumi.Resource,
+    scope: Scope,
+) -> Repairs:
+    """Declare what each node is meant to be, and the repair of nodes that are down.
+
+    The roster has to depend on the result, so nothing here may wait for a server or for the API.
+    """
+    options = scope.options()
+    configs = [NodeConfig.of(node, rollout.cluster_name, system, options) for node in nodes]
+    names = [later(node["name"]) for node in nodes]
+    return Repairs(
+        scope.name("repairs"),
+        RepairsProps(**vars(replace(rollout, kubeconfig="")), nodes=names),
+        scope.options(depends_on=[*configs, *waits_for([after])]),
+    )
 
 
 def nodes_as_wanted(
@@ -29,10 +76,10 @@ def nodes_as_wanted(
     leaves_with: tuple[Sequence[PlannedNode], pulumi.Resource] | None = None,
 ) -> list[pulumi.Resource]:
     """
-    Declare what every node is meant to be, and return the ends of the chains: what needs finished nodes waits for them.
+    Declare the turn of each node, and return the resource that finishes the rolling update.
 
-    First all nodes are there, on their server types and Talos versions. Then workers leave that others replace, then
-    Kubernetes moves, then all nodes get their configs.
+    First each node gets its server type, Talos and config. Then replaced workers leave, and then
+    Kubernetes is upgraded.
 
     Args:
         stages: The control planes, then the workers of each pool, in index order.
@@ -46,7 +93,7 @@ def nodes_as_wanted(
         name = node["resource_name"]
         earlier = [nodes[before]] if before else after
         options = scope.options(depends_on=[node["server"], *earlier])
-        nodes[name] = Node.of(name, node, rollout, system, options)
+        nodes[name] = Node.of(node, rollout, system, options)
     pool, cluster = leaves_with or ((), None)
     finished: pulumi.Resource = ReplacedWorkers(
         scope.name("replaced-workers"),
@@ -74,16 +121,7 @@ def nodes_as_wanted(
             ),
             scope.options(depends_on=[finished]),
         )
-    configs: dict[str, pulumi.Resource] = {}
-    for node, before in turns:
-        name = node["resource_name"]
-        address = apply_all(
-            lambda one, other: one or other, node["private_address"], nodes[name].private_address
-        )
-        reached = NodeInfo(**{**node, "private_address": address})
-        options = scope.options(depends_on=[configs[before] if before else finished])
-        configs[name] = NodeConfig.of(name, reached, rollout, options)
-    return _ends(configs, turns)
+    return [finished]
 
 
 _Turn = tuple[NodeInfo, str | None]

@@ -128,31 +128,22 @@ class TypeChange:
     def restart(self) -> None:
         """Restart a node that is out of service with the wanted type."""
         with explained(self.node.name):
-            self.node.note_boot()
             # Refused, it runs on; if it went down all the same, the next run starts it.
             self._shut_down()
-            self.change_and_start()
+        self.change_and_start()
 
     def change_and_start(self) -> None:
         """Change the type of a server that is off, and start it; with the old one where the new one is not to be had."""
         node, refused = self.node, (APIException, ActionFailedException)
 
         def back_in_service() -> None:
-            self.start()
+            start(node, self.server)
             node.finish()
 
         node.say(f"{self.server.server_type.name} -> {self.wanted}")
-        with back_on_failure(node.urn, node.name, back_in_service, refused):
+        with explained(node.name), back_on_failure(node.urn, node.name, back_in_service, refused):
             self._change()
-        self.start()
-
-    def start(self) -> None:
-        # After a change of its type, Hetzner has started the server already.
-        self.server.reload()
-        if self.server.status == "off":
-            self.node.say("starts")
-            self.server.power_on().wait_until_finished()
-        self.node.wait_booted()
+        start(node, self.server)
 
     def _shut_down(self) -> None:
         node, server = self.node, self.server
@@ -186,26 +177,30 @@ class TypeChange:
         raise ActionTimeoutException(action)
 
 
-def prepare(node: ChangingNode, wanted: str) -> TypeChange | None:
-    """The change that a running server needs, if any. One that is off gets its type and starts at once, with the old one if Hetzner refuses."""
+def start(node: ChangingNode, server: BoundServer) -> None:
+    """Start a server if it is off, and wait for its boot."""
+    with explained(node.name):
+        # After a change of its type, Hetzner has started the server already.
+        server.reload()
+        if server.status == "off":
+            node.say("starts")
+            server.power_on().wait_until_finished()
+    node.await_boot()
+
+
+def prepare(node: ChangingNode, server: BoundServer, wanted: str) -> TypeChange:
+    """Refuse a type that the server cannot have. A server that is off then starts with its own."""
     with explained(node.name):
         client = hetzner_api.client(node.props.run.account)
-        server = client.servers.get_by_id(int(node.props.server_id))
-        change, is_off = TypeChange(node, server, wanted), server.status == "off"
-        if server.server_type.name == wanted:
-            if is_off:
-                change.start()
-            return None
         lasting, passing = _obstacles(client, server, wanted, node.props)
-        if obstacle := lasting or passing:
-            if is_off:
-                change.start()
-            # What an earlier run has taken out continues with the type that it has.
-            is_out = is_off or node.is_unfinished
-            with back_on_failure(node.urn, node.name, lambda: node.finish() if is_out else None):
-                raise OxideError(f"{node.name} stays {server.server_type.name}: {obstacle}")
-        if is_off:
-            change.change_and_start()
-            return None
-        node.wait_answer()
-        return change
+    if not (obstacle := lasting or passing):
+        return TypeChange(node, server, wanted)
+
+    def back_in_service() -> None:
+        if is_off := server.status == "off":
+            start(node, server)
+        if is_off or ((found := node.node()) and found.is_left_out):
+            node.finish()
+
+    with back_on_failure(node.urn, node.name, back_in_service):
+        raise OxideError(f"{node.name} stays {server.server_type.name}: {obstacle}")

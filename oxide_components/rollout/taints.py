@@ -63,6 +63,8 @@ def replace(
         kept = [
             taint for taint in node.taints if (taint.get("key"), taint.get("effect")) not in gone
         ]
+        if not added(wanted, node.taints) and len(kept + wanted) == len(node.taints):
+            return
         # The list is replaced as a whole, and a change that was made meanwhile may not get lost.
         version = {"resourceVersion": node.version}
         stop_if_interrupted(f"changing the taints of {name}")

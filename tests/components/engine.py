@@ -110,6 +110,12 @@ class Engine:
         return servicer
 
     def _checked(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
+        if self._urn.split("::")[2].endswith(":Node") and "machine_configuration" in wanted:
+            # A program gives the config to a `NodeConfig`, which comes first.
+            urn = self._urn.replace(":Node::", ":NodeConfig::")
+            declared = provider_pb2.CheckRequest(urn=urn, news=_struct(wanted))
+            self._ask(self._plugin.Check(declared, _Context()))
+            wanted = {**wanted, "machine_configuration": None}
         request = provider_pb2.CheckRequest(
             urn=self._urn, olds=_struct(self.inputs or {}), news=_struct(wanted)
         )
@@ -175,5 +181,5 @@ def _struct(values: Mapping[str, Any]) -> struct_pb2.Struct:
 
 
 def _plain(properties: struct_pb2.Struct) -> dict[str, Any]:
-    found: dict[str, Any] = rpc.deserialize_properties(properties, keep_unknowns=True)
-    return found
+    found = rpc.deserialize_properties(properties, keep_unknowns=True)
+    return {key: rpc.unwrap_rpc_secret(value) for key, value in found.items()}

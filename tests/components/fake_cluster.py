@@ -135,6 +135,11 @@ class FakeCluster(KubernetesApi):
                 return ""
             case ["version"]:
                 return f"Client:\n\tTag:  v1.13.0\nServer:\n\tTag:  {self.versions[name]}\n"
+            case ["image", "pull", image]:
+                assert "--namespace=system" in args
+                if self.images_missing:
+                    raise TalosError(f"talosctl image on node: failed to pull {image}: not found")
+                return ""
             case ["upgrade"]:
                 assert "--no-reboot" in args
                 (image,) = (arg[8:] for arg in args if arg.startswith("--image="))
@@ -326,7 +331,8 @@ class FakeCluster(KubernetesApi):
         if self.conflicts:
             self.conflicts -= 1
             raise ApiUnavailableError(f"PATCH node {name}: the object has been modified")
-        node = self.nodes[name]
+        if (node := self.nodes.get(name)) is None:
+            return False
         if labels := patch["metadata"].get("labels"):
             left = {**node["metadata"]["labels"], **labels}
             node["metadata"]["labels"] = {k: v for k, v in left.items() if v is not None}

@@ -35,6 +35,8 @@ class FakeServer:
     """One server; what is done to it stands in the cluster's `done`."""
 
     STATUS_OFF = "off"
+    id = 11
+    public_net = None
 
     def __init__(self, cluster: FakeCluster, name: str, server_type: str = "cpx21") -> None:
         self._cluster = cluster
@@ -45,6 +47,7 @@ class FakeServer:
         self.location = SimpleNamespace(name="fsn1")
         self.status = "running"
         self.shuts_down = True
+        self.look_ups = 0
         self.refusal: Exception | None = None
         self._failing: Exception | None = None
         self.starts_after_change = False
@@ -61,8 +64,8 @@ class FakeServer:
         return self.offers
 
     def get_by_id(self, server_id: int) -> "FakeServer":
-        assert server_id == 11
-        self._cluster.done.append("look up")
+        assert int(server_id) in (10, 11, 12)
+        self.look_ups += 1
         return self
 
     def reload(self) -> None:

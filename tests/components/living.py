@@ -10,22 +10,48 @@ from oxide_components.engine import progress
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, dump, load
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.rollout import (
-    changing_node,
-    node,
-    node_config,
-)
+from oxide_components.hetzner import api as hetzner_api
+from oxide_components.rollout import changing_node, config_change, node
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
 
 from .fake_cluster import FakeCluster, address_of
+from .fake_hetzner import FakeServer
 
 SECRETS = ("planted-talosconfig", "planted-kubeconfig", "planted-token", "planted-value")
 
 
 LABELS: dict[str, Any] = {"nodeLabels": {"tier": "planted-value"}}
 NEEDS_REBOOT: dict[str, Any] = {"udev": {"rules": ["planted-value"]}}
+
+
+class Owner(ByText):
+    """A `Node`, after the `NodeConfig` that declares its `machine_configuration` in a program."""
+
+    def __init__(self) -> None:
+        super().__init__(node.NodeLifeCycle())
+
+    def check(self, olds, news):
+        declared = ByText(NodeConfigLifeCycle()).check(olds, news)
+        return declared if declared.failures else super().check(olds, _without_config(news))
+
+    def diff(self, id_, olds, news):
+        return super().diff(id_, olds, self._declared(news))
+
+    def create(self, news):
+        return super().create(self._declared(news))
+
+    def update(self, id_, olds, news):
+        return super().update(id_, olds, self._declared(news))
+
+    def _declared(self, news):
+        assert not ByText(NodeConfigLifeCycle()).check({}, news).failures
+        return _without_config(news)
+
+
+def _without_config(inputs):
+    return {key: value for key, value in inputs.items() if key != "machine_configuration"}
 
 
 class Living:
@@ -42,13 +68,15 @@ class Living:
         monkeypatch.setattr("tempfile.tempdir", str(directory))
         monkeypatch.setattr("time.sleep", self.cluster.clock.sleep)
         monkeypatch.setattr("time.monotonic", lambda: self.cluster.clock.now)
-        for module in (cluster_access, node_config):
+        for module in (cluster_access, config_change, node):
             monkeypatch.setattr(module, "Talosctl", self._talosctl)
-        for module in (changing_node, node_config, node):
+        for module in (changing_node, config_change, node):
             monkeypatch.setattr(module, "KubernetesApi", self._kubernetes_api)
         monkeypatch.setattr(progress, "_log", self._log)
-        for module in (node, node_config):
-            monkeypatch.setattr(module, "UnfinishedError", self._unfinished)
+        monkeypatch.setattr(node, "UnfinishedError", self._unfinished)
+        self.server = FakeServer(self.cluster, "demo-worker-1")
+        """It answers for all nodes, unless a test has its own."""
+        monkeypatch.setattr(hetzner_api, "client", lambda *_patience: self.server)
 
     def _talosctl(self, talosconfig: str) -> FakeCluster:
         assert talosconfig == "planted-talosconfig"
@@ -135,8 +163,7 @@ def config_of(name: str, *, kubernetes: str = "v1.35.4", **machine: Any) -> str:
 
 def update(living: Living, name: str, **changes: Any) -> dict[str, Any]:
     """Change the node's config as the engine does; what is recorded then."""
-    provider = ByText(NodeConfigLifeCycle())
-    return provider.update(name, living.props(name), living.props(name, **changes)).outs or {}
+    return Owner().update(name, living.props(name), living.props(name, **changes)).outs or {}
 
 
 def config(name: str, **machine: Any) -> dict[str, str]:

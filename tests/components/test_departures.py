@@ -9,7 +9,7 @@ from oxide_components.errors import OxideError
 from oxide_components.nodes import replaced_workers
 from oxide_components.nodes.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.nodes.roster import RosterLifeCycle
-from oxide_components.rollout.node_config import NodeConfigLifeCycle
+from oxide_components.rollout.node import NodeLifeCycle
 from tests.by_text import ByText, this_run
 
 from .leaving_cluster import LeavingCluster, leaving_cluster, roster_props, update_roster
@@ -26,7 +26,7 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
 
 
 def _delete() -> None:
-    ByText(NodeConfigLifeCycle()).delete(GONE, {"node_name": GONE})
+    ByText(NodeLifeCycle()).delete(GONE, {"node_name": GONE})
 
 
 def _refused() -> None:

@@ -7,18 +7,21 @@ from typing import Any
 
 import pytest
 
+from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
+from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.objects import CORDONED
 from oxide_components.nodes.roster import RosterLifeCycle
+from oxide_components.rollout import repairs
+from oxide_components.rollout.changing_node import ChangingNode
 from oxide_components.rollout.gates import GATE_TIMEOUT, Gate
-from oxide_components.rollout.inputs import ChangeInputs
+from oxide_components.rollout.inputs import ChangeInputs, NodeInputs
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
-from oxide_components.talos.node_api import TalosNode
 from tests.by_text import ByText
 
 from .leaving_cluster import roster_props
-from .living import LABELS, NEEDS_REBOOT, Living, config, update
+from .living import LABELS, NEEDS_REBOOT, Living, Owner, config, update
 
 
 def _gate(living: Living, skipped: Collection[str] = ()) -> Gate:
@@ -27,6 +30,32 @@ def _gate(living: Living, skipped: Collection[str] = ()) -> Gate:
         cluster_name="demo", control_planes=living.endpoints, skip_nodes=tuple(skipped)
     )
     return Gate(fakes, fakes, cluster)
+
+
+def _changing(living: Living, name: str, timeout: float, is_new: bool = False) -> ChangingNode:
+    props = load(NodeInputs, living.props(name, node_timeout=timeout))
+    return ChangingNode(living.cluster, props, is_new=is_new)
+
+
+def _finish(living: Living, name: str, timeout: float, boot_id="", *, is_new=False) -> None:
+    node = _changing(living, name, timeout, is_new)
+    node.boot_id = boot_id
+    node.finish()
+
+
+def _kubelet_restarts(living: Living, name: str, timeout: float) -> None:
+    node = _changing(living, name, timeout)
+    node.expect_sign_of_life(node.node())
+    node.finish()
+
+
+def _change_first_control_plane(living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give demo-cp-1 a label in a run that also knows demo-cp-3."""
+    other = living.props("demo-cp-3")
+    ByText(NodeConfigLifeCycle()).check(other, other)
+    monkeypatch.setattr(Project, "by_node", lambda *_: {"demo-cp-3": living.server})
+    monkeypatch.setattr(repairs, "KubernetesApi", lambda *_: living.cluster)
+    update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
 
 
 def _not_ready(living: Living, name: str) -> None:
@@ -47,8 +76,8 @@ def test_a_healthy_cluster_lets_every_node_be_touched_at_once(
     gate = _gate(living)
     gate.before_control_plane("demo-cp-2", goes_down=goes_down)
     gate.before_worker("demo-worker-2", "worker", 1)
-    gate.after("demo-cp-2", 10)
-    gate.after("demo-worker-2", 10)
+    _finish(living, "demo-cp-2", 10)
+    _finish(living, "demo-worker-2", 10)
 
     assert living.cluster.clock.now == 0
 
@@ -59,7 +88,7 @@ def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living:
     cause = r"no network; kubelet does not run on demo-cp-3 \(Failed: no such image\)"
 
     with pytest.raises(OxideError, match=cause):
-        _gate(living).after("demo-cp-3", 10)
+        _finish(living, "demo-cp-3", 10)
     with pytest.raises(OxideError, match=cause):
         _gate(living).before_control_plane("demo-cp-2", goes_down=False, timeout=10)
 
@@ -103,8 +132,8 @@ def test_the_state_of_the_node_itself_counts_only_afterwards(living: Living) -> 
 
     _gate(living).before_control_plane("demo-cp-1", goes_down=True)
 
-    with pytest.raises(OxideError, match="demo-cp-1: not within 10 s"):
-        _gate(living).after("demo-cp-1", 10)
+    with pytest.raises(OxideError, match="demo-cp-1 to boot: not within 10 s"):
+        _finish(living, "demo-cp-1", 10)
 
 
 def test_beside_a_skipped_control_plane_only_what_keeps_the_quorum_is_allowed(
@@ -195,7 +224,7 @@ def test_the_only_working_worker_is_not_restarted_with_its_pods(
     skipped = ["demo-worker-2"] if "skipped" in problem else []
     changes = {**config(name, **NEEDS_REBOOT), "skip_nodes": skipped}
     reason = "No other node can run pod default/pod-on-demo-worker-1 of demo-worker-1 now"
-    life_cycle = ByText(NodeConfigLifeCycle())
+    life_cycle = Owner()
 
     with pytest.raises(OxideError, match=reason) if is_refused_in_preview else nullcontext():
         life_cycle.diff(name, living.props(name), living.props(name, **changes))
@@ -281,15 +310,14 @@ def test_a_control_plane_is_well_only_when_it_serves(
     harm(living)
 
     with pytest.raises(OxideError, match=reason):
-        _gate(living).after("demo-cp-1", 10)
+        _finish(living, "demo-cp-1", 10)
 
 
 def test_a_restarted_node_is_well_only_with_its_new_boot_id(living: Living) -> None:
-    gate = _gate(living)
-    gate.after("demo-worker-1", 10, "boot-1")
+    _finish(living, "demo-worker-1", 10, "boot-1")
 
     with pytest.raises(OxideError, match="its kubelet has not reported since the restart"):
-        gate.after("demo-worker-1", 10, "boot-2")
+        _finish(living, "demo-worker-1", 10, "boot-2")
 
 
 def test_a_ready_node_without_network_is_not_well_yet(living: Living) -> None:
@@ -297,13 +325,13 @@ def test_a_ready_node_without_network_is_not_well_yet(living: Living) -> None:
     living.cluster.nodes["demo-worker-1"]["spec"]["taints"] = taints
 
     with pytest.raises(OxideError, match="its Cilium agent is not up"):
-        _gate(living).after("demo-worker-1", 10)
+        _finish(living, "demo-worker-1", 10)
 
 
 def test_a_kubelet_that_a_change_did_not_restart_takes_its_leases_as_before(
     living: Living,
 ) -> None:
-    _gate(living).kubelet_reports("demo-worker-1", 10, "start 1")
+    _kubelet_restarts(living, "demo-worker-1", 10)
 
 
 @pytest.mark.parametrize("seconds", [6, 14])
@@ -312,14 +340,14 @@ def test_a_kubelet_that_takes_a_lease_before_each_of_its_ends_is_not_up(
 ) -> None:
     living.cluster.report_interval = timedelta(seconds=seconds)
     with pytest.raises(OxideError, match="its kubelet has not reported since the change"):
-        _gate(living).kubelet_reports("demo-worker-1", 60, "start 1")
+        _kubelet_restarts(living, "demo-worker-1", 60)
 
 
 def test_the_api_may_be_away_while_a_node_is_waited_for(living: Living) -> None:
     living.cluster.api_down = True
     living.cluster.clock.after(30, lambda: setattr(living.cluster, "api_down", False))
 
-    _gate(living).after("demo-cp-1", 60)
+    _finish(living, "demo-cp-1", 60)
 
     assert 30 <= living.cluster.clock.now < 40
 
@@ -358,7 +386,7 @@ def test_a_refresh_notices_a_missing_node_object(living: Living) -> None:
     name = "demo-worker-1"
     del living.cluster.nodes[name]
 
-    assert ByText(NodeConfigLifeCycle()).read(name, living.props(name)).outs["pending"] is True
+    assert Owner().read(name, living.props(name)).outs["pending"] is True
 
 
 def test_the_other_control_planes_get_theirs_back_as_well(
@@ -366,7 +394,7 @@ def test_the_other_control_planes_get_theirs_back_as_well(
 ) -> None:
     restarted = _delete_node(living, "demo-cp-3", monkeypatch)
 
-    _gate(living).before_control_plane("demo-cp-1", goes_down=True)
+    _change_first_control_plane(living, monkeypatch)
 
     assert restarted == ["demo-cp-3"]
 
@@ -377,7 +405,7 @@ def test_a_new_node_may_take_its_time_to_register(
     restarted = _delete_node(living, "demo-cp-3", monkeypatch)
 
     with pytest.raises(OxideError, match="has not joined"):
-        _gate(living).after("demo-cp-3", 100, is_new=True)
+        _finish(living, "demo-cp-3", 100, is_new=True)
 
     assert restarted == []
 
@@ -387,27 +415,27 @@ NO_IMAGE = "Failed to run pre stage: failed to pull image: not found"
 
 @pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-2"])
 def test_a_kubelet_that_talos_has_given_up_is_started_again(living: Living, name: str) -> None:
-    fakes: Any = living.cluster
     _not_ready(living, name)
     living.cluster.given_up[f"kubelet {name}"] = NO_IMAGE
-    machine = TalosNode(fakes, name, living.cluster.addresses[name], living.endpoints)
-    cluster = ChangeInputs(cluster_name="demo", control_planes=living.endpoints)
 
-    Gate(fakes, fakes, cluster, machine).after(name, 300, is_new=True)
+    _finish(living, name, 300, is_new=True)
 
     assert living.cluster.done == [f"start kubelet {name}"]
     assert living.said == [f"{name}: its kubelet is started again: {NO_IMAGE}"]
 
 
 def test_the_kubelet_of_another_control_plane_is_started_again_before_a_node_is_touched(
-    living: Living,
+    living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _not_ready(living, "demo-cp-3")
     living.cluster.given_up["kubelet demo-cp-3"] = NO_IMAGE
 
-    _gate(living).before_control_plane("demo-cp-1", goes_down=True)
+    with pytest.raises(OxideError, match="demo-cp-3 not ready"):
+        _gate(living).before_control_plane("demo-cp-1", goes_down=True)
+    assert living.cluster.done == [], "a gate changes nothing"
+    _change_first_control_plane(living, monkeypatch)
 
-    assert living.cluster.done == ["start kubelet demo-cp-3"]
+    assert living.cluster.done == ["start kubelet demo-cp-3", "apply demo-cp-1 no-reboot"]
 
 
 @pytest.mark.parametrize(
@@ -432,13 +460,13 @@ def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_
     cluster.during["reboot"] = starts
     cluster.done.clear()
     if restarts:
-        _gate(living).after(name, 300, "boot-1")
+        _finish(living, name, 300, "boot-1")
         assert living.said == [f"{name} restarts for its etcd: {NO_IMAGE}"]
     else:
         with pytest.raises(OxideError, match="demo-cp-3: not within 300 s: HTTP 500"):
-            _gate(living).after(name, 300, "boot-1")
+            _finish(living, name, 300, "boot-1")
 
-    assert cluster.done == [f"reboot {name}"] * restarts
+    assert cluster.done[:1] == [f"reboot {name}"] * restarts
 
 
 def test_a_dead_etcd_costs_no_long_silence(living: Living) -> None:
@@ -447,6 +475,6 @@ def test_a_dead_etcd_costs_no_long_silence(living: Living) -> None:
     with pytest.raises(
         OxideError, match=r"etcd does not run on demo-cp-3 \(Waiting: error running"
     ):
-        _gate(living).after("demo-cp-3", 0)
+        _finish(living, "demo-cp-3", 0)
 
     assert living.cluster.clock.now < 5

@@ -7,12 +7,11 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.project import Project
-from oxide_components.rollout.node_config import NodeConfigLifeCycle
-from tests.by_text import ByText, this_run
+from tests.by_text import this_run
 
 from .fake_balancer import FakeBalancer, refused
 from .leaving_cluster import leaving_cluster, roster_props, update_roster
-from .living import NEEDS_REBOOT, Living, config, config_of
+from .living import NEEDS_REBOOT, Living, Owner, config, config_of
 
 CP = "demo-cp-1"
 BEHIND: dict[str, Any] = {"load_balancer": "demo-api"}
@@ -21,14 +20,13 @@ BEHIND: dict[str, Any] = {"load_balancer": "demo-api"}
 @pytest.fixture
 def balancer(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeBalancer:
     balancer = FakeBalancer(living.cluster.done, 11, 12, 13)
+    balancer.servers = living.server
     monkeypatch.setattr(hetzner_api, "client", lambda *_: balancer)
     return balancer
 
 
 def _configure(living: Living, name: str, **changes: Any) -> None:
-    ByText(NodeConfigLifeCycle()).update(
-        name, living.props(name, **BEHIND), living.props(name, **BEHIND, **changes)
-    )
+    Owner().update(name, living.props(name, **BEHIND), living.props(name, **BEHIND, **changes))
 
 
 def test_a_control_plane_leaves_after_its_drain_and_joins_when_it_serves_again(
@@ -81,10 +79,10 @@ def test_a_control_plane_that_cannot_be_drained_stays_behind_the_load_balancer(
 def test_a_run_that_was_cut_off_is_made_good_by_the_next_one(
     living: Living, balancer: FakeBalancer
 ) -> None:
-    """Killed after the control plane had left: nothing recorded says so, and there may be nothing else to do."""
+    """Killed after the control plane had left: the record does not say so, and there may be nothing else to do."""
     balancer.server_ids.remove(11)
 
-    _configure(living, CP)
+    Owner().update(CP, living.props(CP, **BEHIND, pending=True), living.props(CP, **BEHIND))
 
     assert 11 in balancer.server_ids
 

@@ -5,10 +5,8 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.rollout.node_config import NodeConfigLifeCycle
-from tests.by_text import ByText
 
-from .living import LABELS, Living, config, taints, update
+from .living import LABELS, Living, Owner, config, taints, update
 
 WORKER = "demo-worker-1"
 
@@ -24,7 +22,7 @@ def _tainted(name: str, **machine: Any) -> dict[str, str]:
 @pytest.mark.parametrize("name", [WORKER, "demo-cp-1"])
 def test_the_preview_announces_a_drain(living: Living, name: str) -> None:
     news = living.props(name, **_tainted(name))
-    living.preview(ByText(NodeConfigLifeCycle()), living.props(name), news)
+    living.preview(Owner(), living.props(name), news)
 
     (said,) = living.said
     assert said.endswith("the taint dedicated:NoExecute are evicted first (drained)")

@@ -8,12 +8,10 @@ from pulumi.output import Unknown
 
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.rollout.node import NodeLifeCycle
-from tests.by_text import ByText
 
 from .fake_cluster import address_of
 from .fake_hetzner import FakeServer
-from .living import SECRETS, Living
+from .living import SECRETS, Living, Owner
 
 
 @pytest.fixture
@@ -35,9 +33,9 @@ def _replaced(living: Living, name: str) -> tuple[dict[str, Any], dict[str, Any]
 
 def test_a_change_that_a_node_knows_nothing_of_is_none(living: Living) -> None:
     olds = living.props("demo-worker-1")
-    news = {**olds, "drain_timeout": 5.0, "made_as": "cpx11", "machine_configuration": "other"}
+    news = {**olds, "drain_timeout": 5.0, "made_as": "cpx11"}
 
-    assert not living.preview(ByText(NodeLifeCycle()), olds, news)
+    assert not living.preview(Owner(), olds, news)
     assert living.said == []
 
 
@@ -46,7 +44,7 @@ def test_another_server_type_is_announced_with_what_it_does(
 ) -> None:
     olds = living.props("demo-worker-1")
 
-    assert living.preview(ByText(NodeLifeCycle()), olds, {**olds, "server_type": "cpx31"})
+    assert living.preview(Owner(), olds, {**olds, "server_type": "cpx31"})
     (text,) = living.said
     assert (
         text
@@ -59,15 +57,13 @@ def test_a_server_that_lacks_something_gets_it_back_once(living: Living) -> None
     olds = living.props("demo-worker-1")
     news = {**olds, "lacks": {"firewall_ids": [3]}}
 
-    assert not living.preview(ByText(NodeLifeCycle()), olds, {**olds, "lacks": {}})
-    assert not living.preview(ByText(NodeLifeCycle()), olds, {**olds, "lacks": Unknown()})
-    assert living.preview(ByText(NodeLifeCycle()), olds, news)
+    assert not living.preview(Owner(), olds, {**olds, "lacks": {}})
+    assert not living.preview(Owner(), olds, {**olds, "lacks": Unknown()})
+    assert living.preview(Owner(), olds, news)
     assert living.said == ["its server gets back what it lacks: its firewall (changed in service)"]
     # The state tells the same until a refresh, and from then on how it is.
-    assert not living.preview(ByText(NodeLifeCycle()), news, news)
-    assert living.preview(
-        ByText(NodeLifeCycle()), ByText(NodeLifeCycle()).read("id", news).outs, news
-    )
+    assert not living.preview(Owner(), news, news)
+    assert living.preview(Owner(), Owner().read("id", news).outs, news)
 
 
 @pytest.mark.parametrize(
@@ -82,7 +78,7 @@ def test_a_node_is_asked_only_about_what_it_may_have_noticed(
 ) -> None:
     monkeypatch.setattr("oxide_components.rollout.node.restore_missing", lambda *_: "10.0.1.1")
     olds = living.props("demo-worker-1")
-    ByText(NodeLifeCycle()).update("demo-worker-1", olds, {**olds, "lacks": lacks})
+    Owner().update("demo-worker-1", olds, {**olds, "lacks": lacks})
 
     assert bool(living.cluster.calls) is is_asked
 
@@ -98,23 +94,19 @@ def test_another_architecture_is_refused_before_anything_happens(
     living: Living, node: str, wanted: str, fix: str
 ) -> None:
     olds = living.props(node)
-    (failure,) = ByText(NodeLifeCycle()).check(olds, {**olds, "server_type": wanted}).failures
+    (failure,) = Owner().check(olds, {**olds, "server_type": wanted}).failures
 
     assert re.search(fix, failure.reason)
     # A state that has recorded such a wish gets out by taking it back.
-    assert not ByText(NodeLifeCycle()).check({**olds, "server_type": wanted}, olds).failures
+    assert not Owner().check({**olds, "server_type": wanted}, olds).failures
     for harmless in ({"skip_nodes": [node]}, {"made_as": Unknown()}, {"made_as": "cax11"}):
-        assert (
-            not ByText(NodeLifeCycle())
-            .check(olds, {**olds, "server_type": wanted, **harmless})
-            .failures
-        )
+        assert not Owner().check(olds, {**olds, "server_type": wanted, **harmless}).failures
 
 
 def test_a_new_server_is_announced_as_a_new_node(living: Living) -> None:
     olds = living.props("demo-worker-1")
 
-    assert living.preview(ByText(NodeLifeCycle()), olds, {**olds, "server_id": "12"})
+    assert living.preview(Owner(), olds, {**olds, "server_id": "12"})
     assert living.said == ["a new server joins under this name (created)"]
 
 
@@ -124,13 +116,13 @@ def test_a_version_that_nobody_has_set_moves_no_node(living: Living) -> None:
     news = {**olds, "talos_version": "v1.13.9", "is_chosen": False}
 
     with pytest.raises(OxideError, match=r"talosVersion is not set: demo-worker-1 runs v1\.13\.8"):
-        living.preview(ByText(NodeLifeCycle()), olds, news)
-    assert living.preview(ByText(NodeLifeCycle()), olds, {**news, "is_chosen": True})
+        living.preview(Owner(), olds, news)
+    assert living.preview(Owner(), olds, {**news, "is_chosen": True})
     # A refresh has no program that could want something, nor credentials from one.
     recorded = {key: value for key, value in news.items() if key != "kubeconfig"}
-    assert living.preview(ByText(NodeLifeCycle()), olds, recorded)
+    assert living.preview(Owner(), olds, recorded)
     # The server of a new node was made with what is on record.
-    assert living.preview(ByText(NodeLifeCycle()), olds, {**news, "server_id": "12"})
+    assert living.preview(Owner(), olds, {**news, "server_id": "12"})
 
 
 def test_only_a_step_from_the_version_that_the_node_runs_counts(living: Living) -> None:
@@ -139,25 +131,23 @@ def test_only_a_step_from_the_version_that_the_node_runs_counts(living: Living) 
     waits = {**runs, "talos_version": "v1.15.0", "held": "rollout.pause"}
     back = {**runs, "talos_version": "v1.13.9"}
 
-    assert not ByText(NodeLifeCycle()).check(waits, back).failures
-    assert living.preview(ByText(NodeLifeCycle()), runs, back)
+    assert not Owner().check(waits, back).failures
+    assert living.preview(Owner(), runs, back)
     with pytest.raises(OxideError, match=r"demo-worker-1: Talos v1\.13\.9 cannot go to v1\.15\.0"):
-        living.preview(ByText(NodeLifeCycle()), back, waits)
+        living.preview(Owner(), back, waits)
 
 
 def test_a_preview_tells_nothing_of_versions_that_it_does_not_know(living: Living) -> None:
     olds = living.props("demo-worker-1")
 
-    living.preview(
-        ByText(NodeLifeCycle()), olds, {**olds, "talos_version": Unknown(), "held": Unknown()}
-    )
+    living.preview(Owner(), olds, {**olds, "talos_version": Unknown(), "held": Unknown()})
     assert living.said == []
 
 
 def test_an_unfinished_change_goes_on(living: Living) -> None:
     news = living.props("demo-worker-1")
 
-    assert living.preview(ByText(NodeLifeCycle()), {**news, "pending": True}, news)
+    assert living.preview(Owner(), {**news, "pending": True}, news)
     assert "resumes" in living.said[0]
 
 
@@ -165,18 +155,24 @@ def test_an_unfinished_change_goes_on(living: Living) -> None:
 
 
 def test_a_new_node_that_is_well_is_only_looked_at(living: Living, server: FakeServer) -> None:
-    created = ByText(NodeLifeCycle()).create(living.props("demo-worker-1"))
+    created = Owner().create(living.props("demo-worker-1"))
 
     assert created.id == "demo-worker-1"
     assert (created.outs or {})["pending"] is False
     assert living.cluster.done == []
 
 
-def test_a_new_worker_that_is_well_is_asked_once(living: Living, server: FakeServer) -> None:
-    ByText(NodeLifeCycle()).create(living.props("demo-worker-1"))
+def test_a_new_worker_that_is_well_is_asked_for_its_boot_and_its_config(
+    living: Living, server: FakeServer
+) -> None:
+    Owner().create(living.props("demo-worker-1"))
 
     # A hundred nodes are made one after another: every call counts.
-    assert living.cluster.calls == ["read /proc/sys/kernel/random/boot_id demo-worker-1"]
+    assert living.cluster.calls == [
+        "read /proc/sys/kernel/random/boot_id demo-worker-1",
+        "get machineconfig v1alpha1 -o yaml demo-worker-1",
+    ]
+    assert server.look_ups == 0
 
 
 def test_what_a_node_reported_before_its_boot_is_not_taken_for_its_version(
@@ -186,7 +182,7 @@ def test_what_a_node_reported_before_its_boot_is_not_taken_for_its_version(
     info = living.cluster.nodes["demo-worker-1"]["status"]["nodeInfo"]
     info |= {"bootID": "boot-0", "osImage": "Talos (v1.13.9)"}
 
-    ByText(NodeLifeCycle()).create(living.props("demo-worker-1"))
+    Owner().create(living.props("demo-worker-1"))
 
     assert "upgrade demo-worker-1 v1.13.9" in living.cluster.done
 
@@ -196,7 +192,7 @@ def test_a_node_that_boots_slowly_is_waited_for(living: Living, server: FakeServ
     del living.cluster.alive[address]
     living.cluster.clock.after(250, lambda: living.cluster.alive.update({address: "demo-worker-1"}))
 
-    ByText(NodeLifeCycle()).create(living.props("demo-worker-1"))
+    Owner().create(living.props("demo-worker-1"))
 
     assert living.cluster.clock.now >= 250
 
@@ -206,7 +202,7 @@ def test_a_new_node_on_an_image_with_another_talos_gets_the_wanted_one(
 ) -> None:
     living.cluster.versions["demo-cp-2"] = "v1.13.8"
 
-    created = ByText(NodeLifeCycle()).create(living.props("demo-cp-2"))
+    created = Owner().create(living.props("demo-cp-2"))
 
     assert (created.outs or {})["pending"] is False
     assert living.cluster.versions["demo-cp-2"] == "v1.13.9"
@@ -220,7 +216,7 @@ def test_a_restored_control_plane_is_waited_for_until_it_reports_itself(
     report = living.cluster.nodes[name]["status"]["nodeInfo"]
     report["bootID"] = "boot-0"
     living.cluster.clock.after(60, lambda: report.update(bootID="boot-1"))
-    ByText(NodeLifeCycle()).create(living.props(name))
+    Owner().create(living.props(name))
 
     assert living.cluster.clock.now >= 60
 
@@ -232,11 +228,11 @@ def test_a_new_node_that_never_comes_fails_in_time_and_is_recorded(
     living.cluster.kill("demo-worker-1")
 
     with pytest.raises(OxideError, match="demo-worker-1"):
-        ByText(NodeLifeCycle()).create(props)
+        Owner().create(props)
 
     ((id_, outs, reason),) = living.recorded
     assert (id_, outs["pending"]) == ("demo-worker-1", True)
-    assert "pulumi up --replace 'urn:server'" in reason
+    assert "`oxide replace demo-worker-1`" in reason
     assert living.cluster.clock.now < 600
     assert not [secret for secret in SECRETS if secret in reason]
 
@@ -250,7 +246,7 @@ def test_the_ready_state_of_the_old_server_is_not_taken_for_the_new_one(
     status = living.cluster.nodes["demo-worker-1"]["status"]
     living.cluster.clock.after(35, lambda: status["nodeInfo"].update(bootID="boot-2"))
 
-    ByText(NodeLifeCycle()).update("demo-worker-1", olds, news)
+    Owner().update("demo-worker-1", olds, news)
 
     assert living.cluster.clock.now >= 35
 
@@ -259,7 +255,7 @@ def test_a_replaced_control_plane_joins_after_its_stale_member_is_gone(
     living: Living, server: FakeServer
 ) -> None:
     olds, news = _replaced(living, "demo-cp-2")
-    outs = ByText(NodeLifeCycle()).update("demo-cp-2", olds, news).outs or {}
+    outs = Owner().update("demo-cp-2", olds, news).outs or {}
 
     assert living.cluster.done[0] == "remove demo-cp-2"
     assert "demo-cp-2" not in living.cluster.members
@@ -271,7 +267,7 @@ def test_a_replaced_control_plane_joins_after_its_stale_member_is_gone(
 def test_a_living_member_is_never_removed(
     living: Living, server: FakeServer, olds: dict[str, Any]
 ) -> None:
-    ByText(NodeLifeCycle()).update("demo-cp-2", olds, living.props("demo-cp-2", server_id="11"))
+    Owner().update("demo-cp-2", olds, living.props("demo-cp-2", server_id="11"))
 
     assert "demo-cp-2" in living.cluster.members
     assert [entry for entry in living.cluster.done if entry.startswith("remove")] == []
@@ -283,7 +279,7 @@ def test_a_member_that_joins_while_it_is_looked_at_is_not_removed(
     olds, news = _replaced(living, "demo-cp-2")
     # The members have been read, and then the new server is through.
     living.cluster.during["list"] = lambda: living.cluster.no_data.discard("demo-cp-2")
-    ByText(NodeLifeCycle()).update("demo-cp-2", olds, news)
+    Owner().update("demo-cp-2", olds, news)
 
     assert "demo-cp-2" in living.cluster.members
 
@@ -295,7 +291,7 @@ def test_without_the_others_in_health_no_member_is_removed(
     living.cluster.sick.add("demo-cp-3")
 
     with pytest.raises(OxideError, match=r"member of its earlier server cannot be removed.*cp-3"):
-        ByText(NodeLifeCycle()).update("demo-cp-2", olds, news)
+        Owner().update("demo-cp-2", olds, news)
 
     assert "demo-cp-2" in living.cluster.members
 
@@ -306,12 +302,12 @@ def test_a_stale_member_that_could_not_be_removed_is_removed_by_the_next_run(
     olds, news = _replaced(living, "demo-cp-2")
     living.cluster.sick.add("demo-cp-3")
     with pytest.raises(OxideError):
-        ByText(NodeLifeCycle()).update("demo-cp-2", olds, news)
+        Owner().update("demo-cp-2", olds, news)
     ((_, outs, _),) = living.recorded
     living.cluster.sick.clear()
-    assert living.preview(ByText(NodeLifeCycle()), outs, news)
+    assert living.preview(Owner(), outs, news)
 
-    ByText(NodeLifeCycle()).update("demo-cp-2", outs, news)
+    Owner().update("demo-cp-2", outs, news)
 
     assert "demo-cp-2" not in living.cluster.members
 
@@ -322,7 +318,7 @@ def test_the_founder_of_a_cluster_does_not_need_those_whose_etcd_is_yet_to_start
     living.cluster.kill("demo-cp-2")
     living.cluster.kill("demo-cp-3")
 
-    created = ByText(NodeLifeCycle()).create(living.props("demo-cp-1"))
+    created = Owner().create(living.props("demo-cp-1"))
 
     assert (created.outs or {})["pending"] is False
 
@@ -333,7 +329,7 @@ def test_a_skipped_control_plane_does_not_keep_another_from_joining(
     olds, news = _replaced(living, "demo-cp-2")
     living.cluster.kill("demo-cp-3")
 
-    ByText(NodeLifeCycle()).update("demo-cp-2", olds, {**news, "skip_nodes": ["demo-cp-3"]})
+    Owner().update("demo-cp-2", olds, {**news, "skip_nodes": ["demo-cp-3"]})
 
     assert "demo-cp-2" not in living.cluster.members
 
@@ -345,7 +341,7 @@ def test_a_member_without_a_name_is_removed_only_when_nobody_starts_it(
     del living.cluster.members["demo-cp-2"]
     living.cluster.members[""] = address_of(2)
 
-    ByText(NodeLifeCycle()).update("demo-cp-2", olds, news)
+    Owner().update("demo-cp-2", olds, news)
 
     assert "" not in living.cluster.members
     # Whoever is about to start has had time for it.
@@ -372,14 +368,14 @@ def test_a_member_without_a_name_gets_its_time_from_when_it_was_seen(
 
     cluster.clock.after(170, joins)
     cluster.clock.after(230, starts)
-    ByText(NodeLifeCycle()).update("demo-cp-2", olds, news)
+    Owner().update("demo-cp-2", olds, news)
 
     assert [entry for entry in cluster.done if entry.startswith("remove")] == []
 
 
 def test_a_worker_has_no_member_to_clear(living: Living, server: FakeServer) -> None:
     olds, news = _replaced(living, "demo-worker-1")
-    ByText(NodeLifeCycle()).update("demo-worker-1", olds, news)
+    Owner().update("demo-worker-1", olds, news)
 
     assert not [call for call in living.cluster.calls if call.startswith("etcd")]
 
@@ -390,7 +386,7 @@ def test_a_worker_has_no_member_to_clear(living: Living, server: FakeServer) -> 
 def test_a_skipped_node_is_left_alone_and_picked_up_later(
     living: Living, server: FakeServer
 ) -> None:
-    provider = ByText(NodeLifeCycle())
+    provider = Owner()
     olds, news = _replaced(living, "demo-cp-2")
     skipped = {**news, "skip_nodes": ["demo-cp-2"]}
     assert not living.preview(provider, olds, skipped)
@@ -409,6 +405,6 @@ def test_with_a_dead_cluster_destroying_and_refreshing_work(living: Living) -> N
     living.cluster.api_down = True
     props = living.props("demo-cp-1")
 
-    ByText(NodeLifeCycle()).delete("demo-cp-1", props)
-    assert ByText(NodeLifeCycle()).read("demo-cp-1", props).outs == props
+    Owner().delete("demo-cp-1", props)
+    assert Owner().read("demo-cp-1", props).outs == props
     assert living.cluster.calls == []

@@ -7,10 +7,8 @@ import yaml
 
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.rollout.node_config import NodeConfigLifeCycle
-from tests.by_text import ByText
 
-from .living import LABELS, NEEDS_REBOOT, SECRETS, Living, config, config_of, update
+from .living import LABELS, NEEDS_REBOOT, SECRETS, Living, Owner, config, config_of, update
 
 # The preview
 
@@ -19,7 +17,7 @@ def test_the_preview_names_the_keys_of_a_change_that_needs_no_reboot(living: Liv
     name = "demo-worker-1"
     news = living.props(name, **config(name, **LABELS))
 
-    assert living.preview(ByText(NodeConfigLifeCycle()), living.props(name), news)
+    assert living.preview(Owner(), living.props(name), news)
     assert living.said == ["machine.nodeLabels.tier (changed in service)"]
     assert living.cluster.calls == []
 
@@ -28,7 +26,7 @@ def test_the_preview_tells_which_key_makes_a_node_reboot(living: Living) -> None
     name = "demo-cp-1"
     news = living.props(name, **config(name, **LABELS, **NEEDS_REBOOT))
 
-    assert living.preview(ByText(NodeConfigLifeCycle()), living.props(name), news)
+    assert living.preview(Owner(), living.props(name), news)
     assert living.said == ["machine.udev.rules and machine.nodeLabels.tier (drained and rebooted)"]
 
 
@@ -42,7 +40,7 @@ def test_a_new_installer_costs_no_node_a_gate(living: Living) -> None:
     """Each upgrade of Talos changes it, and nothing that runs reads it."""
     for name in ("demo-cp-1", "demo-worker-1"):
         news = living.props(name, **_with_installer(name))
-        assert living.preview(ByText(NodeConfigLifeCycle()), living.props(name), news)
+        assert living.preview(Owner(), living.props(name), news)
         outs = update(living, name, **_with_installer(name))
         assert outs["pending"] is False
         assert "v1.14.8" in living.cluster.configs[name]
@@ -52,7 +50,8 @@ def test_a_new_installer_costs_no_node_a_gate(living: Living) -> None:
         f"apply {name} no-reboot" for name in ("demo-cp-1", "demo-worker-1")
     ]
     words = {call.rpartition(" ")[0] for call in living.cluster.calls}
-    assert words == {"get machineconfig v1alpha1 -o yaml", "version", "apply-config"}
+    assert words == {"get machineconfig v1alpha1 -o yaml", "version", "apply-config", "etcd status"}
+    assert "etcd status demo-cp-2" not in living.cluster.calls
     assert living.cluster.lists == 0
 
 
@@ -67,7 +66,7 @@ def test_a_new_installer_beside_anything_else_waits_for_the_gates(
         living.props(name, **recorded),
         living.props(name, **_with_installer(name, **machine)),
     )
-    ByText(NodeConfigLifeCycle()).update(name, olds, news)
+    Owner().update(name, olds, news)
 
     assert "etcd status demo-cp-2" in living.cluster.calls
 
@@ -84,14 +83,14 @@ def test_the_preview_tells_that_talos_updates_no_manifest(living: Living) -> Non
     main["cluster"]["inlineManifests"] = [{"name": "a", "contents": "kind: Namespace"}]
     news = living.props(name, machine_configuration=yaml.safe_dump_all([main, hostname]))
 
-    assert living.preview(ByText(NodeConfigLifeCycle()), living.props(name), news)
-    assert "`kubectl apply` changes those that exist" in living.said[1]
+    assert living.preview(Owner(), living.props(name), news)
+    assert "`kubectl apply` changes those that exist" in living.said[0]
 
 
 def test_the_preview_tells_that_etcd_takes_its_settings_with_a_reboot(living: Living) -> None:
     for name in ("demo-cp-1", "demo-worker-1"):
         news = living.props(name, **_with_etcd(name))
-        assert living.preview(ByText(NodeConfigLifeCycle()), living.props(name), news)
+        assert living.preview(Owner(), living.props(name), news)
 
     on_control_plane, on_worker = living.said
     assert on_control_plane.endswith("(drained and rebooted)")
@@ -113,7 +112,7 @@ def test_what_changes_no_setting_of_the_node_is_no_change(
 ) -> None:
     olds = living.props("demo-worker-1")
 
-    assert not living.preview(ByText(NodeConfigLifeCycle()), olds, {**olds, **changes})
+    assert not living.preview(Owner(), olds, {**olds, **changes})
     assert living.said == []
 
 
@@ -123,7 +122,7 @@ def test_an_unfinished_change_and_a_new_server_are_changes(
 ) -> None:
     news = living.props("demo-worker-1")
 
-    assert living.preview(ByText(NodeConfigLifeCycle()), {**news, **changes}, news)
+    assert living.preview(Owner(), {**news, **changes}, news)
 
 
 def test_no_text_of_a_change_or_a_failure_holds_a_secret(living: Living) -> None:
@@ -133,9 +132,7 @@ def test_no_text_of_a_change_or_a_failure_holds_a_secret(living: Living) -> None
         ("demo-worker-3", {"unknown-key": "planted-value"}),
     ):
         changed = config(name, **machine)
-        living.preview(
-            ByText(NodeConfigLifeCycle()), living.props(name), living.props(name, **changed)
-        )
+        living.preview(Owner(), living.props(name), living.props(name, **changed))
         try:
             update(living, name, **changed)
         except OxideError as error:
@@ -155,20 +152,26 @@ def test_disks_that_hold_data_are_not_encrypted(living: Living) -> None:
     encrypted = config_of(name) + "---\n" + yaml.safe_dump(volume)
     news = {**olds, "machine_configuration": encrypted}
 
-    (failure,) = ByText(NodeConfigLifeCycle()).check(olds, news).failures
-    assert "demo-worker-1: the encryption of STATE cannot change" in failure.reason
-    assert ByText(NodeConfigLifeCycle()).check(news, olds).failures
-    assert not ByText(NodeConfigLifeCycle()).check(olds, {**news, "server_id": "10"}).failures
-    assert not ByText(NodeConfigLifeCycle()).check({}, news).failures
+    assert "demo-worker-1: the encryption of STATE cannot change" in _refused(living, olds, news)
+    assert _refused(living, news, olds)
+    assert not _refused(living, olds, {**news, "server_id": "10"})
+    assert not _refused(living, {}, news)
     # Keys may be exchanged.
     other_key = encrypted.replace("nodeID: {}", "static: {passphrase: planted}")
     assert encrypted != other_key
     exchanged = {**news, "machine_configuration": other_key}
-    assert not ByText(NodeConfigLifeCycle()).check(news, exchanged).failures
+    assert not _refused(living, news, exchanged)
 
 
 def _refused(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
-    return "\n".join(one.reason for one in ByText(NodeConfigLifeCycle()).check(olds, news).failures)
+    if failures := Owner().check(olds, news).failures:
+        return "\n".join(one.reason for one in failures)
+    try:
+        if olds:
+            living.preview(Owner(), olds, news)
+    except OxideError as error:
+        return str(error)
+    return ""
 
 
 ROLE = "node-role.kubernetes.io/db"
@@ -214,7 +217,7 @@ def test_a_repeated_exemption_is_refused_unless_the_node_has_it(living: Living) 
         exemptions = {"exemptions": {"namespaces": list(namespaces)}}
         server = {"admissionControl": [{"name": "PodSecurity", "configuration": exemptions}]}
         config = yaml.safe_dump({"cluster": {"apiServer": server}})
-        return living.props("demo-cp-1", machine_configuration=config)
+        return living.props("demo-cp-1", machine_configuration=config, talosconfig="")
 
     default, twice = exempting("kube-system"), exempting("kube-system", "kube-system")
 
@@ -305,7 +308,7 @@ def test_a_volume_that_may_grow_does_so_with_a_reboot(living: Living) -> None:
         for size in ("50GiB", "60GiB")
     )
 
-    assert living.preview(ByText(NodeConfigLifeCycle()), smaller, larger)
+    assert living.preview(Owner(), smaller, larger)
     assert living.said == ["VolumeConfig/EPHEMERAL.provisioning.maxSize (drained and rebooted)"]
 
 
@@ -320,25 +323,18 @@ def test_a_node_that_has_its_config_is_not_touched(living: Living) -> None:
 
 
 def test_a_new_node_is_only_checked(living: Living) -> None:
-    created = ByText(NodeConfigLifeCycle()).create(living.props("demo-cp-2"))
+    created = Owner().create(living.props("demo-cp-2"))
 
     assert created.id == "demo-cp-2"
     assert (created.outs or {})["pending"] is False
     assert living.cluster.done == []
 
 
-def test_a_new_node_that_runs_with_its_config_is_asked_for_nothing_else(living: Living) -> None:
-    created = ByText(NodeConfigLifeCycle()).create(living.props("demo-worker-1"))
-
-    assert (created.outs or {})["pending"] is False
-    assert living.cluster.calls == ["get machineconfig v1alpha1 -o yaml demo-worker-1"]
-
-
 def test_a_new_node_that_a_killed_run_has_taken_out_is_put_back(living: Living) -> None:
     living.cluster.nodes["demo-worker-1"]["metadata"]["annotations"][CORDONED] = "true"
     living.cluster.nodes["demo-worker-1"]["spec"]["unschedulable"] = True
 
-    ByText(NodeConfigLifeCycle()).create(living.props("demo-worker-1"))
+    Owner().create(living.props("demo-worker-1"))
 
     assert living.cluster.cordoned() == []
 
@@ -473,7 +469,7 @@ def test_a_control_plane_is_done_when_its_static_pods_run_with_the_new_settings(
 def test_a_secret_that_was_replaced_on_the_node_is_not_reverted(living: Living, name: str) -> None:
     olds, news = living.props(name), living.props(name, **config(name, **LABELS))
     living.cluster.configs[name] = config_of(name, token="rotated-value")
-    life_cycle = ByText(NodeConfigLifeCycle())
+    life_cycle = Owner()
     reason = f"{name} has different secrets than the stack's state: machine.token\\. "
 
     if "-cp-" in name:
@@ -502,5 +498,5 @@ def test_a_preview_queries_silent_control_planes_once(living: Living) -> None:
 
     for name in ("demo-cp-1", "demo-cp-2"):
         news = living.props(name, **config(name, **LABELS))
-        assert living.preview(ByText(NodeConfigLifeCycle()), living.props(name), news)
+        assert living.preview(Owner(), living.props(name), news)
     assert asked == ["get"]

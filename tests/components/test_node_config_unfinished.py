@@ -7,11 +7,9 @@ import yaml
 
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.rollout.node_config import NodeConfigLifeCycle
 from oxide_components.talos.talosctl import TalosError
-from tests.by_text import ByText
 
-from .living import LABELS, NEEDS_REBOOT, Living, config, config_of, taints, update
+from .living import LABELS, NEEDS_REBOOT, Living, Owner, config, config_of, taints, update
 
 # Failures
 
@@ -29,7 +27,7 @@ def _records(living: Living, error: str) -> dict[str, Any]:
 def test_a_silent_node_fails_with_the_ways_out_and_is_recorded(living: Living) -> None:
     living.cluster.kill("demo-worker-1")
 
-    with pytest.raises(OxideError, match=r"does not answer.*replaced.*rollout.skipNodes"):
+    with pytest.raises(OxideError, match=r"does not answer.*oxide replace.*rollout.skipNodes"):
         update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
 
     _records(living, "demo-worker-1 does not answer")
@@ -45,8 +43,9 @@ def test_a_drain_that_fails_lets_the_node_take_pods_again(living: Living) -> Non
 
     assert living.cluster.done == ["cordon demo-worker-1", "uncordon demo-worker-1"]
     outs = _records(living, "the drain: not within")
-    # What failed is on record, so that taking it back is a change.
-    assert outs["machine_configuration"] == changed["machine_configuration"]
+    # The next preview announces the same change, with its reboot.
+    assert living.preview(Owner(), outs, living.props("demo-worker-1", **changed))
+    assert living.said[-1] == "machine.udev.rules (drained and rebooted)"
 
 
 def test_a_refused_config_fails_with_its_reason_and_is_recorded(living: Living) -> None:
@@ -120,9 +119,9 @@ def test_the_next_run_finishes_a_change_that_was_cut_before_its_reboot(
     before, changed = living.props(name), living.props(name, **config(name, **NEEDS_REBOOT))
     living.cluster.during["apply-config"] = lambda: living.cluster.during.update(reboot=cut)
     with pytest.raises(Cut):
-        ByText(NodeConfigLifeCycle()).update(name, before, changed)
+        Owner().update(name, before, changed)
     news = before if taken_back else changed
-    ByText(NodeConfigLifeCycle()).update(name, {**changed, "pending": True}, news)
+    Owner().update(name, {**changed, "pending": True}, news)
 
     wanted = str(news["machine_configuration"])
     assert living.cluster.cordoned() == []
@@ -146,7 +145,7 @@ def test_a_node_that_a_cut_off_run_has_cordoned_takes_pods_again(living: Living)
     node["spec"]["unschedulable"] = True
     node["metadata"]["annotations"][CORDONED] = "true"
 
-    update(living, "demo-worker-1")
+    update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
 
     assert living.cluster.cordoned() == []
 
@@ -155,7 +154,7 @@ def test_a_node_that_a_cut_off_run_has_cordoned_takes_pods_again(living: Living)
 
 
 def test_a_skipped_node_is_left_alone_and_stays_on_record_as_open(living: Living) -> None:
-    provider = ByText(NodeConfigLifeCycle())
+    provider = Owner()
     name = "demo-worker-1"
     skipped = living.props(name, skip_nodes=[name], **config(name, **LABELS))
 
@@ -172,7 +171,7 @@ def test_a_skipped_node_is_left_alone_and_stays_on_record_as_open(living: Living
 
 
 def test_a_skipped_node_is_picked_up_when_its_name_is_taken_off(living: Living) -> None:
-    provider = ByText(NodeConfigLifeCycle())
+    provider = Owner()
     name = "demo-worker-1"
     skipped = living.props(name, skip_nodes=[name], **config(name, **LABELS))
     outs = provider.create(skipped).outs or {}
@@ -187,25 +186,25 @@ def test_a_skipped_node_is_picked_up_when_its_name_is_taken_off(living: Living) 
 
 
 def test_a_config_that_somebody_else_has_changed_is_found_and_repaired(living: Living) -> None:
-    provider = ByText(NodeConfigLifeCycle())
+    provider = Owner()
     name = "demo-worker-1"
     props = living.props(name)
     living.cluster.configs[name] = config_of(name, **LABELS)
 
     outs = provider.read(name, props).outs or {}
 
-    assert outs["pending"] is True
     assert living.preview(provider, outs, props)
+    assert living.said == ["machine.nodeLabels.tier (changed in service)"]
     provider.update(name, outs, props)
     assert living.cluster.configs[name] == props["machine_configuration"]
-    assert (provider.read(name, props).outs or {}).get("pending") in (None, False)
+    assert provider.read(name, props).outs == props
 
 
 def test_a_node_that_a_cut_off_run_has_left_cordoned_is_open(living: Living) -> None:
     name = "demo-worker-1"
     living.cluster.set_unschedulable(name, True)
 
-    outs = ByText(NodeConfigLifeCycle()).read(name, living.props(name)).outs or {}
+    outs = Owner().read(name, living.props(name)).outs or {}
     assert outs["pending"] is True
 
 
@@ -214,12 +213,10 @@ def test_other_component_versions_are_no_drift(living: Living) -> None:
     props = living.props(name)
     living.cluster.configs[name] = config_of(name, kubernetes="v1.36.0")
 
-    assert ByText(NodeConfigLifeCycle()).read(name, props).outs == props
+    assert Owner().read(name, props).outs == props
 
 
-@pytest.mark.parametrize(
-    "lack", ["dead", "no api", "no talosconfig", "no config", "skipped", "garbage"]
-)
+@pytest.mark.parametrize("lack", ["dead", "no api", "no talosconfig", "skipped", "garbage"])
 def test_reading_never_fails_and_changes_nothing_that_it_cannot_see(
     living: Living, lack: str
 ) -> None:
@@ -234,14 +231,14 @@ def test_reading_never_fails_and_changes_nothing_that_it_cannot_see(
     elif lack == "skipped":
         props["skip_nodes"] = [name]
     else:
-        del props["talosconfig" if lack == "no talosconfig" else "machine_configuration"]
+        del props["talosconfig"]
 
-    assert ByText(NodeConfigLifeCycle()).read(name, props).outs == props
+    assert Owner().read(name, props).outs == props
 
 
 def test_reading_a_dead_cluster_ends_soon(living: Living) -> None:
     living.cluster.alive.clear()
-    ByText(NodeConfigLifeCycle()).read("demo-worker-1", living.props("demo-worker-1"))
+    Owner().read("demo-worker-1", living.props("demo-worker-1"))
 
     # Nobody waits for a node to come back; the rest are the limits of single calls.
     assert living.cluster.clock.now == 0
@@ -277,11 +274,11 @@ def test_a_replaced_worker_gets_its_own_taints_even_after_a_first_run_that_faile
     after = living.props(name, server_id="11", **config(name, **taints("new")))
     living.cluster.kill(name)
     with pytest.raises(OxideError):
-        ByText(NodeConfigLifeCycle()).update(name, before, after)
+        Owner().update(name, before, after)
     living.cluster.alive[living.cluster.addresses[name]] = name
     living.cluster.nodes[name]["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
 
-    ByText(NodeConfigLifeCycle()).update(name, _records(living, "does not answer"), after)
+    Owner().update(name, _records(living, "to boot"), after)
 
     assert living.cluster.nodes[name]["spec"]["taints"] == [
         {"key": "new", "value": "", "effect": "NoSchedule"},
@@ -309,9 +306,9 @@ def test_taints_that_could_not_be_set_are_set_by_the_next_run(
         update(living, name, **config(name, **taints("new")))
     ((_, outs, _),) = living.recorded
     living.cluster.conflicts = 0
-    news = before if taken_back else {**outs}
+    news = before if taken_back else living.props(name, **config(name, **taints("new")))
 
-    ByText(NodeConfigLifeCycle()).update(name, outs, news)
+    Owner().update(name, outs, news)
 
     (taint,) = living.cluster.nodes[name]["spec"]["taints"]
     assert taint["key"] == ("old" if taken_back else "new")
@@ -325,6 +322,6 @@ def test_taints_of_a_config_that_talos_refused_go_with_it(living: Living) -> Non
         update(living, name, **config(name, **refused))
     ((_, outs, _),) = living.recorded
 
-    ByText(NodeConfigLifeCycle()).update(name, outs, before)
+    Owner().update(name, outs, before)
 
     assert not living.cluster.nodes[name]["spec"]["taints"]

@@ -30,7 +30,14 @@ RECORDED = [
     (version, kind) for version, then in THEN.items() for kind in sorted(then.keys() - {"outputs"})
 ]
 
-NO_LONGER: frozenset[str] = frozenset()
+NO_LONGER = frozenset(
+    # `Node` has the same inputs, and applies the config.
+    f"oxide:index:NodeConfig.{name}"
+    for name in (
+        *("control_planes", "drain_timeout", "load_balancer", "max_unavailable", "node_timeout"),
+        *("private_address", "public_address", "server_id", "skip_nodes"),
+    )
+)
 """Recorded properties that nothing reads any more, as `oxide:index:Node.name`; what took the place of each stands beside it."""
 
 ASKS_HETZNER = frozenset({"oxide:index:AutoscaledPool"})

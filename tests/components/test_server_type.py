@@ -9,11 +9,9 @@ from hcloud.actions import Action, ActionTimeoutException
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.rollout import server_type
-from oxide_components.rollout.node import NodeLifeCycle
-from tests.by_text import ByText
 
 from .fake_hetzner import FakeServer, failed, refused
-from .living import Living
+from .living import Living, Owner
 
 NAME = "demo-worker-1"
 
@@ -27,10 +25,7 @@ def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
 
 def _change(living: Living, wanted: str = "cpx31", **recorded: Any) -> dict[str, Any]:
     olds = living.props(NAME, **recorded)
-    return (
-        ByText(NodeLifeCycle()).update(NAME, olds, living.props(NAME, server_type=wanted)).outs
-        or {}
-    )
+    return Owner().update(NAME, olds, living.props(NAME, server_type=wanted)).outs or {}
 
 
 def _failed(living: Living, match: str) -> dict[str, Any]:
@@ -50,7 +45,7 @@ def test_a_node_is_emptied_and_shut_down_before_its_type_changes(
 
     started = [] if starts_after_change else [f"power on {NAME}"]
     assert living.cluster.done == [
-        *("look up", f"cordon {NAME}", f"shut down {NAME}", "cpx21 -> cpx31"),
+        *(f"cordon {NAME}", f"shut down {NAME}", "cpx21 -> cpx31"),
         *started,
         f"uncordon {NAME}",
     ]
@@ -89,10 +84,10 @@ def test_where_a_type_is_sold_out_the_node_goes_on_with_its_old_one(
     # Taken back or kept, the change is open, and the preview tells it from where the node is.
     assert outs["server_type"] == "cpx21"
     taken_back = living.props(NAME)
-    assert living.preview(ByText(NodeLifeCycle()), outs, taken_back)
+    assert living.preview(Owner(), outs, taken_back)
     living.cluster.done.clear()
-    ByText(NodeLifeCycle()).update(NAME, outs, taken_back)
-    assert living.cluster.done == ["look up"]
+    Owner().update(NAME, outs, taken_back)
+    assert living.cluster.done == [f"apply {NAME} no-reboot"]
 
 
 def test_a_server_that_is_off_starts_although_its_new_type_is_sold_out(
@@ -114,9 +109,9 @@ def test_a_lost_answer_is_on_record_and_the_next_run_starts_the_server(
     outs = _failed(living, "Hetzner")
     server.refusal = None
     news = living.props(NAME)
-    assert living.preview(ByText(NodeLifeCycle()), outs, news)
+    assert living.preview(Owner(), outs, news)
 
-    ByText(NodeLifeCycle()).update(NAME, outs, news)
+    Owner().update(NAME, outs, news)
 
     assert server.status == "running"
     assert server.server_type.name == "cpx21"
@@ -141,8 +136,8 @@ def test_ctrl_c_ends_a_change_that_takes_long_and_the_next_run_starts_the_server
     assert living.cluster.cordoned() == [NAME]
 
     news = living.props(NAME, server_type="cpx31")
-    assert living.preview(ByText(NodeLifeCycle()), outs, news)
-    ByText(NodeLifeCycle()).update(NAME, outs, news)
+    assert living.preview(Owner(), outs, news)
+    Owner().update(NAME, outs, news)
     assert f"power on {NAME}" in living.cluster.done
     assert living.cluster.cordoned() == []
 
@@ -151,15 +146,13 @@ def test_a_type_that_is_sold_out_is_told_before_and_drains_nobody(
     living: Living, server: FakeServer
 ) -> None:
     server.offers.available = False
-    assert living.preview(
-        ByText(NodeLifeCycle()), living.props(NAME), living.props(NAME, server_type="cpx31")
-    )
+    assert living.preview(Owner(), living.props(NAME), living.props(NAME, server_type="cpx31"))
     assert "cpx31 is sold out in fsn1 right now" in living.said[0]
     living.cluster.done.clear()
 
     outs = _failed(living, "demo-worker-1 stays cpx21: cpx31 is sold out")
 
-    assert living.cluster.done == ["look up"]
+    assert living.cluster.done == []
     assert outs["server_type"] == "cpx21"
 
 
@@ -175,7 +168,7 @@ def test_a_preview_waits_once_for_a_silent_hetzner(
     monkeypatch.setattr(server, "get_by_id", get_by_id)
     for name in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
         olds, news = living.props(name), living.props(name, server_type="cpx31")
-        assert living.preview(ByText(NodeLifeCycle()), olds, news)
+        assert living.preview(Owner(), olds, news)
 
     assert len(asked) == 1
 
@@ -184,7 +177,7 @@ def test_a_server_of_the_right_type_is_left_alone(living: Living, server: FakeSe
     server.server_type.name = "cpx31"
     _change(living)
 
-    assert living.cluster.done == ["look up"]
+    assert living.cluster.done == []
 
 
 def test_a_server_that_a_cut_run_has_left_off_is_started(
@@ -195,11 +188,11 @@ def test_a_server_that_a_cut_run_has_left_off_is_started(
     server.power_off()
     living.cluster.done.clear()
     olds = living.props(NAME)
-    ByText(NodeLifeCycle()).update(NAME, olds, {**olds, "server_type": "cpx31"})
+    Owner().update(NAME, olds, {**olds, "server_type": "cpx31"})
 
-    # It may have installed a different Talos, too.
-    installed = f"upgrade {NAME} v1.13.9"
-    assert living.cluster.done == ["look up", f"power on {NAME}", installed, f"uncordon {NAME}"]
+    # The run may have staged a config, too.
+    applied = f"apply {NAME} no-reboot"
+    assert living.cluster.done == [f"power on {NAME}", applied, f"uncordon {NAME}"]
 
 
 def test_a_server_that_is_off_changes_its_type_without_a_drain(
@@ -208,16 +201,16 @@ def test_a_server_that_is_off_changes_its_type_without_a_drain(
     server.power_off()
     living.cluster.done.clear()
     olds = living.props(NAME)
-    ByText(NodeLifeCycle()).update(NAME, olds, {**olds, "server_type": "cpx31"})
+    Owner().update(NAME, olds, {**olds, "server_type": "cpx31"})
 
-    assert living.cluster.done == ["look up", "cpx21 -> cpx31", f"power on {NAME}"]
+    assert living.cluster.done == ["cpx21 -> cpx31", f"power on {NAME}"]
 
 
 def test_a_node_that_cannot_be_emptied_keeps_running(living: Living, server: FakeServer) -> None:
     living.cluster.blocked = {NAME}
     _failed(living, "the drain: not within")
 
-    assert living.cluster.done == ["look up", f"cordon {NAME}", f"uncordon {NAME}"]
+    assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
     assert server.status == "running"
 
 
@@ -233,23 +226,23 @@ def test_the_others_are_looked_at_again_after_a_long_drain(
     living.cluster.clock.after(30, changed)
     _failed(living, "demo-worker-2 of pool worker not in service")
 
-    assert living.cluster.done == ["look up", f"cordon {NAME}", f"uncordon {NAME}"]
+    assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
 
 
-def test_a_silent_node_is_not_powered_off(living: Living, server: FakeServer) -> None:
+def test_a_silent_node_that_is_ready_is_not_powered_off(living: Living, server: FakeServer) -> None:
     olds = living.props(NAME)
-    living.cluster.kill(NAME)
+    del living.cluster.alive[living.cluster.addresses[NAME]]
 
     with pytest.raises(OxideError, match="does not answer and cannot be changed"):
-        ByText(NodeLifeCycle()).update(NAME, olds, {**olds, "server_type": "cpx31"})
+        Owner().update(NAME, olds, {**olds, "server_type": "cpx31"})
 
-    assert living.cluster.done == ["look up"]
+    assert living.cluster.done == []
 
 
 def test_a_new_server_of_the_wanted_type_spares_hetzner_the_question(
     living: Living, server: FakeServer
 ) -> None:
-    ByText(NodeLifeCycle()).create(living.props(NAME))
+    Owner().create(living.props(NAME))
 
     assert living.cluster.done == []
 
@@ -257,7 +250,7 @@ def test_a_new_server_of_the_wanted_type_spares_hetzner_the_question(
 def test_a_new_node_on_a_server_of_another_type_is_changed(
     living: Living, server: FakeServer
 ) -> None:
-    ByText(NodeLifeCycle()).create(living.props(NAME, server_type="cpx31"))
+    Owner().create(living.props(NAME, server_type="cpx31"))
 
     assert server.server_type.name == "cpx31"
 
@@ -276,7 +269,7 @@ def test_a_preview_gives_a_control_plane_no_way_out_that_only_workers_have(
     for name, has_generations in (("demo-cp-1", False), (NAME, True)):
         olds = living.props(name)
         with pytest.raises(OxideError, match="which never shrinks") as refused:
-            living.preview(ByText(NodeLifeCycle()), olds, {**olds, "server_type": "cpx11"})
+            living.preview(Owner(), olds, {**olds, "server_type": "cpx11"})
         assert ("generation" in str(refused.value).lower()) is has_generations
 
 
@@ -295,6 +288,6 @@ def test_a_preview_asks_for_the_next_node_where_hetzner_has_refused_to_tell_of_o
     monkeypatch.setattr(server, "get_by_id", asked)
     for name in ("demo-worker-2", NAME):
         olds = living.props(name)
-        living.preview(ByText(NodeLifeCycle()), olds, {**olds, "server_type": "cpx31"})
+        living.preview(Owner(), olds, {**olds, "server_type": "cpx31"})
 
     assert [text.partition(":")[0] for text in living.said if "sold out" in text] == [NAME]

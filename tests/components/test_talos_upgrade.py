@@ -9,12 +9,10 @@ from oxide_components.facts.versions import Minor
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.nodes.waiting import is_api_down
 from oxide_components.rollout import changing_node, talos_upgrade
-from oxide_components.rollout.node import NodeLifeCycle
 from oxide_components.talos.talosctl import TalosError
-from tests.by_text import ByText
 
-from .fake_hetzner import FakeServer, refused
-from .living import Living, config_of
+from .fake_hetzner import FakeServer
+from .living import LABELS, Living, Owner, config
 
 NEW = {"talos_version": "v1.13.8"}
 
@@ -29,14 +27,12 @@ def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
 
 def _upgrade(living: Living, name: str, olds: dict[str, Any] | None = None, **news: Any) -> Any:
     """What is recorded of the upgrade of a node."""
-    update = ByText(NodeLifeCycle()).update(
-        name, olds or living.props(name), living.props(name, **news)
-    )
+    update = Owner().update(name, olds or living.props(name), living.props(name, **news))
     return update.outs or {}
 
 
 def _done(living: Living) -> list[str]:
-    return [entry for entry in living.cluster.done if entry != "look up"]
+    return living.cluster.done
 
 
 def _failed(living: Living, name: str, olds: dict[str, Any] | None = None, **news: Any) -> Any:
@@ -80,91 +76,46 @@ def test_a_pod_without_a_controller_is_named_and_not_evicted_for_a_restart(
     assert any("shop/debug will end with the restart" in text for text in living.said)
 
 
-def test_a_control_plane_gets_a_flag_first_with_which_its_controller_manager_starts(
-    living: Living,
-) -> None:
-    configs = living.cluster.configs
-    for name in ("demo-cp-2", "demo-worker-1"):
-        configs[name] = config_of(name, nodeAnnotations={"node-cidr-mask-size": "25"})
-        _upgrade(living, name, **NEW)
+def test_the_new_talos_boots_with_the_new_config(living: Living) -> None:
+    name = "demo-cp-2"
+    changed = config(name, **LABELS)
+    _upgrade(living, name, **NEW, **changed)
 
-    assert "node-cidr-mask-size-ipv4: '25'" in configs["demo-cp-2"]
-    assert _done(living)[0].startswith("apply demo-cp-2")
-    assert "node-cidr-mask-size: '25'" in configs["demo-worker-1"]
-
-
-@pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-1"])
-def test_an_older_talosctl_is_named_before_anything_is_done(living: Living, name: str) -> None:
-    living.cluster.client = "v1.13.13"
-    outs, reason = _failed(living, name, **NEW)
-
-    assert "talosctl v1.13.13 is older than 1.14" in reason
-    assert "install talosctl v1.14.8 (https://www.talos.dev/" in reason
-    assert _done(living) == []
-    assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
-
-
-def test_an_interrupted_installation_is_told_and_resumed_by_the_next_run(living: Living) -> None:
-    """Talos may carry on with it, so that the boot loader has both systems in an order that nobody knows."""
-
-    def interrupted() -> None:
-        raise OxideError("talosctl upgrade on 10.0.0.12: interrupted")
-
-    living.cluster.during["upgrade"] = interrupted
-    outs, reason = _failed(living, "demo-cp-2", **NEW)
-
-    assert "10.0.0.12: interrupted. Talos may finish the installation of v1.13.8, which" in reason
-    assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
-    assert living.cluster.cordoned() == []
-
-    living.cluster.during.clear()
-    living.cluster.done.clear()
-    _upgrade(living, "demo-cp-2", outs, **NEW)
-    installed = [entry for entry in _done(living) if entry.startswith("upgrade")]
-    assert installed == ["upgrade demo-cp-2 v1.13.9", "upgrade demo-cp-2 v1.13.8"]
-
-
-def test_type_and_talos_share_one_drain_and_one_restart(living: Living) -> None:
-    name = "demo-worker-1"
-    outs = _upgrade(living, name, **NEW, server_type="cpx31")
-
-    assert living.cluster.done == [
-        *("look up", f"cordon {name}", f"upgrade {name} v1.13.8", f"shut down {name}"),
-        *("cpx21 -> cpx31", f"power on {name}", f"uncordon {name}"),
+    assert _done(living) == [
+        *(f"cordon {name}", f"upgrade {name} v1.13.8", f"apply {name} staged"),
+        *(f"reboot {name}", f"uncordon {name}"),
     ]
-    assert (outs["talos_version"], outs["server_type"]) == ("v1.13.8", "cpx31")
+    assert living.cluster.configs[name] == changed["machine_configuration"]
 
 
-def test_a_restart_that_does_not_come_leaves_no_upgrade_for_the_next_one(
-    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    name = "demo-worker-1"
-    monkeypatch.setattr(server, "shutdown", _refuse)
-    _, reason = _failed(living, name, **NEW, server_type="cpx31")
+def test_a_config_that_only_the_new_talos_accepts_follows_the_boot(living: Living) -> None:
+    name, cluster = "demo-worker-1", living.cluster
+    changed = config(name, **LABELS)
 
-    assert "server type not available" in reason
-    assert living.cluster.installed[name] == "v1.13.9"
-    assert living.cluster.cordoned() == []
+    def reject() -> None:
+        if cluster.versions[name] != "v1.13.8":
+            raise TalosError("talosctl apply-config on node: not registered")
+
+    cluster.during["apply-config"] = reject
+    _upgrade(living, name, **NEW, **changed)
+
+    assert _done(living)[2:] == [f"reboot {name}", f"apply {name} no-reboot", f"uncordon {name}"]
+    assert cluster.configs[name] == changed["machine_configuration"]
 
 
-def _refuse() -> None:
-    raise refused()
+def _killed_after_installation(living: Living, name: str) -> None:
+    """Leave the node as a run does that is killed between the installation and the reboot."""
 
+    class Killed(BaseException):
+        pass
 
-def test_an_installation_whose_answer_is_lost_is_undone(living: Living) -> None:
-    name, answers = "demo-worker-1", ["lost"]
+    def kill() -> None:
+        raise Killed
 
-    def lose() -> None:
-        if answers:
-            # Talos goes on without whoever has asked.
-            living.cluster._upgrade(name, f"installer:{answers.pop()}")
-            raise TalosError("talosctl upgrade on node: rpc error: code = Unavailable desc = EOF")
-
-    living.cluster.during["upgrade"] = lose
-    _, reason = _failed(living, name, **NEW)
-
-    assert f"{name} keeps Talos v1.13.9" in reason
-    assert living.cluster.installed[name] == "v1.13.9"
+    living.cluster.during["reboot"] = kill
+    with pytest.raises(Killed):
+        _upgrade(living, name, **NEW)
+    living.cluster.during.clear()
 
 
 @pytest.mark.parametrize("held", ["", "rollout.pause"])
@@ -174,15 +125,15 @@ def test_an_upgrade_that_is_taken_back_after_its_installation_never_starts(
     """Ctrl-C has ended the run, and Talos has gone on."""
     name = "demo-worker-1"
     living.cluster.installed[name] = "v1.13.8"
-    olds = living.props(name, pending=True)
-    ByText(NodeLifeCycle()).update(name, olds, {**olds, "held": held})
+    olds = living.props(name, pending=True, boots_other=True)
+    Owner().update(name, olds, {**olds, "held": held})
 
     assert living.cluster.installed[name] == "v1.13.9"
 
 
 def test_a_node_of_which_nobody_knows_what_it_boots_next_stays_unfinished(living: Living) -> None:
     name = "demo-worker-1"
-    living.cluster.set_unschedulable(name, True)
+    _killed_after_installation(living, name)
     living.cluster.images_missing = True
     outs, reason = _failed(living, name, living.props(name, pending=True))
 
@@ -197,14 +148,14 @@ def test_a_node_that_runs_what_was_to_wait_is_recorded_as_it_is(living: Living) 
     living.cluster.versions[name] = "v1.13.8"
     olds = living.props(name, pending=True)
     news = {**olds, **NEW, "held": "rollout.pause"}
-    outs = ByText(NodeLifeCycle()).update(name, olds, news).outs or {}
+    outs = Owner().update(name, olds, news).outs or {}
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.8", False)
 
 
 def test_a_new_node_gets_its_talos_also_where_upgrades_wait(living: Living) -> None:
     living.cluster.versions["demo-worker-1"] = "v1.13.8"
-    made = ByText(NodeLifeCycle()).create(living.props("demo-worker-1", held="rollout.pause"))
+    made = Owner().create(living.props("demo-worker-1", held="rollout.pause"))
 
     assert living.cluster.versions["demo-worker-1"] == "v1.13.9"
     assert (made.outs or {})["pending"] is False
@@ -214,7 +165,7 @@ def test_an_unfinished_node_is_looked_after_also_where_upgrades_wait(living: Liv
     olds = living.props("demo-worker-1", pending=True)
     news = {**olds, **NEW, "held": "rollout.pause"}
 
-    assert living.preview(ByText(NodeLifeCycle()), olds, news)
+    assert living.preview(Owner(), olds, news)
 
 
 def test_the_snapshot_of_etcd_comes_from_another_control_plane(
@@ -253,7 +204,8 @@ def test_an_api_that_falls_silent_does_not_hide_why_a_node_was_not_changed(
         living.cluster.blocked = {"demo-cp-2"}
         living.cluster.clock.after(59, lambda: setattr(living.cluster, "cordons_fail", True))
     else:
-        living.cluster.images_missing = living.cluster.cordons_fail = True
+        living.cluster.cordons_fail = True
+        living.cluster.during["upgrade"] = lambda: setattr(living.cluster, "images_missing", True)
     _, reason = _failed(living, "demo-cp-2", **NEW)
 
     assert match in reason
@@ -301,9 +253,7 @@ def test_a_system_that_does_not_boot_after_a_killed_run_leaves_the_old_one(
 ) -> None:
     name = "demo-worker-1"
     # Killed after the installation: the node is cordoned, and a refresh may have found that.
-    living.cluster.set_unschedulable(name, True)
-    living.cluster.installed[name] = "v1.13.8"
-    living.cluster.other_slot[name] = "v1.13.9"
+    _killed_after_installation(living, name)
     living.cluster.falls_back.add(name)
     _, reason = _failed(living, name, living.props(name, pending=known), **NEW)
 
@@ -391,7 +341,7 @@ def test_half_way_back_the_newer_version_can_be_set_again(newer: Living) -> None
 
 
 def test_a_way_back_that_nobody_takes_any_more_is_given_up(newer: Living) -> None:
-    newer.cluster.images_missing = True
+    newer.cluster.blocked = {"demo-cp-1"}
     outs, _ = _failed(newer, "demo-cp-1", newer.props("demo-cp-1", **NEWER), **OLD)
     assert newer.cluster.etcd.target is not None
     _upgrade(newer, "demo-cp-1", outs, **NEWER)
@@ -462,7 +412,7 @@ def test_a_node_that_never_returns_stays_cordoned_and_the_error_tells_what_to_do
     assert "demo-cp-2 to boot: not within 300 s" in reason
     for way in (
         "hcloud server reset 11",
-        "replaced",
+        "oxide replace demo-cp-2",
         "rollout.skipNodes",
         "`pulumi up` again",
     ):
@@ -550,7 +500,7 @@ def test_a_failed_node_that_is_skipped_stays_recorded_as_it_is(living: Living) -
 
 
 def _refreshed(living: Living, name: str, **recorded: Any) -> dict[str, Any]:
-    return ByText(NodeLifeCycle()).read(name, living.props(name, **recorded)).outs or {}
+    return Owner().read(name, living.props(name, **recorded)).outs or {}
 
 
 def test_a_refresh_records_the_version_that_a_node_shows(living: Living) -> None:
@@ -560,7 +510,7 @@ def test_a_refresh_records_the_version_that_a_node_shows(living: Living) -> None
 
     assert outs["talos_version"] == "v1.13.8"
     # The setting that began the upgrade is taken back before anybody has recorded that it happened.
-    assert living.preview(ByText(NodeLifeCycle()), outs, living.props(name))
+    assert living.preview(Owner(), outs, living.props(name))
     assert living.said == ["Talos v1.13.8 -> v1.13.9 (drained and rebooted)"]
 
 
@@ -568,17 +518,15 @@ def test_a_refresh_finds_a_node_that_is_still_out_of_service(living: Living) -> 
     name = "demo-worker-1"
     living.cluster.set_unschedulable(name, True)
 
-    assert living.preview(ByText(NodeLifeCycle()), _refreshed(living, name), living.props(name))
+    assert living.preview(Owner(), _refreshed(living, name), living.props(name))
 
 
-@pytest.mark.parametrize("lack", ["node", "image", "skipped", "kubeconfig"])
+@pytest.mark.parametrize("lack", ["image", "skipped", "kubeconfig"])
 def test_where_a_refresh_learns_nothing_the_record_stays(living: Living, lack: str) -> None:
     name = "demo-worker-1"
     living.cluster.nodes[name]["status"]["nodeInfo"]["osImage"] = "Talos (v1.13.8)"
     props = living.props(name)
     match lack:
-        case "node":
-            del living.cluster.nodes[name]
         case "image":
             living.cluster.nodes[name]["status"]["nodeInfo"]["osImage"] = "Some Linux 1.13.8"
         case "skipped":
@@ -586,7 +534,7 @@ def test_where_a_refresh_learns_nothing_the_record_stays(living: Living, lack: s
         case "kubeconfig":
             del props["kubeconfig"]
 
-    assert ByText(NodeLifeCycle()).read(name, props).outs == props
+    assert Owner().read(name, props).outs == props
 
 
 def test_who_waits_for_another_lets_that_one_pass(living: Living) -> None:
@@ -630,13 +578,13 @@ def test_a_new_type_does_not_revert_an_upgrade_by_hand_unchecked(
     name, wanted = "demo-worker-1", {"server_type": "cpx31", "is_chosen": is_chosen}
     living.cluster.versions[name] = running
 
-    outs, reason = _failed(living, name, **wanted)
+    outs = _upgrade(living, name, **wanted)
 
-    assert refusal in reason
-    assert _done(living) == []
+    assert living.cluster.versions[name] == running
+    assert f"{name} runs Talos {running}, not v1.13.9" in living.said[-1]
     # The next preview knows it.
     with pytest.raises(OxideError, match=refusal):
-        ByText(NodeLifeCycle()).diff(name, outs, living.props(name, **wanted))
+        Owner().diff(name, outs, living.props(name, **wanted))
 
 
 def test_the_step_of_an_unfinished_node_is_checked_from_the_talos_that_it_has_booted(

@@ -40,7 +40,7 @@ def test_a_node_that_falls_silent_before_its_reboot_takes_pods_again(
     living: Living, nodes: UnlikeNodes, name: str
 ) -> None:
     def silent() -> None:
-        if name in nodes.staged:
+        if nodes.cordoned():
             raise TalosError(f"talosctl read on {name}: Unavailable")
 
     nodes.during["read"] = silent

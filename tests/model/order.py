@@ -7,8 +7,8 @@ from .program import OWN, Goal
 from .wish import CLUSTER
 
 CHANGES = {
-    "config applied": "NodeConfig",
-    "reboot": "NodeConfig",
+    "config applied": "Node",
+    "reboot": "Node",
     "shut down": "Node",
     "upgrade": "Node",
 }

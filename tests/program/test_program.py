@@ -98,7 +98,7 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
 
     changed = {urn.rsplit("::", 1)[-1] for urn in two if five[urn] != two[urn]}
     # The list of nodes, so that the new ones can leave properly one day.
-    assert changed == {"cluster-cp-roster"}
+    assert changed == {"cluster-cp-roster", "cluster-repairs"}
     # A server, its deletion, the node on it and the node's config, three times.
     assert len(five.keys() - two.keys()) == 12
 
@@ -231,6 +231,7 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
         "oxide:index:Deletion",
         "oxide:index:Roster",
         "oxide:index:RunningKubernetes",
+        "oxide:index:Repairs",
         "oxide:index:ReplacedWorkers",
         "oxide:index:Node",
         "oxide:index:NodeConfig",

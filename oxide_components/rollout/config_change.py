@@ -1,0 +1,180 @@
+"""What a changed machine config means for a running node, and which changes are refused."""
+
+import re
+from collections.abc import Iterator, Sequence
+
+from oxide_components.engine.progress import log_warning
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.scheduling import Taint
+from oxide_components.nodes.observation import Observed
+from oxide_components.settings.machine_config_patches import ineffective
+from oxide_components.settings.profile_checks import finished_config_problems
+from oxide_components.talos.config_diff import (
+    changed_keys,
+    documents_by_name,
+    summary,
+    with_versions_of,
+)
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.secret_drift import drift, drift_fix
+from oxide_components.talos.talosctl import Talosctl
+from oxide_components.talos.volume_changes import fixed_changes
+
+from . import taints
+from .announcement import Effect
+from .inputs import NodeInputs
+from .steps import keys_for_reboot
+
+_OF_THE_INSTALLER = "machine.install"
+"""No running service reads this part of a config."""
+
+_OF_THE_NODE_OBJECT = ("machine.nodeLabels", "machine.nodeAnnotations", "machine.nodeTaints")
+"""Talos only copies these keys to the Node object."""
+
+_OF_THE_KUBELET = (
+    "machine.kubelet",
+    "cluster.network",
+    "cluster.externalCloudProvider",
+    "cluster.allowSchedulingOnControlPlanes",
+)
+_OF_THE_API_SERVER = (
+    "cluster.apiServer",
+    "cluster.ca",
+    "cluster.aggregatorCA",
+    "cluster.serviceAccount",
+)
+_OF_MANIFESTS = ("cluster.inlineManifests", "cluster.extraManifests", "cluster.coreDNS")
+
+
+def is_unnoticed(keys: Sequence[str]) -> bool:
+    """Whether nothing that runs on a node reads any of these keys."""
+    return all(key.startswith(_OF_THE_INSTALLER) for key in keys)
+
+
+def can_cut_off_kubelet(keys: Sequence[str]) -> bool:
+    return not all(key.startswith((_OF_THE_INSTALLER, *_OF_THE_NODE_OBJECT)) for key in keys)
+
+
+def restarts_kubelet(keys: Sequence[str]) -> bool:
+    return any(key.startswith(_OF_THE_KUBELET) for key in keys)
+
+
+def restarts_api_server(keys: Sequence[str]) -> bool:
+    return any(key.startswith(_OF_THE_API_SERVER) for key in keys)
+
+
+def new_evicting_taints(observed: Observed, config: str) -> list[Taint]:
+    """Return the NoExecute taints that a node gets with this config."""
+    if not (evicting := taints.evicting(config)):
+        return []
+    node = observed.node
+    return taints.added(evicting, node.taints if node else taints.evicting(observed.config or ""))
+
+
+def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | None:
+    """Describe a change for the preview. None if there is none, an empty text if it is unnoticed."""
+    if not is_known(after):
+        return "its config depends on what this run makes first", Effect.SERVING
+    if not before:
+        return "its config is compared with the node", Effect.SERVING
+    # The common case of every preview, and parsing configs is slow.
+    if before == after or not (keys := changed_keys(before, with_versions_of(before, after))):
+        return None
+    if is_unnoticed(keys):
+        return "", Effect.SERVING
+    if any(key.startswith(_OF_MANIFESTS) for key in keys):
+        # Until `talosctl upgrade-k8s` compares them.
+        text = "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist"
+        log_warning(node.urn, text)
+    for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
+    what, effect = summary(list(dict.fromkeys([*for_reboot, *keys]))), Effect.SERVING
+    if new_taints := taints.added(taints.evicting(after), taints.evicting(before)):
+        names = ", ".join(f"{taint['key']}:NoExecute" for taint in new_taints)
+        what = f"{what}; pods that do not tolerate the taint {names} are evicted first"
+        effect = Effect.DRAINED
+    return what, Effect.REBOOTED if for_reboot else effect
+
+
+def refuse(node: NodeInputs, live: str, wanted: str) -> None:
+    """Refuse a config that would bring back a replaced CA or token, or cost the node its data."""
+    _refuse_other_secrets(node, live, wanted)
+    refuse_fixed_changes(node, live, wanted)
+
+
+def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
+    """Refuse changes that only a new disk can have."""
+    fix = "give the patch to the configPatches of a new pool, or raise the pool's generation"
+    if node.is_control_plane:
+        fix = "only new control planes can have it"
+    if reasons := [*fixed_changes(before, after)]:
+        lines = (f"{node.node_name}: {one} while the server exists; {fix}" for one in reasons)
+        raise OxideError("\n  ".join(lines))
+
+
+def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:
+    """Check the secrets in a preview. It queries only control planes, which have all of them."""
+    run = node.run.cluster(node.cluster_name)
+    has_access = node.talosconfig and is_known(node.talosconfig) and recorded.control_planes
+    me = [one for one in recorded.control_planes if one.name == recorded.node_name]
+    if not (has_access and me) or run.is_talos_silent:
+        return
+    try:
+        with Talosctl(node.talosconfig) as talosctl:
+            live = TalosNode(talosctl, me[0].name, me[0].private_address, me).config(
+                LOOK_UP_TIMEOUT
+            )
+    except OxideError:
+        # The run checks again before it applies the config.
+        run.is_talos_silent = True
+        return
+    _refuse_other_secrets(recorded, live, config)
+
+
+def _refuse_other_secrets(node: NodeInputs, live: str, wanted: str) -> None:
+    if problem := drift(live, wanted):
+        stack = (node.urn or "").removeprefix("urn:pulumi:").partition("::")[0]
+        fix = drift_fix(node.role, node.private_address, node.cluster_name, stack)
+        raise OxideError(f"{node.node_name} {problem}. Its config is not changed; {fix}")
+
+
+def ineffective_settings(
+    name: str, config: str, accepted: str, *, is_worker: bool
+) -> Iterator[str]:
+    """Yield what a node would ignore or fail on, except for what the `accepted` config has too."""
+    if wrong := _ineffective(config, is_worker=is_worker):
+        had = _ineffective(accepted, is_worker=is_worker)
+        for path, (reason, fix) in wrong.items():
+            if path not in had:
+                yield f"{name}: {path} {reason}; {fix}"
+
+
+def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
+    """The same for a new node, which may have what the existing nodes of its pool have."""
+    is_worker = not node.is_control_plane
+    if _ineffective(config, is_worker=is_worker) and (known := _config_of_pool(node)) is not None:
+        yield from ineffective_settings(node.node_name, config, known, is_worker=is_worker)
+
+
+def _ineffective(config: str, *, is_worker: bool) -> dict[str, tuple[str, str]]:
+    """Return reason and fix by the path in the config. No values, which can be secrets."""
+    documents = documents_by_name(config).values()
+    problems = [problem for one in documents for problem in ineffective(one, worker=is_worker)]
+    problems += finished_config_problems(config, is_worker=is_worker)
+    return {problem.setting: (problem.reason, problem.fix) for problem in problems}
+
+
+def _config_of_pool(node: NodeInputs) -> str | None:
+    """Return the config of an existing node of the pool. Empty if it has none, None if unknown."""
+    names = re.compile(rf"{re.escape(node.cluster_name)}-{re.escape(node.pool)}(-g\d+)?-\d+")
+    try:
+        for one in KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT).list_nodes():
+            if names.fullmatch(one.name):
+                with Talosctl(node.talosconfig) as talosctl:
+                    address = one.internal_address
+                    return TalosNode(talosctl, one.name, address, node.control_planes).config()
+    except Exception:
+        # The preview of a new cluster has no credentials, and that of a broken one has to continue.
+        return None
+    return ""

@@ -1,0 +1,248 @@
+"""
+Nodes that are down get their turn first.
+
+A setting that has broken a node must be revertible. Healthy nodes would wait for the broken one at
+their gates, and the roster and Cilium may need the API that it served. So a run repairs before it
+does anything else to the cluster, and again when a gate has to wait.
+"""
+
+import hashlib
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import fields, replace
+
+from hcloud.servers import BoundServer
+
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.progress import comes_true, is_interrupted, log_info, log_warning
+from oxide_components.engine.properties import is_known, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.facts.nodes import WantedNode
+from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.project import Project, public_address
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.nodes.observation import Observed, Power
+from oxide_components.nodes.reaching import fresh_kubeconfig
+from oxide_components.talos.talosctl import Talosctl, TalosError
+
+from .changing_node import ChangingNode
+from .inputs import ChangeInputs, NodeInputs
+from .mark import digest, mark_of
+from .node_config import is_whole
+from .steps import Step, steps
+from .turn import Turn
+
+
+@record
+class RepairsProps(ChangeInputs):
+    """The nodes of one roster. The kubeconfig comes from Talos, because this runs before the API."""
+
+    nodes: Sequence[str] = ()
+    wanted: str = ""
+    """A digest of what these nodes are meant to be. Empty if a preview does not know it."""
+    pending: bool | None = None
+    """Whether a repair of a control plane has failed."""
+
+
+class RepairsLifeCycle(LifeCycle[RepairsProps]):
+    """Looks for nodes that are down whenever the settings of a node change."""
+
+    tells_changes = True
+
+    def filled(self, _olds: RepairsProps | None, news: RepairsProps) -> RepairsProps:
+        if not all(map(is_known, (news.cluster_name, *news.nodes))):
+            return news
+        declared = news.run.cluster(news.cluster_name).wanted
+        wanted = [declared[name] for name in news.nodes if name in declared]
+        if not all(map(is_whole, wanted)):
+            return news
+        text = " ".join(f"{one.name} {one.server_type} {digest(one)}" for one in wanted)
+        return replace(news, wanted=hashlib.sha256(text.encode()).hexdigest()[:16])
+
+    def diff(self, olds: RepairsProps, news: RepairsProps) -> bool:
+        return bool(olds.pending) or olds.wanted != news.wanted
+
+    def create(self, props: RepairsProps) -> RepairsProps:
+        """Repair what can be repaired. The node's own turn reports what remains broken."""
+        is_done = True
+        try:
+            servers = Project.of(props.run, props.cluster_name, LOOK).by_node()
+            if not servers.keys().isdisjoint(props.nodes):
+                with props.locked() as talosctl:
+                    is_done = _Repair(talosctl, props, servers, is_first=True).run(props.nodes)
+        except OxideError:
+            if is_interrupted():
+                raise
+        return replace(props, pending=not is_done)
+
+
+class Repairs(Resource[RepairsProps], life_cycle=RepairsLifeCycle):
+    """Exists once the nodes that are down have got their new settings."""
+
+
+def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
+    """Repair the nodes that a node's gate may be waiting for. Control planes wait for no worker."""
+    declared = waiting.run.cluster(waiting.cluster_name).wanted
+    names = [name for name, one in declared.items() if one.role == waiting.role]
+    with suppress(ApiUnavailableError, TalosError):
+        if others := [name for name in names if name != waiting.node_name]:
+            servers = Project.of(waiting.run, waiting.cluster_name).by_node()
+            _Repair(talosctl, waiting, servers, is_first=False).run(others)
+
+
+@contextmanager
+def in_turn(node: NodeInputs) -> Iterator[None]:
+    """Keep repairs away from a node during its own turn, and wait for one that is under way."""
+    lock = _lock(node, node.node_name)
+    comes_true(lambda: lock.acquire(blocking=False), float("inf"))
+    try:
+        yield
+    finally:
+        lock.release()
+
+
+def _lock(cluster: ChangeInputs, name: str) -> threading.Lock:
+    return cluster.run.cluster(cluster.cluster_name).turns.setdefault(name, threading.Lock())
+
+
+class _Repair:
+    """One pass over some nodes. `is_first` means before the roster, and before new servers exist."""
+
+    def __init__(
+        self,
+        talosctl: Talosctl,
+        cluster: ChangeInputs,
+        servers: dict[str, BoundServer],
+        *,
+        is_first: bool,
+    ) -> None:
+        self._talosctl, self._servers, self._is_first = talosctl, servers, is_first
+        self._run = cluster.run.cluster(cluster.cluster_name)
+        self._cluster = replace(cluster, kubeconfig=cluster.kubeconfig or self._kubeconfig(cluster))
+        self._failed: set[str] = set()
+
+    def run(self, names: Sequence[str]) -> bool:
+        """Repair these nodes, and return whether no repair of a control plane has failed."""
+        if not self._cluster.kubeconfig:
+            return True
+        left_out = {*self._cluster.skip_nodes}
+        wanted = [
+            self._run.wanted[name]
+            for name in names
+            if name in self._run.wanted and name in self._servers and name not in left_out
+        ]
+        # The state of workers is unknown until the API is back.
+        control_planes = [one for one in wanted if one.role == ROLE_CONTROL_PLANE]
+        self._repair(control_planes)
+        is_done = not self._failed
+        self._repair([one for one in wanted if one not in control_planes])
+        return is_done
+
+    def _repair(self, group: Sequence[WantedNode]) -> None:
+        if not group:
+            return
+        listed: dict[str, KubeNode] | None = None
+        with suppress(ApiUnavailableError):
+            api = KubernetesApi(self._cluster.kubeconfig, LOOK_UP_TIMEOUT)
+            listed = {node.name: node for node in api.list_nodes()}
+        found = [self._observe(one, listed) for one in group]
+        repaired = []
+        # A control plane that still votes can restart only after the others vote again.
+        for turn in sorted(found, key=lambda one: bool(one.observed.is_voting)):
+            with self._attempt(turn.node) as is_free:
+                if is_free and self._change(turn):
+                    repaired.append(turn.node)
+        # Only now, because one control plane may need another for its quorum.
+        for node in repaired:
+            with self._attempt(node) as is_free:
+                if is_free:
+                    node.wait_until_back()
+
+    def _observe(self, wanted: WantedNode, listed: dict[str, KubeNode] | None) -> Turn:
+        """Observe whether a node is down. That needs no request for a worker."""
+        server = self._servers[wanted.name]
+        node = ChangingNode(self._talosctl, self._inputs(wanted, server))
+        # Later in the run, a server that has not joined may be one that has just been created.
+        turn = Turn(node, replace(wanted, has_changed=wanted.has_changed and self._is_first))
+        found = Observed(name=wanted.name, is_control_plane=node.is_control_plane)
+        found = found.with_server(server)
+        if listed is not None:
+            found = found.with_node(listed.get(wanted.name))
+            node.mark = mark_of(found.node, node.props.server_id)
+        if node.mark and self._is_first:
+            # After a kill, the state may not know that this node needs a turn.
+            self._run.wanted[wanted.name] = replace(wanted, is_unfinished=True)
+        turn.observed = found.with_control_plane(node.health) if found.power == Power.ON else found
+        return turn
+
+    def _change(self, turn: Turn) -> bool:
+        """Give a node that is down its steps, and return whether it had any."""
+        node, observed = turn.node, turn.observed
+        if not observed.is_down:
+            if observed.node and observed.node.is_taken_out:
+                # A failed run has left it cordoned. It would block the gates of the others.
+                node.put_back()
+            return False
+        if observed.power == Power.OFF and not self._may_start(node):
+            return False
+        todo = [] if node.name in self._run.repaired else steps(turn.observe(), turn.wanted)
+        if todo in ([], [Step.WAIT]) or not turn.stays_down():
+            if not self._is_first and node.is_control_plane:
+                node.revive(turn.observed)
+            return False
+        self._run.repaired.add(node.name)
+        log_info(node.urn, f"{node.name} is down and goes first: {observed.down_reason}")
+        # Its own turn waits until it is healthy, and records it.
+        self._run.wanted[node.name] = replace(turn.planned, is_unfinished=True)
+        turn.take()
+        return True
+
+    def _may_start(self, node: ChangingNode) -> bool:
+        """Before the roster, a server may be off because its node was removed and wiped."""
+        is_never_removed = node.name == self._cluster.control_planes[0].name
+        return not self._is_first or node.mark is not None or is_never_removed
+
+    @contextmanager
+    def _attempt(self, node: ChangingNode) -> Iterator[bool]:
+        """Yield whether no other thread works on the node, and turn a failure into a warning."""
+        lock = _lock(self._cluster, node.name)
+        is_free = lock.acquire(blocking=False)
+        try:
+            yield is_free
+        except OxideError as error:
+            if is_interrupted():
+                raise
+            self._failed.add(node.name)
+            log_warning(node.urn, f"{node.name} is still down: {error}")
+        finally:
+            if is_free:
+                lock.release()
+
+    def _inputs(self, wanted: WantedNode, server: BoundServer) -> NodeInputs:
+        cluster = self._cluster
+        fixed = {one.name: one.private_address for one in cluster.control_planes}
+        private = fixed.get(wanted.name) or next((one.ip for one in server.private_net), "")
+        return NodeInputs(
+            **{one.name: getattr(cluster, one.name) for one in fields(ChangeInputs)},
+            node_name=wanted.name,
+            role=wanted.role,
+            pool=wanted.pool,
+            server_id=str(server.id),
+            private_address=private,
+            public_address=public_address(server) or private,
+        )
+
+    def _kubeconfig(self, cluster: ChangeInputs) -> str:
+        """Ask the control planes that have a running server. Empty if none answers."""
+        ways = [one for one in cluster.control_planes if one.name in self._servers]
+        for index, way in enumerate(ways):
+            with suppress(TalosError):
+                if self._servers[way.name].status != "off":
+                    ordered = [*ways[index:], *ways[:index]]
+                    name = cluster.cluster_name
+                    return fresh_kubeconfig(self._talosctl, ordered, name, LOOK_UP_TIMEOUT)
+        return ""

@@ -1,0 +1,74 @@
+"""Restarts what neither Talos nor Kubernetes starts again by itself."""
+
+import math
+import time
+from contextlib import suppress
+
+from oxide_components.engine.progress import log_warning
+from oxide_components.facts.nodes import Endpoint
+from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.nodes.waiting import is_api_down, revive_kubelet
+from oxide_components.talos import etcd
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl, TalosError
+
+REGISTRATION_TIMEOUT = 20.0
+"""Seconds that the Node object of an existing node may be missing before its kubelet restarts."""
+
+
+class Revival:
+    """The repairs of one node that need no change of its settings. `endpoint` is None for a worker."""
+
+    def __init__(
+        self,
+        talosctl: Talosctl,
+        api: KubernetesApi,
+        machine: TalosNode,
+        endpoint: Endpoint | None,
+        urn: str | None,
+    ) -> None:
+        self._talosctl, self._api, self._machine = talosctl, api, machine
+        self._endpoint, self._urn, self._name = endpoint, urn, machine.name
+        self._missing_since: float | None = None
+
+    def start_services(self) -> bool:
+        """
+        Start the services that Talos has given up, and return whether the node reboots for that.
+
+        Only a boot starts etcd. That costs no vote, because the member is down. A node that still
+        runs pods is not rebooted.
+        """
+        with suppress(TalosError):
+            revive_kubelet(self._machine, self._urn)
+            if self._endpoint and (service := self._machine.service("etcd")).is_given_up:
+                if etcd.holds_data(self._talosctl, self._endpoint) and self._has_pods():
+                    return False
+                log_warning(self._urn, f"{self._name} restarts for its etcd: {service.event}")
+                self._machine.reboot()
+                return True
+        return False
+
+    def registered_node(self) -> KubeNode | None:
+        """Return the Node object. If it stays missing, restart the kubelet, which creates it."""
+        found, now = self._api.node(self._name), time.monotonic()
+        if found is not None:
+            self._missing_since = None
+        elif self._missing_since is None:
+            self._missing_since = now
+        elif now - self._missing_since >= REGISTRATION_TIMEOUT:
+            self._machine.run("service", "kubelet", "restart")
+            done = "its kubelet was restarted, which creates one"
+            log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {done}")
+            # Only once: a kubelet that does not register now has another problem.
+            self._missing_since = math.inf
+        return found
+
+    def _has_pods(self) -> bool:
+        """Whether pods may run on the node: Oxide has not drained it, and the API answers."""
+        if is_api_down(self._api, self._name):
+            return False
+        with suppress(ApiUnavailableError):
+            node = self._api.node(self._name)
+            return node is not None and not node.is_taken_out
+        return True

@@ -1,0 +1,379 @@
+"""The turn of one node: observe it, compute its steps, and execute them behind the gates."""
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from hcloud.servers import BoundServer
+
+from oxide_components.engine.progress import comes_true, log_warning, stop_if_interrupted
+from oxide_components.errors import OxideError
+from oxide_components.facts.nodes import WantedNode
+from oxide_components.hetzner.api import explained
+from oxide_components.kubernetes.places import placement
+from oxide_components.nodes.observation import Observed, Power
+from oxide_components.nodes.rebuild import rebuild
+from oxide_components.settings.upgrade_steps import talos_step_problem
+from oxide_components.talos.config_diff import summary, with_versions_of
+from oxide_components.talos.node_api import is_lost
+from oxide_components.talos.talosctl import TalosError
+
+from . import config_change, server_type, taints
+from .changing_node import ChangingNode
+from .mark import Mark, digest, mark_of
+from .steps import Step, config_changes, steps
+from .talos_upgrade import System, TalosUpgrade
+
+DOWN_AFTER = 20.0
+"""Seconds that a node has to stay down before it passes the gates."""
+
+REBOOT_AFTER = 120.0
+"""Seconds that a node may stay down with a new config before it is rebooted."""
+
+SETTLE = 2.0
+"""Seconds that Talos gets to hand a new config to its services."""
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class History:
+    """What the state knows of a node, and no API reports."""
+
+    config: str = ""
+    """Its last config, which tells which taints are Oxide's."""
+    talos_version: str = ""
+    """The version from before an unfinished upgrade. The way back to it is always allowed."""
+    boots_other: bool = False
+    """Whether it may boot another Talos than it runs."""
+    has_old_taints: bool = False
+    """Whether its Node object is that of an earlier server."""
+    created_as: str = ""
+    """The type of a server that was just created."""
+    expects_type: bool = True
+    """Whether the preview has announced another type. If not, a type that was set by hand stays."""
+    expects_talos: bool = True
+    """The same for Talos."""
+
+
+@dataclass(repr=False)
+class Turn:
+    """Brings one node to what is wanted. The caller then waits until it is healthy."""
+
+    node: ChangingNode
+    planned: WantedNode
+    history: History = field(default_factory=History)
+
+    def __post_init__(self) -> None:
+        self.observed = Observed(name=self.node.name, is_control_plane=self.node.is_control_plane)
+        """The last observation."""
+        self.upgrade: TalosUpgrade | None = None
+        self.has_taints = False
+        """Whether the Node object has got the wanted taints."""
+        self.is_unnoticed = False
+        """Whether nothing that runs on the node is affected, so that no wait is needed."""
+        self._server: BoundServer | None = None
+        self._was_marked: bool | None = None
+        """Whether the Node object had traces of an earlier run when this turn first saw it."""
+        self._has_restarted = False
+
+    @property
+    def wanted(self) -> WantedNode:
+        """What is planned, with what the Node object reports of an unfinished change."""
+        planned, observed, mark = self.planned, self.observed, self.node.mark
+        is_unfinished = planned.is_unfinished or bool(self._was_marked)
+        never_joined = observed.is_registered is False and not self.node.is_new
+        keeps_type = not (self.history.expects_type or is_unfinished) and observed.server_type
+        return replace(
+            planned,
+            fallback_types=[keeps_type] if keeps_type else planned.fallback_types,
+            is_held=planned.is_held or not (self.history.expects_talos or is_unfinished),
+            needs_schematic=planned.needs_schematic or bool(mark and mark.replaces_talos),
+            is_unfinished=is_unfinished and not self._has_restarted,
+            reverts_change=(
+                mark.wanted != digest(planned) if mark else never_joined and planned.has_changed
+            ),
+        )
+
+    def take(self) -> None:
+        """Execute all steps."""
+        todo = self._wake()
+        if self.node.is_new or self.wanted.is_unfinished:
+            self.node.clear_stale_member()
+        self._execute(todo)
+        if Step.DRAIN not in todo:
+            return
+        # Talos can fall back to the old system, and the old system can reject the new config.
+        self._has_restarted = True
+        rest = self._wake()
+        if Step.INSTALL in todo and Step.INSTALL in rest:
+            self.node.finish()
+            raise self._fallback_error()
+        if rest:
+            self._execute(rest)
+
+    def observe(self) -> Observed:
+        """Query each source once."""
+        node = self.node
+        found = Observed(name=node.name, is_control_plane=node.is_control_plane)
+        found = found.with_kubernetes(node.api)
+        if found.is_registered is not None:
+            node.mark = mark_of(found.node, node.props.server_id)
+            if self._was_marked is None:
+                self._was_marked = bool(node.mark or (found.node and found.node.is_left_out))
+        self.observed = found
+        if self.history.created_as and node.boot_id and not node.went_down:
+            # It has answered, which spares a request to Hetzner for each new node.
+            found = replace(found, power=Power.ON, server_type=self.history.created_as)
+        else:
+            self._server = node.server()
+            found = found.with_server(self._server)
+        if found.power == Power.ON:
+            found = self._with_talos(found)
+        self.observed = found
+        return found
+
+    def _with_talos(self, found: Observed) -> Observed:
+        node = self.node
+        if not node.is_new:
+            found = found.with_control_plane(node.health)
+        found = found.with_config(node.machine)
+        if found.node and found.node.talos_version and found.node.boot_id == node.boot_id != "":
+            found = replace(found, talos_version=found.node.talos_version)
+        else:
+            found = found.with_version(node.machine)
+        return found.with_schematic(node.machine) if self.wanted.needs_schematic else found
+
+    def _wake(self) -> list[Step]:
+        """Bring the node up if it does not answer, and return the steps that remain."""
+        node = self.node
+        done: list[Step] = []
+        while True:
+            observed = self._observe_patiently()
+            todo = steps(observed, self.wanted, was_reset=Step.RESET in done)
+            if observed.config is not None and todo != [Step.WAIT]:
+                return todo
+            if todo[-1] in (Step.WAIT, *done):
+                reason = observed.silent.get("Talos") or observed.down_reason
+                raise node.silent_error(
+                    f"{node.name} does not answer and cannot be changed: {reason}"
+                )
+            done.append(todo[-1])
+            node.is_down = True
+            self._execute_at_hetzner(todo[-1])
+
+    def _observe_patiently(self) -> Observed:
+        """Observe a node. If it is silent, give it the time to finish a boot."""
+        node = self.node
+        if node.is_new:
+            node.await_first_boot()
+        observed = self.observe()
+        if observed.power == Power.GONE:
+            raise node.gone_error()
+        if "Talos" in observed.silent and not node.was_awaited and node.answers_soon():
+            return self.observe()
+        return observed
+
+    def _execute_at_hetzner(self, step: Step) -> None:
+        """Execute a step for a node that does not answer, and wait for its boot."""
+        node, server = self.node, self._known_server()
+        if step == Step.START:
+            server_type.start(node, server)
+        elif step == Step.CHANGE_TYPE:
+            change = self._type_change()
+            if self.observed.power == Power.OFF:
+                change.change_and_start()
+            else:
+                with node.out_of_service():
+                    change.restart()
+        elif step == Step.RESET:
+            with node.out_of_service(), explained(node.name):
+                stop_if_interrupted(f"resetting {node.name}")
+                node.say("resets its server")
+                node.went_down = True
+                server.reset().wait_until_finished()
+            node.await_boot()
+        else:
+            self._rebuild()
+
+    def _rebuild(self) -> None:
+        node, wanted = self.node, self.planned
+        if reason := placement(node.api, [node.name]).erased_reason():
+            raise node.silent_error(f"{node.name} does not answer and is not rebuilt. {reason}")
+        text = "has not answered since its last change, also after a reset; its server is rebuilt"
+        log_warning(node.urn, f"{node.name} {text}")
+        rebuild(node, node.talosctl, image_id=wanted.image_id, config=wanted.config)
+        self.history = replace(self.history, has_old_taints=True, boots_other=False)
+        node.wait_booted()
+
+    def _execute(self, todo: Sequence[Step]) -> None:
+        """Execute the steps of a node that answers."""
+        node, wanted, live = self.node, self.wanted, self.observed.config or ""
+        keys = config_changes(self.observed, wanted)
+        has_config = Step.APPLY in todo or Step.STAGE in todo
+        config = with_versions_of(live, wanted.config) if has_config and wanted.config else live
+        if has_config:
+            config_change.refuse(node.props, live, config)
+        is_untouched = not (wanted.is_unfinished or node.is_new or node.went_down)
+        is_unnoticed = is_untouched and todo == [Step.APPLY] and config_change.is_unnoticed(keys)
+        if is_unnoticed and node.machine.apply(config):
+            self.is_unnoticed = self.has_taints = True
+            return
+        self._begin(todo)
+        if Step.DRAIN not in todo:
+            self._change_in_service(config, keys, applies=bool(todo))
+            return
+        if Step.APPLY in todo and not self._apply(config, keys):
+            todo = [*todo, Step.STAGE]
+        self._restart(todo, config)
+
+    def _begin(self, todo: Sequence[Step]) -> None:
+        """Check what can make a later step fail, and undo an installation that is not wanted."""
+        node = self.node
+        node.is_down = bool(todo) and self.stays_down()
+        upgrade = self._upgrade(installs=Step.INSTALL in todo)
+        if Step.CHANGE_TYPE in todo:
+            self._type_change()
+        if todo == [Step.APPLY] and not node.went_down:
+            node.wait_for_others(goes_down=False)
+        if todo:
+            # The mark of a resumed change keeps what the earlier run has noted.
+            mark = node.mark or Mark(server=node.props.server_id, wanted="")
+            node.next_mark = replace(mark, wanted=digest(self.planned))
+        if Step.INSTALL in todo:
+            self._refuse_version()
+        else:
+            upgrade.revert_unbooted()
+
+    def _change_in_service(self, config: str, keys: Sequence[str], *, applies: bool) -> None:
+        node = self.node
+        with node.drained_for(config_change.new_evicting_taints(self.observed, config)):
+            self._set_taints(config)
+            is_applied = not applies or self._apply(config, keys)
+        if not is_applied:
+            # Talos knows of a key that needs a reboot, and Oxide does not.
+            self._restart([Step.DRAIN, Step.STAGE, Step.REBOOT], config)
+        elif node.is_down and node.next_mark and node.next_mark.may_need_reboot:
+            seconds = min(REBOOT_AFTER, node.props.node_timeout)
+            if not comes_true(node.has_recovered, seconds):
+                self._restart([Step.DRAIN, Step.REBOOT], config)
+
+    def _refuse_version(self) -> None:
+        """The preview has checked the step from the recorded version, not from the running one."""
+        node, running = self.node, self.observed.talos_version or ""
+        version = self.planned.talos_version
+        came_from = (self.history.talos_version, node.mark and node.mark.replaces_talos)
+        if node.is_new or version in (running, *came_from):
+            return
+        if problem := talos_step_problem(running, version, runs_etcd=node.is_control_plane):
+            raise OxideError(f"talosVersion: {node.name}: {problem}")
+
+    def _restart(self, todo: Sequence[Step], config: str) -> None:
+        """Drain the node once, give it all that takes effect with a boot, and restart it once."""
+        node, upgrade = self.node, self.upgrade if Step.INSTALL in todo else None
+        restart = self._type_change().restart if Step.CHANGE_TYPE in todo else node.restart
+
+        def stage_and_restart() -> None:
+            node.write_mark(may_need_reboot=False)
+            node.note_boot()
+            if Step.STAGE in todo:
+                self._stage(config, may_be_rejected=upgrade is not None)
+            restart()
+
+        if upgrade:
+            upgrade.prepare(has_etcd=self._has_etcd())
+        with node.out_of_service():
+            with node.drained_for(config_change.new_evicting_taints(self.observed, config)):
+                self._set_taints(config)
+            if upgrade:
+                upgrade.run(stage_and_restart)
+            else:
+                stage_and_restart()
+
+    def _apply(self, config: str, keys: Sequence[str]) -> bool:
+        """Apply a config without a reboot. False, and nothing changes, if Talos needs one."""
+        node = self.node
+        node.say(f"applying {summary(keys) or 'its config'}")
+        if node.is_down and keys:
+            node.write_mark(may_need_reboot=True)
+        node.write_mark()
+        if config_change.restarts_api_server(keys):
+            node.leave_load_balancer()
+        # A node that rejects its config serves as before.
+        with node.put_back_on_failure():
+            if not node.machine.apply(config):
+                return False
+        time.sleep(SETTLE)
+        if config_change.can_cut_off_kubelet(keys) or not keys:
+            node.expect_sign_of_life(
+                self.observed.node if config_change.restarts_kubelet(keys) else None
+            )
+        return True
+
+    def _stage(self, config: str, *, may_be_rejected: bool) -> None:
+        """Until its boot the node shows the old config, so that a later run sees what is left."""
+        try:
+            self.node.machine.apply(config, staged=True)
+        except TalosError as error:
+            # The config can have documents that only the new Talos knows. It follows the boot.
+            if is_lost(error) or not may_be_rejected:
+                raise
+
+    def _set_taints(self, config: str) -> None:
+        """Before the config changes: afterwards it no longer tells which taints were Oxide's."""
+        node, live = self.node, self.observed.config or ""
+        if not node.is_control_plane:
+            had = [live, self.history.config or live]
+            certain = self.has_taints or not self.history.has_old_taints
+            taints.replace(node.api, node.name, node.urn, before=had, after=config, certain=certain)
+        self.has_taints = True
+
+    def stays_down(self) -> bool:
+        """Whether the node is down, and not only for a moment, as after an outage of the API."""
+        node, observed = self.node, self.observed
+        if node.is_new or not observed.is_down:
+            return False
+        if node.is_down or node.went_down or (observed.node and observed.node.is_taken_out):
+            return True
+        node.is_down = not comes_true(node.has_recovered, DOWN_AFTER, interval=2)
+        return node.is_down
+
+    def _has_etcd(self) -> bool:
+        """Whether etcd can take a snapshot and prepare for another version."""
+        node = self.node
+        names = [one.name for one in node.props.control_planes]
+        return not node.is_down or any(not node.health.etcd_reason(name) for name in names)
+
+    def _upgrade(self, *, installs: bool) -> TalosUpgrade:
+        node, wanted, running = self.node, self.wanted, self.observed.talos_version or ""
+        boots_other = self.history.boots_other and not node.went_down
+        if node.mark and node.mark.installed_in:
+            node.note_boot()
+            boots_other = node.mark.installed_in == node.boot_id
+        system = System(running if wanted.is_held else wanted.talos_version, wanted.schematic_id)
+        self.upgrade = TalosUpgrade(node, system, running, boots_other=boots_other)
+        if wanted.is_unfinished or self.observed.is_voting is False:
+            self.upgrade.refuse_old_etcd()
+        if wanted.is_unfinished and not (installs or wanted.is_held):
+            # The earlier run may have prepared etcd for another version. One attempt is enough.
+            with suppress(TalosError):
+                self.upgrade.prepare_etcd_minor()
+        return self.upgrade
+
+    def _type_change(self) -> server_type.TypeChange:
+        return server_type.prepare(self.node, self._known_server(), self.planned.server_type)
+
+    def _known_server(self) -> BoundServer:
+        self._server = self._server or self.node.server()
+        if self._server is None:
+            raise self.node.gone_error()
+        return self._server
+
+    def _fallback_error(self) -> OxideError:
+        node, wanted, now = self.node, self.planned, self.observed.talos_version
+        image = ""
+        if now == wanted.talos_version:
+            image = f" with schematic {wanted.schematic_id[:8]}..."
+        return OxideError(
+            f"{node.name} did not boot Talos {wanted.talos_version}{image} and has gone back to "
+            f"{now} by itself (`talosctl -n {node.props.private_address} dmesg` may tell why)"
+        )
