@@ -1,5 +1,6 @@
 """Talos servers at Hetzner, with the options that keep a changed setting from ever replacing one."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -177,7 +178,7 @@ class ServerPool:
         apply_all(_tell_group, server, node.name, server.id, server.placement_group_id, group_id)
         return server
 
-    def private_address(self, server: hcloud.Server) -> pulumi.Output[str]:
+    def private_address(self, node: PlannedNode, server: hcloud.Server) -> pulumi.Output[str]:
         """A server's address in the cluster's network, from the state or else from Hetzner; empty where neither knows one."""
 
         def address(networks: Any, subnet_id: str, id_: str) -> Any:
@@ -185,7 +186,9 @@ class ServerPool:
                 return recorded
             # The provider brings no network into a state that has none, not with a refresh either.
             opts = pulumi.InvokeOptions(parent=self.parent)
-            shown = hcloud.get_server_output(id=int(id_), opts=opts).recover(lambda _error: None)
+            shown = hcloud.get_server_output(id=int(id_), opts=opts).recover(
+                lambda error: _warn_if_gone(server, node.name, error)
+            )
             return shown.apply(lambda one: _address_in(one.networks, subnet_id) if one else "")
 
         return apply_all(address, server.networks, self.subnet_id, server.id)
@@ -285,6 +288,16 @@ def user_data(machine_configuration: str) -> str:
         f"a machine config is {len(text)} bytes packed and Hetzner takes {USER_DATA_LIMIT}; "
         "shorten talos.patches or a pool's configPatches"
     )
+
+
+def _warn_if_gone(server: hcloud.Server, name: pulumi.Input[str], error: Exception) -> None:
+    """Pulumi records a server as soon as Hetzner accepts the order, and then tries to finish it."""
+    if re.search("not found|no server found", str(error), re.IGNORECASE):
+        text = (
+            "is in the state, but Hetzner has dropped its order or deleted it. Run "
+            "`pulumi up --refresh`, which orders it again"
+        )
+        computed(lambda name: pulumi.log.warn(f"{name} {text}", server), name)
 
 
 def _id_by_name(name: str, id_: str) -> dict[str, str]:

@@ -81,7 +81,7 @@ def declare_node(
 ) -> NodeInfo:
     """Declare a node's server and its reverse DNS entries. They wait for what `opts` depends on."""
     server = servers.server(node, config, primary_ip, opts)
-    private = servers.private_address(server)
+    private = servers.private_address(node, server)
     lacks = servers.lacks(node, server, private)
     if node.private_address:
         # Fixed addresses are known before the server is, and do not depend on it.
