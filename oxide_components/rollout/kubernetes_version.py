@@ -49,7 +49,7 @@ class KubernetesVersionProps(ChangeInputs):
     left_out: Sequence[str] | None = None
     """Names of nodes that were skipped and have an older kubelet."""
     has_failed: bool | None = None
-    """Whether talosctl has failed. Its last step, the manifests, leaves no version to compare."""
+    """Whether the last step of talosctl has failed: the manifests, which have no version."""
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
@@ -99,7 +99,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         try:
             behind = _upgrade(news, is_due=is_due)
         except OxideError as error:
-            if isinstance(error, _TalosctlError):
+            if isinstance(error, _ManifestsError):
                 unfinished = replace(unfinished, has_failed=True)
             reason = f"{error}. Components that have moved stay so. Repair what is named and run `pulumi up` again, which resumes from there"
             raise UnfinishedError(reason, unfinished) from None
@@ -124,8 +124,8 @@ class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesV
     """The Kubernetes version that a cluster runs."""
 
 
-class _TalosctlError(OxideError):
-    """`talosctl upgrade-k8s` has started and not finished."""
+class _ManifestsError(OxideError):
+    """`talosctl upgrade-k8s` has failed, possibly after all components had the version."""
 
 
 def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
@@ -164,6 +164,7 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
         # There is no way back to an older minor.
         etcd_snapshot.take_once(talosctl, replace(props, control_planes=present))
         stop_if_interrupted("the Kubernetes upgrade")
+        is_behind = False
         try:
             talosctl.run(
                 "upgrade-k8s",
@@ -178,7 +179,10 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
                 progress=_progress_without_manifests(props.urn),
             )
         except OxideError as error:
-            raise _TalosctlError(str(error)) from None
+            # If it has not moved all versions, a revert need not depend on talosctl.
+            with suppress(OxideError):
+                is_behind = not set(_others(api, props, api.list_nodes())) <= skipped
+            raise (OxideError if is_behind else _ManifestsError)(str(error)) from None
     behind = _others(api, props, api.list_nodes())
     if missed := [name for name in behind if name not in skipped]:
         raise OxideError(f"not at Kubernetes {version} after the upgrade: {', '.join(missed)}")
