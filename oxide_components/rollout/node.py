@@ -21,6 +21,7 @@ from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.nodes.observation import Observed
+from oxide_components.settings.hetzner_client import by_id
 from oxide_components.settings.upgrade_steps import talos_step_problem
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
@@ -46,6 +47,8 @@ class NodeProps(NodeInputs):
     made_as: str = ""
     """Server type with which the server was created."""
     server_urn: str = ""
+    has_deletion: bool = False
+    """Whether the state has a `Deletion` for the server. Until Oxide 0.3, it had none."""
     lacks: Lacking = field(default_factory=Lacking)
     """What the server lacks of what it was to be created with, as far as the state knows."""
     talos_version: str
@@ -107,6 +110,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         changes = dict(_changes(olds, news))
         # A refresh compares without a program: `recover` may be about to finish an upgrade.
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
+            _warn_if_gone(news)
             _refuse(olds, news, has_changes=bool(changes or olds.pending))
         is_resumed = olds.pending or news.wanted.is_unfinished
         if is_resumed and {*changes.values()} <= {Effect.WAITING}:
@@ -137,6 +141,12 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         departures.refuse_deletion(props.run, props.node_name)
         ids = props.run.cluster(props.cluster_name).recorded_ids
         ids["server", props.node_name] = props.server_id
+        if not props.has_deletion and _is_gone(props):
+            log_warning(
+                props.urn,
+                f"the server of {props.node_name} is gone, and Pulumi fails to delete it. Run "
+                "`pulumi refresh --target '**hcloud:index/**'`, then this command again",
+            )
 
     def read(self, props: NodeProps) -> NodeProps:
         """Record what is observed of the node. What is unknown stays as it is recorded."""
@@ -179,6 +189,7 @@ class Node(
             fallback_types=node.get("fallback_types", ()),
             made_as=later(node["server"].server_type),
             server_urn=later(node["server"].urn),
+            has_deletion=True,
             lacks=later(lacks.apply(dump)),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
@@ -186,6 +197,24 @@ class Node(
             held=system.held(node),
         )
         return cls(node["resource_name"], properties, opts)
+
+
+def _warn_if_gone(props: NodeProps) -> None:
+    """Report a missing server before any gate waits for its node. This sends no request."""
+    existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
+    if existing and props.server_id not in existing:
+        log_warning(
+            props.urn,
+            f"the server of {props.node_name} is gone: `pulumi up --refresh` creates a new one",
+        )
+
+
+def _is_gone(props: NodeProps) -> bool:
+    """False if Hetzner does not answer."""
+    with suppress(OxideError), hetzner_api.explained(props.node_name):
+        client = hetzner_api.client(props.run.account, hetzner_api.LOOK)
+        return by_id(client.servers, props.server_id or None) is None
+    return False
 
 
 def _with_older_record(olds: NodeProps) -> NodeProps:

@@ -12,6 +12,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.hetzner import deletion
 from oxide_components.hetzner.deletion import DeletionLifeCycle
+from oxide_components.rollout import node
 from oxide_components.settings.account import Account
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
@@ -40,6 +41,7 @@ def cloud() -> Iterator[Client]:
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     found: list[str] = []
     monkeypatch.setattr(deletion, "log_warning", lambda _urn, text: found.append(text))
+    monkeypatch.setattr(node, "log_warning", lambda _urn, text: found.append(text))
     return found
 
 
@@ -49,8 +51,10 @@ def _left(cloud: Client, **changes: Any) -> list[str]:
     return [one.name for one in cloud.servers.get_all() if one.status != "deleting"]
 
 
-def _record(server_id: int) -> None:
-    this_run().cluster("demo").recorded_ids["server", NAME] = str(server_id)
+def _record(server_id: int, *, has_deletion: bool = True) -> None:
+    """Delete the `Node`, which the engine does before it deletes the server."""
+    recorded = {"cluster_name": "demo", "node_name": NAME, "server_id": str(server_id)}
+    ByText(node.NodeLifeCycle()).delete(NAME, {**recorded, "has_deletion": has_deletion})
 
 
 def test_the_recorded_id_counts_and_a_server_that_is_gone_is_no_error(cloud: Client) -> None:
@@ -131,3 +135,14 @@ def test_the_replacement_of_a_server_that_is_gone_names_the_refresh(
     LIFE_CYCLE.check(PROPS, PROPS)
 
     assert ["`pulumi up --refresh`" in text for text in warnings] == [True] * is_warned
+
+
+def test_a_state_without_deletions_is_told_the_refresh_that_it_needs(
+    cloud: Client, warnings: list[str]
+) -> None:
+    _record(new_server(cloud, NAME).id, has_deletion=False)
+    _record(404)
+    assert warnings == []
+
+    _record(404, has_deletion=False)
+    assert "`pulumi refresh --target '**hcloud:index/**'`" in warnings[0]
