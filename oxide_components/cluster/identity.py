@@ -27,6 +27,7 @@ from oxide_components.facts.versions import (
 )
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.image_builder import remove_snapshots
+from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.ssh_key import remove_ssh_key
 from oxide_components.settings.upgrade_steps import deadline, newer_versions
 from oxide_components.settings.version_skew import UNTESTED, skew_problems
@@ -37,7 +38,7 @@ from oxide_components.talos.config_validation import (
 )
 from oxide_components.talos.talosctl import client_problem
 
-from .admin_address import detect_admin_cidrs
+from .admin_address import closed_firewall_warning, detect_admin_cidrs
 from .taken_names import other_stack_warning, taken_refusal
 
 _SETTING: Final = "setting"
@@ -72,6 +73,8 @@ class ClusterIdentityArgs(Ranges):
     """Whether versions may be one minor newer than this release was tested with. Default: false."""
     detect_admin_cidrs: NotRequired[bool]
     """Find out and record the operator's own public address. Default: false."""
+    allows_current: NotRequired[bool]
+    """Whether adminCidrs has the entry `current`. Default: false."""
     secrets_file: NotRequired[str | None]
     """File that the cluster's secrets come from. Default: None, they are made."""
     fixed_addresses: NotRequired[Mapping[str, str]]
@@ -102,6 +105,7 @@ class IdentityProps(ValidatedProps):
     cilium_version: str = ""
     untested_versions: bool = False
     detect_admin_cidrs: bool = False
+    allows_current: bool = False
     secrets_file: str | None = None
     fixed_addresses: Mapping[str, str] | None = None
     gateway_api: str | None = None
@@ -169,7 +173,9 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         if newer := newer_versions(*news.versions, untested=news.untested_versions):
             log_info(news.urn, newer)
         lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
-        return olds.versions != news.versions or lacks_address or not olds.uid
+        # A refresh reads it from the outputs.
+        is_toggled = olds.allows_current != news.allows_current
+        return olds.versions != news.versions or lacks_address or is_toggled or not olds.uid
 
     def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
         """The new versions with the recorded address and uid."""
@@ -183,6 +189,14 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
                 f"the firewall admits your own address: {', '.join(recorded.admin_cidrs)}; to admit more, list all in adminCidrs, this one included",
             )
         return recorded
+
+    def read(self, props: IdentityProps) -> IdentityProps:
+        """A refresh runs no program, so it cannot allow a new address."""
+        if props.allows_current:
+            project = Project.for_preview(props.run, props.cluster_name)
+            if warning := closed_firewall_warning(project):
+                log_warning(props.urn, warning)
+        return props
 
     def delete(self, props: IdentityProps) -> None:
         """Remove what a killed run may have created without recording it."""

@@ -6,13 +6,19 @@ from typing import Any
 
 import pulumi
 import pytest
+from hcloud.firewalls import FirewallRule
 
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
 from oxide_components import Cluster
-from oxide_components.cluster import admin_address
+from oxide_components.cluster import admin_address, identity
 from oxide_components.commands.preview import read
 from oxide_components.errors import ConfigError
 from oxide_components.hetzner.api import FIREWALL
+from oxide_components.settings.account import Account
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.by_text import ByText, this_run
+from tests.lab.hetzner_support import client
 from tests.unit.stack_values import raw
 
 from .recording import Recorder, record
@@ -100,3 +106,20 @@ def test_a_new_address_alone_is_no_change_in_a_plan(
     }
 
     assert read(json.dumps({"steps": [step]})).steps["firewall"].op == op
+
+
+@pytest.mark.parametrize(("address", "warns"), [(HOME, False), (HOTEL, True)])
+def test_a_refresh_from_a_new_address_names_the_command_that_opens_the_firewall(
+    monkeypatch: pytest.MonkeyPatch, address: str, warns: bool
+) -> None:
+    said: list[str] = []
+    monkeypatch.setattr(admin_address, "_fetch", lambda _url: address)
+    monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
+    inputs = _program("current").named("demo-identity").inputs
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
+        rule = FirewallRule("in", "tcp", source_ips=[f"{HOME}/32"], port="50000")
+        client(root).firewalls.create("demo-control-plane", rules=[rule])
+        ByText(identity.ClusterIdentityLifeCycle()).read("demo", inputs)
+
+    assert ["pulumi up --target '**Firewall**'" in one for one in said] == [True] * warns
