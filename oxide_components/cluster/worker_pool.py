@@ -77,15 +77,17 @@ class WorkerPool(pulumi.ComponentResource):
     ) -> list[NodeInfo]:
         """Declare the workers, how they come, change and leave."""
         scope, join = Scope(self, f"{name}-"), plan.join
-        times: dict[str, Any] = {
-            key: later(join[key]) for key in ("drain_timeout", "node_timeout") if key in join
+        limits: dict[str, Any] = {
+            key: later(join[key])
+            for key in ("drain_timeout", "node_timeout", "wait_for")
+            if key in join
         }
         rollout = ChangeInputs(
             cluster_name=later(join["name"]),
             control_planes=_endpoints(join),
             kubeconfig=later(join["kubeconfig"]),
             talosconfig=later(join["talosconfig"]),
-            **times,
+            **limits,
         )
         running = RunningKubernetes(
             scope.name("running-kubernetes"),
@@ -115,6 +117,7 @@ class WorkerPool(pulumi.ComponentResource):
                     control_planes=rollout.control_planes,
                     talosconfig=rollout.talosconfig,
                     drain_timeout=rollout.drain_timeout,
+                    wait_for=rollout.wait_for,
                     subnet_id=later(join["subnet_id"]),
                     taken_pools=later(join.get("pools", ())),
                 ),

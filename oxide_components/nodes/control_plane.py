@@ -26,6 +26,7 @@ from oxide_components.hetzner.load_balancer import LoadBalancerAccess
 from oxide_components.hetzner.server import ServerPool
 from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
 from oxide_components.settings.rules import parity_problems
+from oxide_components.settings.wait_conditions import WaitCondition
 from oxide_components.talos.machine_config import NodeFacts, api_certificate_patch
 from oxide_components.talos.provider_functions import ClientConfiguration, talosconfig
 
@@ -75,6 +76,8 @@ class ControlPlaneArgs(TypedDict):
     """Names of pools whose nodes the cluster autoscaler makes. Default: none."""
     drain_timeout: NotRequired[int]
     """Seconds that the drain of one leaving node may take. Default: 600."""
+    wait_for: NotRequired[Sequence[Mapping[str, Any]]]
+    """Conditions that must hold before a removed node is drained, as `Cluster.join` has them. Default: none."""
     restore_from: NotRequired[str | None]
     """File of an etcd snapshot from which a cluster without data starts. Default: an empty etcd, once in its life."""
     moved_from: NotRequired[Sequence[str]]
@@ -223,6 +226,7 @@ class ControlPlane(pulumi.ComponentResource):
                 control_planes=self.endpoints,
                 talosconfig=later(self.talosconfig),
                 drain_timeout=args.get("drain_timeout", DRAIN_TIMEOUT),
+                wait_for=[load(WaitCondition, one) for one in args.get("wait_for", ())],
                 load_balancer=balancer_name,
                 autoscaled_pools=args.get("autoscaled_pools", ()),
             ),

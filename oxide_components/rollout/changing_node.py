@@ -21,6 +21,7 @@ from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.places import Answer, Change, placement
 from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes.cluster_node import ClusterNode, back_on_failure
+from oxide_components.nodes.conditions import wait_for_conditions, warn_of_conditions
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.observation import Observed
 from oxide_components.nodes.waiting import wait_for
@@ -70,6 +71,7 @@ class ChangingNode(ClusterNode):
         self.health = Health(talosctl, self.api, props.control_planes)
         self.gate = Gate(talosctl, self.api, props, yields)
         self._revival = Revival(talosctl, self.api, self.machine, self.endpoint, self.urn)
+        self._has_waited = False
         self.is_new = is_new
         """The server is new under this name, so that nothing runs on it yet."""
         self.is_down = False
@@ -188,6 +190,11 @@ class ChangingNode(ClusterNode):
 
     def cordon(self) -> None:
         """Cordon the node at a moment at which it may go down."""
+        if self._waits_for_conditions():
+            # The gates first: they fail sooner, and name the node that is the cause.
+            self.wait_for_others(goes_down=True)
+            wait_for_conditions(self.api, self.props, self.name)
+        self._has_waited = True
         while True:
             # Of two that look at the same time, each would see the other in service. Waiting here would keep others from changing first.
             with _one_at_a_time:
@@ -195,6 +202,12 @@ class ChangingNode(ClusterNode):
                     return super().cordon()
             self.wait_for_others(goes_down=True)
             self.gate.before_drain(self.name, self._gate_timeout)
+
+    def _waits_for_conditions(self) -> bool:
+        """A node that is new, down or drained already may be what `rollout.waitFor` waits for."""
+        if not self.props.wait_for or self._has_waited or self.is_new or self.is_down:
+            return False
+        return not ((node := self.node()) and node.is_taken_out)
 
     def _may_go_down(self) -> bool:
         with suppress(OxideError):
@@ -456,6 +469,7 @@ def foresee_restart(node: NodeInputs) -> None:
     try:
         api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
         found = placement(api, [node.node_name], Change(staying=run.staying), comes_back=True)
+        warn_of_conditions(api, node)
         if not (reason := found.not_now_reason()):
             return
         others = {other.name: other for other in api.list_nodes()}

@@ -103,6 +103,7 @@ def nodes_as_wanted(
             kubeconfig=rollout.kubeconfig,
             talosconfig=rollout.talosconfig,
             drain_timeout=rollout.drain_timeout,
+            wait_for=rollout.wait_for,
             nodes=later(roster.superseded),
             pool=pool,
         ),
