@@ -254,6 +254,9 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
     if _needs_type(olds, news) and is_known(news.server_type):
         client = hetzner_api.client(news.run.account, server_type.PREVIEW_PATIENCE)
         server_type.preview(client, news, news.server_type)
+        # After a failed change, the old type is the fix.
+        if olds.server_type and not olds.pending:
+            server_type.warn_of_firmware(news, olds.server_type, news.server_type)
     before, after = unpack(olds.machine_configuration), news.wanted.config
     if has_changes and before and after:
         # A new config has the secrets of the recorded one.

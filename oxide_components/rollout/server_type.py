@@ -22,6 +22,7 @@ from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import server_type_architecture
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import explained
+from oxide_components.hetzner.firmware import firmware_warning
 from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.settings.hetzner_client import ERRORS, is_refusal
 
@@ -87,6 +88,13 @@ def preview(client: Client, node: NodeInputs, wanted: str) -> None:
         raise OxideError(f"{node.node_name}: {lasting}")
     if passing:
         log_warning(node.urn, f"{node.node_name}: {passing}")
+
+
+def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
+    """Warn if the server may not boot with the new type."""
+    generation = None if node.is_control_plane else _generation(node)
+    if risk := firmware_warning(old, new, generation):
+        log_warning(node.urn, f"{node.node_name}: {risk}")
 
 
 def _obstacles(

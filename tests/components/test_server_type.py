@@ -291,3 +291,22 @@ def test_a_preview_asks_for_the_next_node_where_hetzner_has_refused_to_tell_of_o
         living.preview(Owner(), olds, {**olds, "server_type": "cpx31"})
 
     assert [text.partition(":")[0] for text in living.said if "sold out" in text] == [NAME]
+
+
+@pytest.mark.parametrize(
+    ("name", "wanted", "pending", "end"),
+    [
+        (NAME, "ccx13", False, "also raise rollout.workersGeneration by one"),
+        ("demo-cp-1", "cpx22", False, "go back to cpx21 and run `pulumi up`"),
+        (NAME, "cpx31", False, None),
+        (NAME, "ccx13", True, None),
+    ],
+)
+def test_a_change_of_the_family_warns_of_the_firmware_unless_it_reverts_a_failure(
+    living: Living, server: FakeServer, name: str, wanted: str, pending: bool, end: str | None
+) -> None:
+    olds = living.props(name, pending=pending)
+    living.preview(Owner(), olds, living.props(name, server_type=wanted))
+
+    warnings = [text for text in living.said if "firmware" in text]
+    assert [text.endswith(end or "") for text in warnings] == [True] * bool(end)
