@@ -19,8 +19,15 @@ import grpc
 from pulumi.provider import Provider
 from pulumi.runtime.proto import provider_pb2_grpc
 
-from .addons import cloud_cleanup, cloud_nodes, destroy_guard, gateway_api, random_secrets
-from .cluster import identity
+from .addons import (
+    cloud_cleanup,
+    cloud_nodes,
+    destroy_guard,
+    gateway_api,
+    random_secrets,
+    release_drift,
+)
+from .cluster import identity, running_versions
 from .engine.life_cycle import LifeCycle
 from .engine.progress import report_to
 from .engine.resource import Resource
@@ -47,9 +54,11 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     random_secrets.IpsecKey,
     random_secrets.Passphrase,
     repairs.Repairs,
+    release_drift.ReleaseDrift,
     replaced_workers.ReplacedWorkers,
     roster.Roster,
     running_kubernetes.RunningKubernetes,
+    running_versions.RunningVersions,
     ssh_key.SshKey,
     talos_image.TalosImage,
 )

@@ -28,6 +28,7 @@ from .destroy_guard import DestroyGuard, DestroyGuardProps
 from .etcd_backup import etcd_backup
 from .objects import fixed_secret, id_text, named, options_after
 from .random_secrets import ENCRYPTION_SECRET, PASSPHRASE_KEY, Passphrase, PassphraseProps
+from .release_drift import ReleaseDrift, ReleaseDriftProps
 
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
@@ -93,6 +94,18 @@ class Addons:
         if (controller := config.addons.cloud_controller) and self.credentials:
             values = cloud_controller_values(config, self.credentials)
             self.before_cilium = [self._release("cloud-controller", controller, values, in_cluster)]
+
+    def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
+        """Declare the repair of the Helm releases. Nodes wait for it, because they need Cilium."""
+        addons = self._config.addons
+        charts = (self._config.cilium, addons.cloud_controller, addons.csi, addons.metrics_server)
+        props = ReleaseDriftProps(
+            cluster_name=self._config.cluster_name,
+            releases=[type(chart).chart for chart in charts if chart],
+            kubeconfig=later(self._kubeconfig),
+        )
+        opts = self._scope.options(depends_on=[cilium])
+        return ReleaseDrift(self._scope.name("release-drift"), props, opts)
 
     def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
         """Declare what has to run before a node's config may count on it: a kubelet's certificate must find its approver."""

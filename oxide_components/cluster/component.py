@@ -29,6 +29,7 @@ from .admin_address import warn_of_new_address
 from .autoscaling import autoscaled_pools
 from .foundation import Foundation
 from .identity import ClusterIdentity
+from .running_versions import RunningVersions
 from .summary import print_summary, what_next
 from .worker_pool import WorkerPool, ends_of_pools
 
@@ -58,7 +59,7 @@ class Cluster(pulumi.ComponentResource):
     admin_cidrs: pulumi.Input[Sequence[str]]
     """Ranges that reach the cluster's APIs."""
     versions: dict[str, pulumi.Output[str]]
-    """Versions of Talos, Kubernetes and Cilium that the cluster is meant to run."""
+    """Versions of Talos, Kubernetes and Cilium. An upgrade counts once all nodes have it."""
 
     def __init__(
         self,
@@ -168,7 +169,7 @@ class Cluster(pulumi.ComponentResource):
             system,
             after=[
                 control_plane.gate,
-                cilium,
+                addons.release_drift(cilium),
                 *addons.before_configs(cilium),
                 *waits_for(control_plane.targets),
             ],
@@ -181,7 +182,18 @@ class Cluster(pulumi.ComponentResource):
         )
         late = addons.declare_late([node["name"] for node in self.nodes], after=finished)
         names = [name for node in self.nodes for name in node.get("names", ())]
-        last = [*finished, *late, cilium, *control_plane.targets, *base.own_images.values(), *names]
+        versions = RunningVersions(
+            scope.name("running-versions"), identity, self.nodes, kubeconfig, scope.options()
+        )
+        last = [
+            *finished,
+            *late,
+            versions,
+            cilium,
+            *control_plane.targets,
+            *base.own_images.values(),
+            *names,
+        ]
         destroy_guard(config, network_id, last, ends_of_pools(config.cluster_name), scope)
 
         self.endpoint = control_plane.endpoint
@@ -191,11 +203,7 @@ class Cluster(pulumi.ComponentResource):
         self.admin_cidrs = base.admin_cidrs
         if config.admin_cidrs is None:
             warn_of_new_address(identity.admin_cidrs)
-        self.versions = {
-            "talos": identity.talos_version,
-            "kubernetes": identity.kubernetes_version,
-            "cilium": identity.cilium_version,
-        }
+        self.versions = versions.after(finished, is_held=bool(arguments.held(config)))
         self.register_outputs({"endpoint": self.endpoint})
         print_summary(self, config, finished)
 

@@ -236,7 +236,7 @@ class _ProviderMocks(mocks.Mocks):
             return {**args.args, "talosConfig": "context: planted-talosconfig"}
         if args.token == "hcloud:index/getImages:getImages":
             return {**args.args, "id": "x", "images": IMAGES}
-        if args.token == "oxide:index:RunningKubernetes":
+        if args.token in ("oxide:index:RunningKubernetes", "oxide:index:RunningVersions"):
             return {}
         raise AssertionError(f"unexpected call of {args.token}")
 

@@ -236,6 +236,8 @@ class _Tokens(recording._ProviderMocks):
             return {**given, "talosConfig": f"endpoints: {endpoints}"}
         if args.token == "hcloud:index/getImages:getImages":
             return {**given, "id": "x", "images": recording.IMAGES}
+        if args.token == f"{OWN}RunningVersions":
+            return {}
         if args.token == RUNNING_KUBERNETES:
             return {"version": f"<<{given['urn'].rpartition('::')[2]}.kubernetes>>"}
         raise AssertionError(f"unexpected call of {args.token}")

@@ -98,7 +98,7 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
 
     changed = {urn.rsplit("::", 1)[-1] for urn in two if five[urn] != two[urn]}
     # The list of nodes, so that the new ones can leave properly one day.
-    assert changed == {"cluster-cp-roster", "cluster-repairs"}
+    assert changed == {"cluster-cp-roster", "cluster-repairs", "cluster-running-versions"}
     # A server, its deletion, the node on it and the node's config, three times.
     assert len(five.keys() - two.keys()) == 12
 

@@ -1,0 +1,149 @@
+"""
+The output `versions`: what a cluster runs, which is not what it is set to during an upgrade.
+
+Pulumi records the outputs of a stack together. If `versions` always waited for the nodes, a failed
+run would record no kubeconfig either. So it waits only until the cluster has once been seen to run
+the desired versions. The resource keeps that in its inputs, which each run records without a change.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import pulumi
+
+from oxide_components.engine.dependencies import fact
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import Properties, Secret, dump, is_known, later, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.facts.versions import parse
+from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.kubernetes.helm_history import HelmHistory
+from oxide_components.nodes.node_info import NodeInfo
+
+from .identity import ClusterIdentity
+
+_TIMEOUT = 3.0
+
+Versions = Mapping[str, str]
+"""Of talos, kubernetes and cilium."""
+
+
+@record
+class RunningVersionsProps(Properties):
+    """The desired versions of a cluster, and those that it was last seen to run."""
+
+    desired: Versions
+    nodes: Sequence[str] = ()
+    kubeconfig: Secret = ""
+    running: Versions | None = None
+
+
+class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
+    """Queries the Kubernetes API only until the cluster is seen to run the desired versions."""
+
+    def __init__(self) -> None:
+        self._checked: dict[str | None, Versions] = {}
+        """What runs before this update, by the URN of each resource that the engine has checked."""
+
+    def filled(
+        self, olds: RunningVersionsProps | None, news: RunningVersionsProps
+    ) -> RunningVersionsProps:
+        news = replace(news, running=olds.running if olds else None)
+        if not all(map(is_known, news.desired.values())):
+            return news
+        if olds is None or not olds.desired == olds.running == news.desired:
+            # An earlier run may have started another upgrade, and this one may change Cilium.
+            was_desired = replace(
+                news, desired={**news.desired, "cilium": (olds or news).desired["cilium"]}
+            )
+            news = replace(news, running=_observed(was_desired))
+        self._checked[news.urn] = news.running or news.desired
+        return news
+
+    def call(self, props: RunningVersionsProps) -> dict[str, Any]:
+        """With a kubeconfig, return what runs now. Otherwise, what the check has found, if any."""
+        known = self._checked.get(props.urn)
+        if props.kubeconfig:
+            known = _observed(replace(props, running=known), is_finished=known is not None)
+        return dict(known or {})
+
+
+class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersionsLifeCycle):
+    """Never changes. The program reads it with a function call."""
+
+    def __init__(
+        self,
+        name: str,
+        identity: ClusterIdentity,
+        nodes: Sequence[NodeInfo],
+        kubeconfig: pulumi.Output[str],
+        opts: pulumi.ResourceOptions,
+    ) -> None:
+        desired = {
+            "talos": later(identity.talos_version),
+            "kubernetes": later(identity.kubernetes_version),
+            "cilium": later(identity.cilium_version),
+        }
+        names = [later(node["name"]) for node in nodes]
+        props = RunningVersionsProps(desired=desired, nodes=names, kubeconfig=later(kubeconfig))
+        super().__init__(name, props, opts)
+        self._props = props
+
+    def after(
+        self, finished: Sequence[pulumi.Resource], *, is_held: bool
+    ) -> dict[str, pulumi.Output[str]]:
+        """Return the versions that run when these resources are finished."""
+
+        def choose(both: Sequence[Versions]) -> pulumi.Input[Versions]:
+            before, desired = both
+            if pulumi.runtime.is_dry_run():
+                return {**desired, **before, "cilium": desired["cilium"]} if is_held else desired
+            if before == desired:
+                return desired
+            ended: pulumi.Output[Any] = pulumi.Output.all(*(one.urn for one in finished))
+            now: pulumi.Output[Any] = ended.apply(lambda _: self._call(self._props))
+            return now.apply(lambda seen: {**desired, **seen})
+
+        before = self._call(RunningVersionsProps(desired={}))
+        versions: pulumi.Output[Any] = pulumi.Output.all(before, self._props.desired).apply(choose)
+        return {name: fact(pulumi.Output.unsecret(versions[name])) for name in self._props.desired}
+
+    def _call(self, props: RunningVersionsProps) -> Any:
+        options = pulumi.InvokeOutputOptions(parent=self)
+        arguments = fact({**dump(props), "urn": self.urn})
+        # Pulumi's mocks answer with nothing by default.
+        return pulumi.runtime.invoke_output(self.type_token, arguments, options).apply(
+            lambda answer: answer or {}
+        )
+
+
+def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Versions | None:
+    """Return what runs; what was seen last if the API does not answer."""
+    desired, last = props.desired, props.running
+    if not (props.kubeconfig and is_known(props.kubeconfig)):
+        return last
+    with suppress(OxideError):
+        api = KubernetesApi(props.kubeconfig, _TIMEOUT)
+        revisions = HelmHistory(api, "cilium").revisions()
+        if not revisions and last is None:
+            # The cluster is being created.
+            return desired
+        nodes = [one for one in api.list_nodes() if one.name in props.nodes]
+        is_deployed = is_finished or any(one.status == "deployed" for one in revisions[-1:])
+        kubelets = [one.kubelet_version.removeprefix("v") for one in nodes]
+        return {
+            "talos": _behind([one.talos_version or "" for one in nodes], desired["talos"]),
+            "kubernetes": _behind(kubelets, desired["kubernetes"]),
+            "cilium": (desired if is_deployed else last or desired)["cilium"],
+        }
+    return last
+
+
+def _behind(running: Sequence[str], desired: str) -> str:
+    """Return the lowest version that differs from the desired one, else that."""
+    others = {one: parse(one.removeprefix("v")) for one in running if one != desired}
+    numbers = {one: version.numbers for one, version in others.items() if version}
+    return min(numbers, key=numbers.__getitem__, default=desired)
