@@ -56,16 +56,22 @@ def _run(given: argparse.Namespace) -> int:
             )
         case "recover":
             return recover(pulumi, confirmed=given.yes)
+        case "replace":
+            return _replace(pulumi, given)
         case "status" | "diagnose":
             return _check(pulumi, given)
         case "secrets":
             print(secrets(pulumi, given.patch))
         case "access":
-            print(access(pulumi))
-            if sys.stdout.isatty():
-                hint = '# To run these lines in this shell: eval "$(bin/oxide access)"'
-                print(hint, file=sys.stderr)
+            _access(pulumi)
     return 0
+
+
+def _access(pulumi: PulumiCli) -> None:
+    print(access(pulumi))
+    if sys.stdout.isatty():
+        hint = '# To run these lines in this shell: eval "$(bin/oxide access)"'
+        print(hint, file=sys.stderr)
 
 
 def _check(pulumi: PulumiCli, given: argparse.Namespace) -> int:
@@ -75,6 +81,19 @@ def _check(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     if given.command == "status":
         return status(pulumi, as_json=given.json, timeout=given.timeout)
     return diagnose(pulumi, as_json=given.json)
+
+
+def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .replace import Request, replace_node
+
+    request = Request(
+        node=given.node,
+        confirmed=given.yes,
+        new_server=given.new_server,
+        erase_local_volumes=given.erase_local_volumes,
+        ignore_stock=given.ignore_stock,
+    )
+    return replace_node(pulumi, request)
 
 
 class _Version(argparse.Action):
@@ -159,6 +178,20 @@ def _parser() -> argparse.ArgumentParser:
         "Nothing is created twice. Asks before it breaks the stack's lock, and before each change.",
     )
     finish.add_argument("--yes", action="store_true", help="do not ask")
+    renew = command(
+        "replace",
+        "give one node a new system",
+        "Drains the node and rebuilds its server with the image and config of the last `pulumi up`. "
+        "The server keeps its addresses and volumes. After an interruption, run it again.",
+    )
+    renew.add_argument("node", metavar="NODE", help="name of the node, such as prod-worker-2")
+    for flag, meaning in {
+        "--yes": "do not ask",
+        "--new-server": "delete the server, and order a new one with `pulumi up --refresh`",
+        "--ignore-stock": "with --new-server: continue even if the server type looks sold out",
+        "--erase-local-volumes": "with --yes: continue even if the node has local PersistentVolumes",
+    }.items():
+        renew.add_argument(flag, action="store_true", help=meaning)
     arrival = commands.add_parser(
         "move-in",
         help="save what a new stack needs to take over a Talos cluster of another tool",

@@ -108,7 +108,7 @@ class RecordedCluster:
 
     def _properties(self, kind: str, part: str) -> list[dict[str, Any]]:
         found = (one for one in self._resources if one["type"] in (kind, f"{_OWN}{kind}"))
-        return [_plain(one.get(part) or {}) for one in found]
+        return [unwrapped(one.get(part) or {}) for one in found]
 
     def _by_node(self, kind: str, part: str) -> dict[str, dict[str, Any]]:
         return {one.get("node_name", ""): one for one in self._properties(kind, part)}
@@ -170,7 +170,7 @@ class _State:
         self.stack, self.resources = pulumi.stack, resources_of(self.deployment)
         self.accounts = Accounts(pulumi, self.deployment, account.result())
         self._ways_in = [
-            _plain(one["inputs"])
+            unwrapped(one["inputs"])
             for one in self.resources
             if one["type"] in (f"{_OWN}Roster", f"{_OWN}ApiGate")
         ]
@@ -179,7 +179,7 @@ class _State:
 
     def outputs(self) -> dict[str, Any]:
         roots = (one for one in self.resources if one["type"] == "pulumi:pulumi:Stack")
-        return dict(_plain(next(roots, {}).get("outputs") or {}))
+        return dict(unwrapped(next(roots, {}).get("outputs") or {}))
 
     def unexported(self, name: str) -> RecordedCluster | None:
         """Return a cluster from its resources alone. None if they have no credentials yet."""
@@ -218,7 +218,7 @@ def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
             inside.add(one["urn"])
         if _OWN in one["urn"] and not one.get("delete"):
             # A pool beside its cluster is no child of it.
-            label = (_plain(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
+            label = (unwrapped(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
             is_named = name in (inputs.get("cluster_name"), label)
             if len(state.names) <= 1 or one["urn"] in inside or is_named:
                 yield one
@@ -229,12 +229,12 @@ def _name(resource: Resource) -> str:
     return str(node or resource["urn"].rpartition("::")[2])
 
 
-def _plain(value: Any) -> Any:
+def unwrapped(value: Any) -> Any:
     """Unwrap the secrets in a value of a state that was exported with `--show-secrets`."""
     if isinstance(value, list):
-        return [_plain(one) for one in value]
+        return [unwrapped(one) for one in value]
     if not isinstance(value, dict):
         return value
     if _SECRET_MARK in value and "plaintext" in value:
-        return _plain(json.loads(value["plaintext"]))
-    return {key: _plain(one) for key, one in value.items()}
+        return unwrapped(json.loads(value["plaintext"]))
+    return {key: unwrapped(one) for key, one in value.items()}

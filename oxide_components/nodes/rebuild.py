@@ -63,12 +63,7 @@ def rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str
         UntouchedError: A check failed.
     """
     plan, name = _plan(node, talosctl, image_id, config), node.name
-    # Hetzner may still work on the rebuild of an interrupted run.
-    _wait_until_idle(node, plan.server)
-    if membership := plan.membership:
-        node.set_balancer_target(on=False)
-        membership.end(by_itself=membership.is_healthy())
-    power_off(node.project, name, membership)
+    take_down(node, plan.server, plan.membership)
     stop_if_interrupted(f"rebuilding {name}")
     log_progress(node.urn, f"{name}: Hetzner rebuilds its server")
     with explained(f"{name} cannot be rebuilt"):
@@ -79,8 +74,30 @@ def rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str
     node.project.power(name, on=True)
 
 
+def take_down(node: ClusterNode, server: BoundServer, membership: Membership | None) -> None:
+    """Take a node out of the API's load balancer and of etcd, and power its server off."""
+    # Hetzner may still work on the rebuild of an interrupted run.
+    _wait_until_idle(node, server)
+    node.went_down = True
+    if membership:
+        node.set_balancer_target(on=False)
+        membership.end(by_itself=membership.is_healthy())
+    power_off(node.project, node.name, membership)
+
+
+def erasable(node: ClusterNode, talosctl: Talosctl) -> tuple[BoundServer, Membership | None]:
+    """Return a node's server and etcd membership. Raise OxideError if its disk has to stay."""
+    server, me = _server(node), _endpoint(node)
+    staying = _healthy_majority(node, talosctl, me)
+    return server, Membership(talosctl, me, staying, node.urn) if me else None
+
+
+def _endpoint(node: ClusterNode) -> Endpoint | None:
+    return next((one for one in node.cluster.control_planes if one.name == node.name), None)
+
+
 def _plan(node: ClusterNode, talosctl: Talosctl, image_id: str, config: str) -> _Plan:
-    me = next((one for one in node.cluster.control_planes if one.name == node.name), None)
+    me = _endpoint(node)
     try:
         server = _server(node)
         image = _image(node, server, image_id)

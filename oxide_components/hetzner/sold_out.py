@@ -1,0 +1,28 @@
+"""The check before a server is deleted in order to be created again: its type may be sold out."""
+
+import os
+from collections.abc import Sequence
+from typing import Final
+
+from .api import explained
+from .project import Project
+
+IGNORE_STOCK: Final = "OXIDE_IGNORE_STOCK"
+"""Environment variable that disables the check. Hetzner's flag can be wrong."""
+
+
+def sold_out_reason(
+    project: Project, location: str, server_type: str, fallback_types: Sequence[str] = ()
+) -> str | None:
+    """Say that Hetzner lists none of these types as available; None if it lists one."""
+    if os.environ.get(IGNORE_STOCK, "").lower() in ("1", "true"):
+        return None
+    names = [server_type, *fallback_types]
+    with explained("server types"):
+        own, *others = map(project.client.server_types.get_by_name, names)
+    # A fall-back type with less memory is never ordered.
+    usable = [own, *(one for one in others if one and own and one.memory >= own.memory)]
+    offers = [offer for one in usable if one for offer in one.locations or ()]
+    if any(offer.location.name == location and offer.available is not False for offer in offers):
+        return None
+    return f"Hetzner lists {' and '.join(names)} as sold out in {location}"

@@ -1,0 +1,102 @@
+"""The steps of `oxide replace`. Each can be repeated, so a new run resumes an interrupted one."""
+
+from collections.abc import Set
+from dataclasses import replace
+
+from oxide_components.engine.compression import unpack
+from oxide_components.engine.progress import comes_true, log_warning, stop_if_interrupted
+from oxide_components.errors import OxideError, UntouchedError, listed
+from oxide_components.facts.nodes import WantedNode
+from oxide_components.hetzner.project import remove_server
+from oxide_components.kubernetes.api import ApiUnavailableError
+from oxide_components.kubernetes.places import placement
+from oxide_components.nodes.observation import Observed, Power
+from oxide_components.nodes.rebuild import erasable, rebuild, refuse_rebuild, take_down
+from oxide_components.talos.talosctl import Talosctl
+
+from .changing_node import ChangingNode
+from .node import NodeProps
+from .turn import DOWN_AFTER, History, Turn
+
+_DELETION_TIMEOUT = 60.0
+"""Seconds for which Hetzner may still show a deleted server."""
+
+
+class Replacement:
+    """Gives one node a new system on its server, or deletes the server to make way for a new one."""
+
+    def __init__(self, talosctl: Talosctl, props: NodeProps, wanted: WantedNode) -> None:
+        self._talosctl, self._props, self._wanted = talosctl, props, wanted
+        self._node = ChangingNode(talosctl, props)
+
+    def check(self, *, new_server: bool) -> set[str]:
+        """Raise UntouchedError if the node has to stay. Return the PVCs that would lose data."""
+        node, wanted = self._node, self._wanted
+        if not new_server:
+            refuse_rebuild(node, self._talosctl, image_id=wanted.image_id, config=wanted.config)
+        try:
+            if new_server:
+                erasable(node, self._talosctl)
+            volumes = self._local_volumes()
+        except ApiUnavailableError as error:
+            raise UntouchedError(
+                f"{node.name} cannot be drained, because the Kubernetes API does not answer: "
+                f"{error}. Run `oxide diagnose`"
+            ) from None
+        except OxideError as error:
+            raise UntouchedError(f"{node.name} cannot be replaced: {error}") from None
+        if wanted.is_held and wanted.talos_version != self._props.talos_version:
+            text = f"gets Talos {wanted.talos_version} now, although {self._props.held} is set"
+            log_warning(node.urn, f"{node.name} {text}")
+        return volumes
+
+    def run(self, *, new_server: bool, may_erase: Set[str]) -> None:
+        """Pass the gates, drain the node, then rebuild or delete its server."""
+        node, wanted = self._node, self._wanted
+        node.is_down = self._stays_down()
+        node.say(f"{node.name} is down" if node.is_down else f"draining {node.name}")
+        with node.out_of_service():
+            if new := sorted(self._local_volumes() - may_erase):
+                raise OxideError(f"{node.name} has got the local volume of PVC {listed(new)}")
+            if new_server:
+                self._delete_server()
+                return
+            rebuild(node, self._talosctl, image_id=wanted.image_id, config=wanted.config)
+        self._finish()
+
+    def _local_volumes(self) -> set[str]:
+        return {"/".join(claim) for claim in placement(self._node.api, [self._node.name]).erased}
+
+    def _stays_down(self) -> bool:
+        """Whether the node is out of service already, so that no gate has to protect it."""
+        node = self._node
+        found = Observed(name=node.name, is_control_plane=node.is_control_plane)
+        found = found.with_server(node.server())
+
+        def is_up() -> bool:
+            return not found.with_kubernetes(node.api).with_control_plane(node.health).is_down
+
+        return found.power != Power.ON or not comes_true(is_up, DOWN_AFTER, interval=2)
+
+    def _delete_server(self) -> None:
+        node = self._node
+        server, membership = erasable(node, self._talosctl)
+        take_down(node, server, membership)
+        stop_if_interrupted(f"deleting the server of {node.name}")
+        node.say(f"deleting the server of {node.name}")
+        remove_server(server)
+        # A refresh must not find it any more.
+        comes_true(lambda: node.server() is None, _DELETION_TIMEOUT)
+
+    def _finish(self) -> None:
+        """Give the node the turn of a new server: the image can have an older Talos."""
+        node = ChangingNode(self._talosctl, self._props, is_new=True)
+        node.went_down = True
+        if (server := node.server()) is None:
+            raise node.gone_error()
+        # A different type would need stock, and is left to `pulumi up`.
+        wanted = replace(self._wanted, server_type=server.server_type.name)
+        history = History(config=unpack(self._props.machine_configuration), has_old_taints=True)
+        node.wait_booted()
+        Turn(node, wanted, history).take()
+        node.finish()

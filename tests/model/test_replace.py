@@ -1,0 +1,193 @@
+"""`oxide replace`, while Hetzner has nothing to sell."""
+
+import re
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from oxide_components.engine import progress
+from oxide_components.kubernetes import drain
+from tests.soak import SOAK
+
+from .fake_kubernetes import FakeKubernetesApi
+from .life import Life
+from .program import wanted
+from .replacing import Result, oxide_replace
+from .stock import SIZES
+from .wish import Wish
+
+WORKER, CONTROL_PLANE = "demo-worker-1", "demo-cp-1"
+
+
+def _started(wish: Wish | None = None) -> Life:
+    life = Life(1)
+    assert life.up(wish or Wish()).ok
+    life.world.sleep(100)
+    life.world.touched.clear()
+    life.world.stock.most = dict.fromkeys(SIZES, 0)
+    return life
+
+
+def _replace(life: Life, *arguments: str, typed: str = "") -> Result:
+    return oxide_replace(life.engine, wanted(life.wish.settings()), *arguments, typed=typed)
+
+
+def _advice(result: Result, index: int = -1) -> list[str]:
+    """The arguments of a command that the error advises."""
+    assert result.code == 1, result.text
+    return re.findall(r"`oxide replace ([^`]+)`", result.text)[index].split()
+
+
+def _check(life: Life, name: str) -> None:
+    assert life.world.violations == []
+    assert {one for one, _ in life.world.touched} == {name}
+    life.check_agreement()
+    life.check_repeated()
+
+
+@pytest.mark.parametrize(
+    ("name", "steps"),
+    [(WORKER, ["drained"]), (CONTROL_PLANE, ["remove from etcd"])],
+)
+def test_a_node_is_rebuilt_on_its_server(
+    name: str, steps: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A restart evicts only pods with a controller.
+    monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
+    life = _started()
+    server = life.world.server_named(name)
+
+    result = _replace(life, name, typed="yes\n")
+
+    assert result.code == 0, result.text
+    done = [what for _, what in life.world.touched if what != "config applied"]
+    assert done == ["cordoned", *steps, "powered off", "rebuilt", "powered on", "uncordoned"]
+    assert life.world.server_named(name) is server
+    _check(life, name)
+    assert life.engine.refresh().ok
+    life.check_repeated()
+
+
+@pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
+@pytest.mark.parametrize("end", ["kill", "Ctrl-C"])
+def test_it_resumes_after_an_end_at_any_call(name: str, end: str) -> None:
+    life = _started()
+    world, begin = life.world, life.world.calls
+    assert _replace(life, name, "--yes").code == 0
+    for call in range(0, world.calls - begin, 1 if SOAK else 47):
+        if end == "kill":
+            world.calls_until_kill = call
+        else:
+            world.at_call(call, progress.interrupt)
+        first = _replace(life, name, "--yes")
+        world.calls_until_kill = None
+        world.at_call(None, None)
+        progress._interrupted.clear()
+        assert world.has_quorum()
+        if first.code != 0:
+            again = _replace(life, name, "--yes")
+            assert again.code == 0, (call, first.text, again.text)
+        life.check_agreement()
+    _check(life, name)
+
+
+@pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
+def test_a_dead_node_is_rebuilt_although_another_worker_is_dead_too(name: str) -> None:
+    life = _started()
+    world, other = life.world, life.world.server_named("demo-worker-2")
+    world.server_named(name).dead = other.dead = True
+    world.sleep(100)
+
+    result = _replace(life, name, "--yes")
+
+    assert result.code == 0, result.text
+    world.boot(other)
+    world.sleep(100)
+    _check(life, name)
+
+
+def test_a_node_gets_the_versions_that_the_cluster_has_reached() -> None:
+    life = _started()
+    assert life.up(replace(life.wish, talos=1, kubernetes=1)).ok
+    life.world.touched.clear()
+
+    assert _replace(life, WORKER, "--yes").code == 0
+
+    node = life.world.nodes[WORKER]
+    assert (node.talos, node.kubelet) == ("v1.13.8", "v1.35.3")
+    _check(life, WORKER)
+
+
+def test_nothing_is_touched_without_consent_or_if_the_cluster_needs_the_node() -> None:
+    life = _started()
+    world = life.world
+    assert _replace(life, WORKER, typed="no\n").code == 1
+    assert "is not a node of this stack" in _replace(life, "demo-worker-9", "--yes").text
+
+    world.server_named("demo-cp-2").dead = world.server_named("demo-worker-2").dead = True
+    world.sleep(100)
+    assert "etcd's quorum without demo-cp-1" in _replace(life, CONTROL_PLANE, "--yes").text
+    with_new_server = _replace(life, CONTROL_PLANE, "--yes", "--new-server", "--ignore-stock")
+    assert "etcd's quorum without demo-cp-1" in with_new_server.text
+    assert "demo-worker-2 of pool worker not in service" in _replace(life, WORKER, "--yes").text
+    assert world.touched == []
+
+
+def test_a_local_volume_is_erased_only_with_consent(monkeypatch: pytest.MonkeyPatch) -> None:
+    life = _started()
+    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [WORKER]}
+    spec = {
+        "local": {"path": "/var/mnt/db"},
+        "claimRef": {"namespace": "db", "name": "data"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+    }
+    items = FakeKubernetesApi.items
+
+    def with_volume(api: FakeKubernetesApi, path: str) -> list[dict[str, Any]]:
+        volume = {"spec": spec, "status": {"phase": "Bound"}}
+        return [volume] if path.endswith("/persistentvolumes") else items(api, path)
+
+    monkeypatch.setattr(FakeKubernetesApi, "items", with_volume)
+
+    assert "PVC db/data is on the local disk" in _replace(life, WORKER).text
+    refused = _replace(life, WORKER, "--yes")
+    assert life.world.touched == []
+    assert _replace(life, *_advice(refused)).code == 0
+    assert (WORKER, "rebuilt") in life.world.touched
+
+
+@pytest.mark.parametrize("name", [WORKER, CONTROL_PLANE])
+def test_a_new_server_is_refused_while_its_type_looks_sold_out(name: str) -> None:
+    life = _started()
+    world, old = life.world, life.world.server_named(name)
+    refused = _replace(life, name, "--new-server", "--yes")
+    assert "Hetzner lists cx33 as sold out in nbg1" in refused.text
+    assert world.touched == []
+    assert _replace(life, *_advice(refused, 0)).code == 0
+    assert world.server_named(name) is old
+
+    # The flag is wrong.
+    world.stock.most, world.stock.flags = {}, {"cx33": False}
+    result = _replace(life, *_advice(refused))
+
+    assert result.code == 0, result.text
+    assert world.server_named(name).id != old.id
+    _check(life, name)
+
+
+def test_a_run_that_was_killed_after_the_deletion_orders_the_new_server() -> None:
+    life = _started()
+    world, stop = life.world, life.world.stop
+    world.stock.most = {}
+
+    def stop_and_kill(server: Any, what: str, *, for_good: bool) -> None:
+        stop(server, what, for_good=for_good)
+        world.calls_until_kill = 0 if what == "server deleted" else None
+
+    world.stop = stop_and_kill
+    assert _replace(life, CONTROL_PLANE, "--new-server", "--yes").code is None
+    assert world.server_named(CONTROL_PLANE) is None
+
+    assert _replace(life, CONTROL_PLANE, "--new-server", "--yes").code == 0
+    _check(life, CONTROL_PLANE)
