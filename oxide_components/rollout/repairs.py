@@ -16,7 +16,7 @@ from hcloud.servers import BoundServer
 
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import comes_true, is_interrupted, log_info, log_warning
-from oxide_components.engine.properties import is_known, record
+from oxide_components.engine.properties import Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
@@ -44,6 +44,8 @@ class RepairsProps(ChangeInputs):
     nodes: Sequence[str] = ()
     wanted: str = ""
     """A digest of what these nodes are meant to be. Empty if a preview does not know it."""
+    last_kubeconfig: Secret = ""
+    """An output, for when no control plane answers, as after a server type that does not boot."""
     pending: bool | None = None
     """Whether a repair of a control plane has failed."""
 
@@ -52,6 +54,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
     """Looks for nodes that are down whenever the settings of a node change."""
 
     tells_changes = True
+    secret_outputs = ("last_kubeconfig",)
 
     def filled(self, _olds: RepairsProps | None, news: RepairsProps) -> RepairsProps:
         if not all(map(is_known, (news.cluster_name, *news.nodes))):
@@ -67,21 +70,41 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         return bool(olds.pending) or olds.wanted != news.wanted
 
     def create(self, props: RepairsProps) -> RepairsProps:
+        return self.update(props, props)
+
+    def update(self, olds: RepairsProps, news: RepairsProps) -> RepairsProps:
         """Repair what can be repaired. The node's own turn reports what remains broken."""
-        is_done = True
+        is_done, kubeconfig = True, olds.last_kubeconfig
         try:
-            servers = Project.of(props.run, props.cluster_name, LOOK).by_node()
-            if not servers.keys().isdisjoint(props.nodes):
-                with props.locked() as talosctl:
-                    is_done = _Repair(talosctl, props, servers, is_first=True).run(props.nodes)
+            servers = Project.of(news.run, news.cluster_name, LOOK).by_node()
+            if not servers.keys().isdisjoint(news.nodes):
+                with news.locked() as talosctl:
+                    if kubeconfig := _kubeconfig(talosctl, news, servers) or kubeconfig:
+                        cluster = replace(news, kubeconfig=kubeconfig)
+                        is_done = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
         except OxideError:
             if is_interrupted():
                 raise
-        return replace(props, pending=not is_done)
+        return replace(news, pending=not is_done, last_kubeconfig=kubeconfig)
 
 
-class Repairs(Resource[RepairsProps], life_cycle=RepairsLifeCycle):
+class Repairs(
+    Resource[RepairsProps],
+    life_cycle=RepairsLifeCycle,
+    secret_outputs=RepairsLifeCycle.secret_outputs,
+):
     """Exists once the nodes that are down have got their new settings."""
+
+
+def _kubeconfig(talosctl: Talosctl, cluster: ChangeInputs, servers: dict[str, BoundServer]) -> str:
+    """Ask the control planes that have a running server. Empty if none answers."""
+    ways = [one for one in cluster.control_planes if one.name in servers]
+    for index, way in enumerate(ways):
+        with suppress(TalosError):
+            if servers[way.name].status != "off":
+                ordered = [*ways[index:], *ways[:index]]
+                return fresh_kubeconfig(talosctl, ordered, cluster.cluster_name, LOOK_UP_TIMEOUT)
+    return ""
 
 
 def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
@@ -122,13 +145,11 @@ class _Repair:
     ) -> None:
         self._talosctl, self._servers, self._is_first = talosctl, servers, is_first
         self._run = cluster.run.cluster(cluster.cluster_name)
-        self._cluster = replace(cluster, kubeconfig=cluster.kubeconfig or self._kubeconfig(cluster))
+        self._cluster = cluster
         self._failed: set[str] = set()
 
     def run(self, names: Sequence[str]) -> bool:
         """Repair these nodes, and return whether no repair of a control plane has failed."""
-        if not self._cluster.kubeconfig:
-            return True
         left_out = {*self._cluster.skip_nodes}
         wanted = [
             self._run.wanted[name]
@@ -156,6 +177,9 @@ class _Repair:
             with self._attempt(turn.node) as is_free:
                 if is_free and self._change(turn):
                     repaired.append(turn.node)
+            if turn.node.was_awaited and turn.node.next_mark:
+                # It answered before its change and does not boot now. Neither might the others.
+                break
         # Only now, because one control plane may need another for its quorum.
         for node in repaired:
             with self._attempt(node) as is_free:
@@ -235,14 +259,3 @@ class _Repair:
             private_address=private,
             public_address=public_address(server) or private,
         )
-
-    def _kubeconfig(self, cluster: ChangeInputs) -> str:
-        """Ask the control planes that have a running server. Empty if none answers."""
-        ways = [one for one in cluster.control_planes if one.name in self._servers]
-        for index, way in enumerate(ways):
-            with suppress(TalosError):
-                if self._servers[way.name].status != "off":
-                    ordered = [*ways[index:], *ways[:index]]
-                    name = cluster.cluster_name
-                    return fresh_kubeconfig(self._talosctl, ordered, name, LOOK_UP_TIMEOUT)
-        return ""
