@@ -33,7 +33,7 @@ from .engine.progress import report_to
 from .engine.resource import Resource
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
-from .hetzner import deletion, ssh_key, talos_image
+from .hetzner import deletion, server_types, ssh_key, talos_image
 from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config, repairs
 
@@ -57,6 +57,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     release_drift.ReleaseDrift,
     replaced_workers.ReplacedWorkers,
     roster.Roster,
+    server_types.ServerTypes,
     running_kubernetes.RunningKubernetes,
     running_versions.RunningVersions,
     ssh_key.SshKey,

@@ -158,6 +158,7 @@ def control_plane(
     return ControlPlaneArgs(
         cluster=facts,
         server_type=config.control_plane_server_type,
+        fallback_server_types=config.control_plane_fallback_types,
         location=config.location,
         locations=config.control_plane_locations,
         image_id=image_for(base.images, config.control_plane_server_type),

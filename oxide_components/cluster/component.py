@@ -19,6 +19,7 @@ from oxide_components.hetzner.ownership import labelled
 from oxide_components.nodes.control_plane import ControlPlane
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.node_info import NodeInfo, node_table
+from oxide_components.nodes.workers import PlannedPool
 from oxide_components.rollout.order import broken_nodes_first, deferred_repairs, nodes_as_wanted
 from oxide_components.settings.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -119,17 +120,12 @@ class Cluster(pulumi.ComponentResource):
                 after=[cleanup],
                 before_roster=[repairs.output],
                 is_validated=True,
+                unused_addresses=config.unused_addresses,
                 upgrade_held=arguments.held(config),
             )
             join_now: JoinArgs = {**join, "kubernetes_version": control_plane.kubernetes_version}
-            pools = [
-                WorkerPool(
-                    scope.name(plan.pool.name),
-                    replace(plan, join=join_now, roster=control_plane.roster),
-                    scope.options(depends_on=[identity]),
-                )
-                for plan in plans
-            ]
+            plans = [replace(plan, join=join_now) for plan in plans]
+            pools = _worker_pools(plans, control_plane, identity, scope)
             self.nodes = [*control_plane.nodes, *(node for pool in pools for node in pool.nodes)]
             rollout = arguments.rollout(base, control_plane)
             repairs.declared = broken_nodes_first(
@@ -222,3 +218,25 @@ class Cluster(pulumi.ComponentResource):
             # Pulumi shows the outputs by name, so that this is the last one.
             "whatNext": what_next(self.kubeconfig),
         }
+
+
+def _worker_pools(
+    plans: Sequence[PlannedPool],
+    control_plane: ControlPlane,
+    identity: ClusterIdentity,
+    scope: Scope,
+) -> list[WorkerPool]:
+    """Declare the pools. If stock or limits run out, the control planes have their servers."""
+    # A trial order proves nothing while another pool draws from the same stock.
+    in_turn = any(plan.pool.fallback_types for plan in plans)
+    pools, earlier = [], control_plane.nodes
+    for plan in plans:
+        servers = [node["server"] for node in earlier]
+        pool = WorkerPool(
+            scope.name(plan.pool.name),
+            replace(plan, roster=control_plane.roster, ordered_after=servers),
+            scope.options(depends_on=[identity]),
+        )
+        pools.append(pool)
+        earlier = pool.nodes if in_turn else earlier
+    return pools

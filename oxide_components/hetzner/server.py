@@ -94,9 +94,7 @@ class ServerPool:
         options = child_options(self.parent, opts, depends_on=[built])
         return replace(self, _types=ServerTypes(f"{self.name}-types", props, options))
 
-    def primary_ip(
-        self, node: PlannedNode, *, protect: bool, moves: bool = False
-    ) -> hcloud.PrimaryIp:
+    def primary_ip(self, node: PlannedNode, *, protect: bool, moves: bool) -> hcloud.PrimaryIp:
         """
         An address that stays when its server goes, so that a replaced control plane has its old one.
 

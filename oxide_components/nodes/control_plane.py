@@ -60,6 +60,8 @@ class ControlPlaneArgs(TypedDict):
     """Talos client credentials, as TalosSecrets returns them."""
     locations: NotRequired[Sequence[pulumi.Input[str]] | None]
     """Hetzner locations that control planes take in turn, all in the network's zone. Default: `location` for all."""
+    fallback_server_types: NotRequired[Sequence[str]]
+    """Server types that a new control plane takes, in this order, if `server_type` is sold out. Default: none."""
     public: NotRequired[bool]
     """Whether servers get public addresses; without, the operator reaches the private ones. Cannot change. Default: true."""
     ipv6: NotRequired[bool]
@@ -139,6 +141,7 @@ class ControlPlane(pulumi.ComponentResource):
         after: Sequence[pulumi.Resource] = (),
         before_roster: Sequence[pulumi.Input[pulumi.Resource]] = (),
         is_validated: bool = False,
+        unused_addresses: Mapping[str, str] | None = None,
         upgrade_held: str | None = None,
     ) -> None:
         """
@@ -146,6 +149,7 @@ class ControlPlane(pulumi.ComponentResource):
             after: What has to be there before the first server, and stays until the last one is gone.
             before_roster: What else the roster waits for. It may use the endpoints and the configs.
             is_validated: Whether the caller has validated the machine configs, as `Cluster` does.
+            unused_addresses: Locations of the primary IPs that have no server, by node. They can move.
             upgrade_held: From a caller that upgrades Kubernetes: the setting that holds the upgrade
                 back, or an empty string. New servers then get the version that the cluster runs.
         """
@@ -176,6 +180,7 @@ class ControlPlane(pulumi.ComponentResource):
             uid=cluster.get("uid"),
             ssh_key_id=cluster.get("ssh_key_id"),
             server_type=args["server_type"],
+            fallback_types=args.get("fallback_server_types", ()),
             image=args["image_id"],
             subnet_id=args["subnet_id"],
             firewall_ids=args["firewall_ids"],
@@ -183,8 +188,15 @@ class ControlPlane(pulumi.ComponentResource):
             ipv6=args.get("ipv6", True),
             rdns=args.get("rdns") if public else None,
         )
+        unused = unused_addresses or {}
         primary_ips = [
-            servers.primary_ip(node, protect=protect and node.index == 1) if public else None
+            servers.primary_ip(
+                node,
+                protect=protect and node.index == 1,
+                moves=node.name in unused and unused[node.name] != node.location,
+            )
+            if public
+            else None
             for node in planned
         ]
         self.endpoints = [
@@ -233,6 +245,7 @@ class ControlPlane(pulumi.ComponentResource):
             child_options(self, opts, depends_on=[*after, *before_roster]),
         )
         ready = pulumi.ResourceOptions(depends_on=[self.roster])
+        servers = servers.with_types(planned, ready)
         patches = [*_certificate_patches(balancer), *args.get("config_patches", ())]
         self.nodes = []
         for node, address, primary_ip in zip(planned, addresses, primary_ips, strict=True):

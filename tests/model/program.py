@@ -12,6 +12,7 @@ import zlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
+from unittest.mock import patch
 
 import pulumi
 from pulumi.output import UNKNOWN
@@ -19,6 +20,7 @@ from pulumi.runtime import mocks
 
 from oxide_components.cluster.component import Cluster
 from oxide_components.engine.compression import pack, unpack
+from oxide_components.nodes import workers
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.components import recording
 from tests.unit.stack_values import raw
@@ -31,7 +33,8 @@ OWN = "oxide:index:"
 ROSTER = f"{OWN}Roster"
 IMAGE = f"{OWN}TalosImage"
 RUNNING_KUBERNETES = f"{OWN}RunningKubernetes"
-_MAKERS = (RUNNING_KUBERNETES, SERVER, PRIMARY_IP, ROSTER, IMAGE)
+SERVER_TYPES = f"{OWN}ServerTypes"
+_MAKERS = (SERVER_TYPES, RUNNING_KUBERNETES, SERVER, PRIMARY_IP, ROSTER, IMAGE)
 """Types whose outputs are tokens."""
 
 _TOKEN = re.compile(r"<<([\w-]+\.[\w.]+)>>")
@@ -128,7 +131,9 @@ def _wanted(settings: str) -> tuple[Goal, ...]:
 
         @mocks.test
         def run() -> None:
-            Cluster("cluster", config)
+            # The mocks show no wait that is not a dependency.
+            with patch.object(workers, "waits_for", list):
+                Cluster("cluster", config)
 
         run()
     finally:
@@ -208,6 +213,9 @@ class _Tokens(recording._ProviderMocks):
             outputs["ipAddress"] = f"<<{args.name}.address>>"
         elif args.typ == IMAGE:
             outputs["image_id"] = f"<<{args.name}.image_id>>"
+        elif args.typ == SERVER_TYPES:
+            indices = (str(int(node["index"])) for node in outputs["nodes"])
+            outputs["chosen"] = {index: f"<<{args.name}.chosen.{index}>>" for index in indices}
         elif args.typ == ROSTER:
             outputs["superseded"] = f"<<{args.name}.superseded>>"
         elif args.typ == "talos:machine/secrets:Secrets":
