@@ -83,7 +83,8 @@ class Cluster(pulumi.ComponentResource):
         super().__init__(naming.TYPE_CLUSTER, name, {}, own)
         for warning in config.warnings:
             pulumi.log.warn(warning, self)
-        for text in filter(None, (config.cost, fact_text(prices=config.prices))):
+        cost = config.monthly_cost and config.monthly_cost.summary
+        for text in filter(None, (config.cost, fact_text(prices=config.prices, cost=cost))):
             pulumi.log.info(text, self)
         scope, protect = Scope(self, f"{name}-"), config.deletion_protection
 
@@ -187,7 +188,7 @@ class Cluster(pulumi.ComponentResource):
             versions,
             cilium,
             *control_plane.targets,
-            *base.own_images.values(),
+            *base.for_new_servers,
             *names,
         ]
         destroy_guard(config, network_id, last, ends_of_pools(config.cluster_name), scope)

@@ -96,6 +96,11 @@ class Foundation:
         )
         self.secrets = TalosSecrets(scope.name("secrets"), source, after_identity, protect=protect)
 
+    @property
+    def for_new_servers(self) -> list[pulumi.Resource]:
+        """What servers need only while they are created. Nothing depends on it."""
+        return [*self.own_images.values(), self.ssh_key]
+
     def _snapshots(self) -> pulumi.Input[Images]:
         """Declare a snapshot for each architecture that the cluster has."""
         for architecture in self.config.architectures:
