@@ -83,7 +83,7 @@ def let_leave(
         head = f"{len(failures)} of {len(removed)} nodes did not leave; no server was deleted:"
         fix = (
             "Remove what blocks and run `pulumi up` again, which resumes here. To keep the nodes instead, set the old "
-            "number back: those that have left are started and join again."
+            "number back: those that have left are rebuilt and join again."
         )
         raise OxideError("\n  ".join([head, *failures, fix]))
     departures.allow_deletion(cluster.run, names)

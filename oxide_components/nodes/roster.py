@@ -13,31 +13,23 @@ from typing import Any, Self
 import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import log_info, log_warning, stop_if_interrupted
+from oxide_components.engine.progress import log_info, stop_if_interrupted
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
-from oxide_components.facts.nodes import Endpoint, PlannedNode
+from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.api import LOOK, PATIENCE
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
-from oxide_components.kubernetes.objects import not_ready_reason
-from oxide_components.talos import etcd
-from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.talosctl import Talosctl
 
 from . import departures
-from .cluster_node import ClusterNode, DrainInputs
+from .cluster_node import DrainInputs
 from .foresight import foresee
-from .reaching import answering, working_api
+from .readmission import readmit
 from .removal import leaving_order, let_leave
 from .roster_refusals import kind_refusal, move_refusal, quorum_refusal, taken_refusal
-from .waiting import wait_for
-
-RETURN_TIMEOUT = 900.0
-"""Seconds that a node may take to boot and be Ready again when it is readmitted."""
 
 _STEPS = "reset, removed from Kubernetes, then its server is deleted"
 
@@ -167,7 +159,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
             if names := _readmitted(olds, news):
-                _readmit(names, news)
+                readmit(names, news)
             let_leave(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             _make_room(olds, news, {node.name for node in began} - news.names)
         except UntouchedError:
@@ -234,7 +226,7 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
         from_etcd = "leaves etcd, " if node.role == ROLE_CONTROL_PLANE else ""
         log_info(news.urn, f"{node.name} leaves: drained, {from_etcd}{_STEPS}")
     for name in _readmitted(olds, news):
-        log_info(news.urn, f"{name} stays: it is started where it has left already")
+        log_info(news.urn, f"{name} stays: if it has left etcd or was wiped, its server is rebuilt")
     for node in leaving_order(superseded):
         log_info(news.urn, f"{node.name} leaves once the new workers are Ready: drained, {_STEPS}")
     leaving = {node.name for node in [*now, *superseded]}
@@ -256,50 +248,6 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
 def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
     """Names of nodes that were about to leave, or have left, and are wanted after all."""
     return [node.name for node in olds.departing if node.name in news.names]
-
-
-def _readmit(names: Sequence[str], cluster: RosterProps) -> None:
-    """Put these nodes back. One that has left already is off, and joins again with its next boot."""
-    with cluster.locked() as talosctl:
-        reachable, silence = answering(talosctl, cluster.control_planes)
-        if not reachable:
-            raise OxideError(
-                f"{', '.join(names)} cannot be taken back, no control plane answers: {silence}"
-            )
-        api = working_api(talosctl, reachable, cluster.cluster_name, names)
-        for name in names:
-            _bring_back(ClusterNode(api, cluster, name), talosctl)
-
-
-def _bring_back(node: ClusterNode, talosctl: Talosctl) -> None:
-    name = node.name
-    endpoint = next((one for one in node.cluster.control_planes if one.name == name), None)
-    if node.project.power(name, on=True):
-        what = f"node {name} to be Ready again"
-        wait_for(what, node.urn, RETURN_TIMEOUT, lambda: not_ready_reason(node.api.node(name)))
-        # Its disk was wiped, and what Hetzner hands a server never changes.
-        log_warning(
-            node.urn,
-            f"{name} has left and is back with the machine config of its first day: run `pulumi up --refresh`, which brings "
-            "it what has changed since",
-        )
-    elif endpoint and node.server_id() is not None:
-        _rejoin_etcd(talosctl, endpoint, node.cluster)
-    node.put_back()
-    if endpoint:
-        node.set_balancer_target(on=True)
-
-
-def _rejoin_etcd(talosctl: Talosctl, node: Endpoint, cluster: DrainInputs) -> None:
-    """Reboot a control plane that has left etcd and was not wiped: Talos joins only when it boots."""
-
-    def reason() -> str | None:
-        member = etcd.member_of(etcd.members_of_any(talosctl, cluster.control_planes), node)
-        return None if member and not member.learner else "it is not a voting member"
-
-    if reason():
-        TalosNode(talosctl, node.name, node.private_address, cluster.control_planes).reboot()
-        wait_for(f"{node.name} to rejoin etcd", cluster.urn, RETURN_TIMEOUT, reason)
 
 
 def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:

@@ -27,6 +27,7 @@ from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.reaching import fresh_kubeconfig
+from oxide_components.talos import etcd
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from .changing_node import ChangingNode
@@ -132,6 +133,16 @@ def _lock(cluster: ChangeInputs, name: str) -> threading.Lock:
     return cluster.run.cluster(cluster.cluster_name).turns.setdefault(name, threading.Lock())
 
 
+def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
+    """Whether a removal has cordoned a control plane and taken its etcd member out."""
+    if not (node.endpoint and observed.node and observed.node.is_taken_out) or node.mark:
+        return False
+    with suppress(TalosError):
+        members = etcd.members_of_any(node.talosctl, node.props.control_planes)
+        return etcd.member_of(members, node.endpoint) is None
+    return False
+
+
 class _Repair:
     """One pass over some nodes. `is_first` means before the roster, and before new servers exist."""
 
@@ -212,6 +223,9 @@ class _Repair:
                 node.put_back()
             return False
         if observed.power == Power.OFF and not self._may_start(node):
+            return False
+        if self._is_first and _was_removed_from_etcd(node, observed):
+            # No config brings it back. The roster rebuilds it.
             return False
         todo = [] if node.name in self._run.repaired else steps(turn.observe(), turn.wanted)
         if todo in ([], [Step.WAIT]) or not turn.stays_down():

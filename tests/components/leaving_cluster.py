@@ -12,7 +12,8 @@ from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import etcd_membership, foresight, reaching, removal, roster
+from oxide_components.nodes import etcd_membership, foresight, reaching, readmission, removal, roster
+from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
@@ -70,6 +71,7 @@ class LeavingCluster(FakeCluster):
             protection={"delete": name in self.protected},
             status="running" if name in self.alive.values() else "off",
             STATUS_OFF="off",
+            private_net=[SimpleNamespace(ip=self.addresses[name], network=SimpleNamespace(id=1))],
             power_on=lambda: switch(on=True),
             power_off=lambda: switch(on=False),
         )
@@ -98,6 +100,12 @@ def leaving_cluster(
         cluster.recorded.append(dump(recorded))
         return UnfinishedError(reason, recorded)
 
+    def renew(node: ClusterNode, *_: object) -> None:
+        """tests/model/test_readmission.py runs the real rebuild."""
+        cluster.power("demo", node.name, on=True)
+        cluster.done[-1] = f"rebuild {node.name}"
+
+    monkeypatch.setattr(readmission, "_renew", renew)
     monkeypatch.setattr(roster, "UnfinishedError", unfinished)
     monkeypatch.setattr(foresight, "Talosctl", lambda _talosconfig: cluster)
     monkeypatch.setattr(reaching, "people_kubeconfig", lambda *_: "kubeconfig")

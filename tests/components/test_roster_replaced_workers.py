@@ -223,10 +223,8 @@ def _failed(olds: dict[str, Any], news: dict[str, Any], cluster: FakeCluster) ->
 
 
 def test_nodes_that_have_left_come_back_where_the_old_number_is_set_back(
-    cluster: FakeCluster, announced: list[str], monkeypatch: pytest.MonkeyPatch
+    cluster: FakeCluster, announced: list[str]
 ) -> None:
-    warned: list[str] = []
-    monkeypatch.setattr(roster, "log_warning", lambda _urn, text: warned.append(text))
     before = roster_props(3, 3)
     recorded = _failed(before, roster_props(3, 0), cluster)
     ByText(RosterLifeCycle()).diff("demo", recorded, before)
@@ -236,16 +234,22 @@ def test_nodes_that_have_left_come_back_where_the_old_number_is_set_back(
 
     outs = update_roster(recorded, before)
 
-    assert sorted(cluster.done) == ["power on demo-worker-2", "power on demo-worker-3"]
+    assert sorted(cluster.done) == ["rebuild demo-worker-2", "rebuild demo-worker-3"]
     assert sorted(cluster.nodes) == sorted(node["name"] for node in before["nodes"])
     assert cluster.cordoned() == []
     assert outs["leaving"] == []
-    # They boot from what their servers were made with.
-    assert sorted(text.split(" has left")[0] for text in warned) == [
-        "demo-worker-2",
-        "demo-worker-3",
-    ]
-    assert all("`pulumi up --refresh`" in text for text in warned)
+
+
+def test_a_silent_worker_with_a_local_volume_is_not_rebuilt(cluster: FakeCluster) -> None:
+    first = _generation(roster_props(3, 2), 1)
+    second = update_roster(first, _generation(roster_props(3, 2), 2))
+    cluster.local_volumes = {"demo-worker-1"}
+    cluster.kill("demo-worker-1")
+    cluster.kill("demo-worker-2")
+
+    update_roster(second, first)
+
+    assert cluster.done == ["power on demo-worker-1", "rebuild demo-worker-2"]
 
 
 def test_a_control_plane_that_is_taken_back_serves_behind_the_load_balancer_again(
@@ -280,7 +284,7 @@ def test_only_those_that_stay_come_back(cluster: FakeCluster) -> None:
     recorded = _failed(roster_props(3, 3), roster_props(3, 0), cluster)
     update_roster(recorded, roster_props(3, 2))
 
-    assert cluster.done == ["power on demo-worker-2"]
+    assert cluster.done == ["rebuild demo-worker-2"]
     assert cluster.cordoned() == []
     assert "demo-worker-3" not in cluster.nodes
 
@@ -305,7 +309,7 @@ def test_nodes_come_back_that_have_left_in_a_run_which_failed_before_it_deleted_
     ByText(RosterLifeCycle()).diff("demo", fewest, before)
     outs = update_roster(fewest, before)
 
-    assert sorted(cluster.done) == ["power on demo-worker-2", "power on demo-worker-3"]
+    assert sorted(cluster.done) == ["rebuild demo-worker-2", "rebuild demo-worker-3"]
     assert sorted(text.split(" stays")[0] for text in announced) == [
         "demo-worker-2",
         "demo-worker-3",

@@ -118,4 +118,4 @@ def test_control_planes_are_not_removed_while_the_one_that_stays_is_unhealthy(
     run = _up(life, replace(life.wish, control_planes=1))
 
     assert "demo-cp-1 not ready" in run.failures["cluster-cp-roster"]
-    assert world.touched == []
+    assert {name for name, _ in world.touched} <= {first.name}

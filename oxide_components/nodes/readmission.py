@@ -1,0 +1,98 @@
+"""Nodes that were about to be removed, or have been, and that the settings ask for again."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from oxide_components.engine.progress import comes_true, log_info
+from oxide_components.errors import OxideError
+from oxide_components.facts.nodes import Endpoint
+from oxide_components.hetzner.project import Project
+from oxide_components.kubernetes.places import placement
+from oxide_components.talos import etcd
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl
+
+from . import removal
+from .cluster_node import ClusterNode, DrainInputs
+from .etcd_membership import Membership
+from .health import Health
+from .reaching import answering, working_api
+from .rebuild import rebuild
+from .waiting import wait_for
+
+RETURN_TIMEOUT = 900.0
+"""Seconds that a rebuilt node may take to boot and be healthy."""
+
+
+def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
+    """
+    Put nodes back in service. One that has left etcd or was wiped gets a new system.
+
+    Such a node would otherwise boot with the config and the Kubernetes version of its creation.
+    """
+    with cluster.locked() as talosctl:
+        reachable, silence = answering(talosctl, cluster.control_planes)
+        if not reachable:
+            raise OxideError(
+                f"{', '.join(names)} cannot be taken back, no control plane answers: {silence}"
+            )
+        others = [one for one in cluster.control_planes if one.name not in names]
+        if not etcd.may_hold_data(talosctl, list(dict.fromkeys([*reachable, *others]))):
+            # The removal has only powered them off, because there was no cluster to leave.
+            for name in names:
+                Project.of(cluster.run, cluster.cluster_name).power(name, on=True)
+            return
+        api = working_api(talosctl, reachable, cluster.cluster_name, names)
+        for name in names:
+            node = ClusterNode(api, cluster, name)
+            if node.server_id() is not None:
+                _readmit(node, talosctl, reachable)
+
+
+def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint]) -> None:
+    name, cluster = node.name, node.cluster
+    me = next((one for one in cluster.control_planes if one.name == name), None)
+    address = me.private_address if me else _worker_address(node)
+    machine = TalosNode(talosctl, name, address, reachable)
+    is_intact = (
+        node.api.node(name) is not None
+        and (me is None or Membership(talosctl, me, reachable, node.urn).member() is not None)
+        and comes_true(lambda: machine.silent_reason() is None, removal.DEAD_AFTER)
+    )
+    # No removal wipes a node with local volumes, so such a node is down for a different reason.
+    if is_intact or placement(node.api, [name]).erased:
+        node.project.power(name, on=True)
+    else:
+        _renew(node, talosctl, machine)
+    node.put_back()
+    if me:
+        node.set_balancer_target(on=True)
+
+
+def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
+    name, cluster = node.name, node.cluster
+    all_wanted = cluster.run.cluster(cluster.cluster_name).wanted
+    if (wanted := all_wanted.get(name)) is None or not wanted.config:
+        raise OxideError(f"{name} needs a new system; run `pulumi up` without --target")
+    log_info(node.urn, f"{name} had left the cluster: its server is rebuilt")
+    rebuild(node, talosctl, image_id=wanted.image_id, config=wanted.config)
+    # Its turn in this run checks the rest: the image may have an older Talos.
+    all_wanted[name] = replace(wanted, is_unfinished=True)
+    health = Health(talosctl, node.api, cluster.control_planes)
+    wait_for(
+        name,
+        node.urn,
+        RETURN_TIMEOUT,
+        lambda: health.unhealthy_reason(name, machine.boot_id()),
+        cause=lambda: health.cause(machine),
+    )
+
+
+def _worker_address(node: ClusterNode) -> str:
+    """Return its address in the control planes' network. A server can be in several networks."""
+    addresses = {one.private_address for one in node.cluster.control_planes}
+    servers = node.project.by_node()
+    links = [link for server in servers.values() for link in server.private_net]
+    networks = [link.network.id for link in links if link.ip in addresses]
+    own = servers[node.name].private_net
+    return next((str(link.ip) for link in own if link.network.id in networks), "")

@@ -1,0 +1,76 @@
+"""Nodes whose removal has begun, and that the settings ask for again."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from oxide_components.engine import progress
+
+from .life import Life
+from .program import wanted
+from .state import Run
+from .wish import Pool, Wish
+
+
+def _up(life: Life, wish: Wish) -> Run:
+    life.wish = wish
+    try:
+        return life.engine.up(wanted(wish.settings()))
+    finally:
+        progress._interrupted.clear()
+
+
+def _interrupt_at(life: Life, monkeypatch: pytest.MonkeyPatch, name: str, step: str) -> None:
+    """Press Ctrl-C when a node gets this step for the first time."""
+    world, touch = life.world, life.world.touch
+
+    def interrupting(*given: Any) -> None:
+        if given == (name, step) and given not in world.touched:
+            progress.interrupt()
+        touch(*given)
+
+    monkeypatch.setattr(world, "touch", interrupting)
+
+
+def _rebuilt(life: Life) -> list[str]:
+    return sorted(name for name, what in life.world.touched if what == "rebuilt")
+
+
+def test_a_control_plane_that_has_left_etcd_is_rebuilt(monkeypatch: pytest.MonkeyPatch) -> None:
+    life, wish = Life(1), Wish()
+    assert _up(life, wish).ok
+    _interrupt_at(life, monkeypatch, "demo-cp-3", "remove from etcd")
+    assert not _up(life, replace(wish, control_planes=1)).ok
+    life.world.sleep(300)
+
+    begin = life.world.now
+    run = _up(life, wish)
+
+    assert run.ok, run.failures
+    assert life.world.now - begin < 600, "no repair waits for it in vain"
+    assert _rebuilt(life) == ["demo-cp-3"]
+    assert life.world.violations == []
+    life.check_agreement()
+    life.check_repeated()
+
+
+def test_wiped_nodes_come_back_with_the_current_versions_and_config(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    life, wish = Life(1), Wish(kubernetes=1, talos=1, sysctl=1)
+    assert _up(life, Wish()).ok
+    assert _up(life, wish).ok
+    _interrupt_at(life, monkeypatch, "demo-cp-2", "Node object deleted")
+    fewer = replace(wish, control_planes=1, pools={"worker": Pool(count=1)})
+    assert not _up(life, fewer).ok
+    assert life.world.nodes.keys() == {"demo-cp-1", "demo-worker-1"}
+
+    run = _up(life, wish)
+
+    assert run.ok, run.failures
+    assert {node.kubelet for node in life.world.nodes.values()} == {"v1.35.3"}
+    assert _rebuilt(life) == ["demo-cp-2", "demo-cp-3", "demo-worker-2"]
+    assert life.world.violations == []
+    life.check_agreement()
+    life.check_repeated()
