@@ -15,8 +15,10 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner import api as hetzner_api
+from oxide_components.hetzner.api import explained
 from oxide_components.hetzner.attachment import Lacking, restore_missing
 from oxide_components.hetzner.project import Project
+from oxide_components.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.node_info import NodeInfo
@@ -105,6 +107,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
 
     def diff(self, olds: NodeProps, news: NodeProps) -> bool:
         """Announce what changes, and refuse what the existing node cannot get."""
+        if not is_known(news.server_id):
+            _refuse_sold_out(olds, news)
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
         olds = _with_older_record(olds)
         changes = dict(_changes(olds, news))
@@ -197,6 +201,25 @@ class Node(
             held=system.held(node),
         )
         return cls(node["resource_name"], properties, opts)
+
+
+def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
+    """Refuse a `--replace` that deletes a server which Hetzner may not sell again."""
+    reason = None
+    # If Hetzner does not answer, it deletes nothing either.
+    with suppress(OxideError), explained(olds.node_name):
+        project = Project.for_preview(olds.run, olds.cluster_name)
+        if server := by_id(project.client.servers, olds.server_id or None):
+            is_new_type = is_known(news.server_type) and _needs_type(olds, news)
+            ordered = news.server_type if is_new_type else olds.server_type
+            reason = sold_out_reason(project, server.location.name, ordered)
+    if reason:
+        command = f"oxide replace {olds.node_name}"
+        raise OxideError(
+            f"{reason}, so {olds.node_name} may not get a new server. Its server was not deleted. "
+            f"`{command}` keeps the server and needs no stock, and `{command} --new-server` also "
+            f"tries fallbackServerTypes. To try anyway, set {IGNORE_STOCK}=true in the environment"
+        )
 
 
 def _warn_if_gone(props: NodeProps) -> None:
