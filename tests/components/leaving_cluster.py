@@ -12,7 +12,14 @@ from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import etcd_membership, foresight, reaching, readmission, removal, roster
+from oxide_components.nodes import (
+    etcd_membership,
+    foresight,
+    reaching,
+    readmission,
+    removal,
+    roster,
+)
 from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos import cluster_access
