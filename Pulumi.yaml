@@ -45,6 +45,9 @@ config:
   workerPools:
     default: []
     description: More pools.
+  placementGroups:
+    default: true
+    description: Whether servers join a placement group, which puts up to ten of a pool on different hosts. Without, Hetzner has more hosts to choose from, and one host's failure can stop several nodes. For new nodes only.
   talosVersion:
     default: ''
     description: 'Talos version, 1.13 or 1.14. Default: the cluster''s. A change drains the nodes.'

@@ -105,6 +105,7 @@ def facts(base: Foundation) -> ClusterArgs:
         machine_secrets=base.secrets.machine_secrets,
         uid=identity.uid,
         ssh_key_id=base.ssh_key.key_id,
+        placement_groups=config.placement_groups,
         # Those of a role and of a pool follow, see `patches_of`.
         config_patches=config.talos.patches.all,
     )

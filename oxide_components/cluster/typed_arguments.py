@@ -327,6 +327,8 @@ class ClusterDict(TypedDict, total=False):
     """Server types that a new server takes, in this order, if its own is sold out, such as `[cpx32]`. Each pool uses those with its architecture and at least its memory. A node on a listed type keeps it."""
     worker_pools: Sequence[WorkerPoolDict] | None
     """More pools."""
+    placement_groups: bool | None
+    """Whether servers join a placement group, which puts up to ten of a pool on different hosts. Without, Hetzner has more hosts to choose from, and one host's failure can stop several nodes. For new nodes only. Default: `true`."""
     talos_version: str | None
     """Talos version, 1.13 or 1.14. Default: the cluster's. A change drains the nodes."""
     kubernetes_version: str | None

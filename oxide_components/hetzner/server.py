@@ -59,6 +59,8 @@ class ServerPool:
     uid: pulumi.Input[str | None]
     """Uid of the cluster. New servers have it as a label already: see `ownership`."""
     ssh_key_id: pulumi.Input[str | None] = None
+    spreads: pulumi.Input[bool | None] = None
+    """False keeps new servers out of the placement groups, which stay for the older ones."""
     generation: int = 1
     server_type: pulumi.Input[str]
     fallback_types: Sequence[str] = ()
@@ -128,7 +130,11 @@ class ServerPool:
     ) -> hcloud.Server:
         """A server that boots straight into its machine config. Hetzner chooses the addresses that are not given."""
         group = self._group(node)
-        group_id = group.id.apply(int)
+        group_id = apply_all(
+            lambda id_, spreads: None if spreads is False else int(id_),
+            group.id,
+            fact(self.spreads),
+        )
         deletion = Deletion(
             self.resource_name(node) + SUFFIX,
             DeletionProps(
@@ -302,9 +308,11 @@ def _id_by_name(name: str, id_: str) -> dict[str, str]:
     return {name: id_}
 
 
-def _tell_group(server: hcloud.Server, name: str, id_: str, there: int | None, own: int) -> None:
+def _tell_group(
+    server: hcloud.Server, name: str, id_: str, there: int | None, own: int | None
+) -> None:
     """Only a server that is off can be put back, so that it is left to people. Some take it out where Hetzner has no room otherwise."""
-    if there != own:
+    if own and there != own:
         pulumi.log.info(
             f"{name} is not in its placement group any more, so that it may fail together with others. To put it back, drain it, shut it "
             f"down, run `hcloud server add-to-placement-group --placement-group {own} {id_}` and start it",

@@ -37,6 +37,8 @@ class ClusterArgs(ClusterFacts):
     """Text that no other cluster has, for the labels of servers. Default: None, servers have no such label."""
     ssh_key_id: NotRequired[pulumi.Input[str | None]]
     """SSH key for new servers. Default: none, and Hetzner emails a root password for each."""
+    placement_groups: NotRequired[pulumi.Input[bool | None]]
+    """Whether new servers join their pool's placement group. Default: true."""
     config_patches: NotRequired[pulumi.Input[Sequence[str]]]
     """Strategic merge patches that come before those of the role or the pool, as YAML. Default: none."""
 

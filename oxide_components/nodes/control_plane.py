@@ -179,6 +179,7 @@ class ControlPlane(pulumi.ComponentResource):
             cluster=cluster["name"],
             uid=cluster.get("uid"),
             ssh_key_id=cluster.get("ssh_key_id"),
+            spreads=cluster.get("placement_groups"),
             server_type=args["server_type"],
             fallback_types=args.get("fallback_server_types", ()),
             image=args["image_id"],

@@ -135,6 +135,7 @@ def declare_workers(
         cluster=join["name"],
         uid=join.get("uid"),
         ssh_key_id=join.get("ssh_key_id"),
+        spreads=join.get("placement_groups"),
         generation=pool.generation,
         server_type=pool.server_type,
         fallback_types=pool.fallback_types,

@@ -215,6 +215,8 @@ class Settings(Part):
     """Server types that a new server takes, in this order, if its own is sold out, such as `[cpx32]`. Each pool uses those with its architecture and at least its memory. A node on a listed type keeps it."""
     worker_pools: Annotated[tuple[WorkerPoolConfig, ...], SECRET] = ()
     """More pools."""
+    placement_groups: bool = True
+    """Whether servers join a placement group, which puts up to ten of a pool on different hosts. Without, Hetzner has more hosts to choose from, and one host's failure can stop several nodes. For new nodes only."""
     talos_version: kinds.TalosVersion = ""
     """Talos version, 1.13 or 1.14. Default: the cluster's. A change drains the nodes."""
     kubernetes_version: kinds.KubernetesVersion = ""

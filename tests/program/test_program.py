@@ -90,6 +90,16 @@ def test_a_project_of_the_template_can_take_a_stack_of_this_one_over() -> None:
     assert {r.urn for r in theirs.registrations} == {r.urn for r in ours.registrations}
 
 
+def test_without_placement_groups_servers_join_none_and_no_resource_goes() -> None:
+    spread, free = _run({}), _run({"placementGroups": "false"})
+
+    assert {r.urn for r in free.registrations} == {r.urn for r in spread.registrations}
+    for made, has_group in ((spread, True), (free, False)):
+        servers = made.of_type("hcloud:index/server:Server")
+        assert ["placementGroupId" in one.inputs for one in servers] == [has_group] * 5
+        assert all("placementGroupId" in one.ignore_changes for one in servers)
+
+
 def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
     def inputs(workers: int) -> dict[str, Any]:
         return {r.urn: r.inputs for r in _run({"workers": str(workers)}).registrations}
@@ -358,7 +368,7 @@ def test_wrong_arguments_of_a_cluster_are_one_error_without_commands_for_stacks(
 
     assert str(raised.value).splitlines()[1:] == [
         "  Cluster one:wokers: 3 is set for a key that does not exist; did you mean workers?",
-        "  Cluster one:cilium.version: v1.19 is not a full version; write 1.19.8",
+        "  Cluster one:cilium.version: v1.19 is not a full version; write 1.19.11",
         "  Cluster one:control_planes: 2 is even, which tolerates no more failures than one less; use 1 or 3",
     ]
 
