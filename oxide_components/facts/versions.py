@@ -138,7 +138,7 @@ KUBERNETES_RELEASES: Final = {
     Minor(1, 37): "1.37.4",
 }
 
-CILIUM_RELEASES: Final = {Minor(1, 19): "1.19.8", Minor(1, 20): "1.20.5"}
+CILIUM_RELEASES: Final = {Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.5"}
 
 TALOS_RELEASES: Final = {Minor(1, 13): "1.13.13", Minor(1, 14): "1.14.8"}
 """Newest releases that are known in December 2026, for advice."""
