@@ -151,6 +151,14 @@ def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str]) -> None:
         cloud.servers.get_by_name(f"{NAME}-worker-1").delete().wait_until_finished()
         cluster.up({"workers": "2"}, 5, *shown)
         cluster.run(*rolled_out)
+    for name in (f"{NAME}-worker-2", f"{NAME}-cp-2"):
+        with _step(f"rebuild {name} with oxide replace"):
+            before = cloud.servers.get_by_name(name).id
+            cluster.run("bin/oxide", "replace", name, "--yes")
+            if cloud.servers.get_by_name(name).id != before:
+                raise RuntimeError(f"{name} has a different server")
+            cluster.run("pulumi", "up", "--refresh", "--expect-no-changes", *_YES)
+            cluster.run(*rolled_out)
     with _step(f"change the workers' type {settings['workerServerType']} -> {_OTHER_TYPE}"):
         cluster.up({"workerServerType": _OTHER_TYPE}, 5, *shown)
         workers = cloud.servers.get_all(label_selector="pool=worker")
