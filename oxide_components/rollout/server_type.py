@@ -73,7 +73,7 @@ def _generation(node: NodeInputs) -> str:
 
 
 def preview(client: Client, node: NodeInputs, wanted: str) -> None:
-    """Refuse a type that the server can never have. One that is sold out gets a warning: it may be free again for the run."""
+    """Refuse a type that the server can never have. Warn of one that is listed as sold out."""
     cluster = node.run.cluster(node.cluster_name)
     if time.monotonic() < cluster.skip_type_checks_until:
         return
@@ -100,14 +100,15 @@ def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
 def _obstacles(
     client: Client, server: BoundServer, wanted: str, node: NodeInputs
 ) -> tuple[str, str]:
-    """Why the server can never have this type, and why it cannot now; empty where nothing is known to be in the way."""
+    """Return why the server can never have this type, and a warning. Each can be empty."""
     kind = client.server_types.get_by_name(wanted)
     if kind is None:
         return f"Hetzner has no server type {wanted}; set another", ""
     if kind.architecture != server.server_type.architecture:
         return f"{wanted} has another architecture than {server.server_type.name}; set another", ""
     if (kind.disk or 0) < (server.primary_disk_size or 0):
-        fix = "set a type with that much"
+        own = server.server_type.name
+        fix = f"set a type with that much, or keep {own} by listing it in fallbackServerTypes"
         if not node.is_control_plane:
             fix += f", or raise {_generation(node)} by one as well, so that new workers take over"
         sizes = f"a disk of {kind.disk} GB, and the server's has {server.primary_disk_size} GB"
@@ -120,8 +121,8 @@ def _obstacles(
     if end is not None and end <= datetime.now(UTC):
         return f"{wanted} is not to be had in {here} since {end:%Y-%m-%d}; set another type", ""
     if offer.available is False:
-        fix = f"Wait, or set {server.server_type.name} again for as long"
-        return "", f"{wanted} is sold out in {here} right now. {fix}"
+        risk = f"If Hetzner refuses it, the node restarts as {server.server_type.name}"
+        return "", f"{wanted} is listed as sold out in {here}. {risk}, and the run ends"
     return "", ""
 
 
@@ -200,8 +201,8 @@ def prepare(node: ChangingNode, server: BoundServer, wanted: str) -> TypeChange:
     """Refuse a type that the server cannot have. A server that is off then starts with its own."""
     with explained(node.name):
         client = hetzner_api.client(node.props.run.account)
-        lasting, passing = _obstacles(client, server, wanted, node.props)
-    if not (obstacle := lasting or passing):
+        obstacle, _ = _obstacles(client, server, wanted, node.props)
+    if not obstacle:
         return TypeChange(node, server, wanted)
 
     def back_in_service() -> None:

@@ -95,8 +95,8 @@ def test_a_server_that_is_off_starts_although_its_new_type_is_sold_out(
 ) -> None:
     living.cluster.set_unschedulable(NAME, True)
     server.power_off()
-    server.offers.available = False
-    _failed(living, "sold out")
+    server.refusal = refused()
+    _failed(living, "not available")
 
     assert server.status == "running"
     assert living.cluster.cordoned() == []
@@ -142,18 +142,16 @@ def test_ctrl_c_ends_a_change_that_takes_long_and_the_next_run_starts_the_server
     assert living.cluster.cordoned() == []
 
 
-def test_a_type_that_is_sold_out_is_told_before_and_drains_nobody(
+def test_a_type_that_is_listed_as_sold_out_gets_a_warning_and_is_tried(
     living: Living, server: FakeServer
 ) -> None:
     server.offers.available = False
     assert living.preview(Owner(), living.props(NAME), living.props(NAME, server_type="cpx31"))
-    assert "cpx31 is sold out in fsn1 right now" in living.said[0]
-    living.cluster.done.clear()
+    assert "cpx31 is listed as sold out in fsn1" in living.said[0]
 
-    outs = _failed(living, "demo-worker-1 stays cpx21: cpx31 is sold out")
+    _change(living)
 
-    assert living.cluster.done == []
-    assert outs["server_type"] == "cpx21"
+    assert server.server_type.name == "cpx31"
 
 
 def test_a_preview_waits_once_for_a_silent_hetzner(

@@ -224,7 +224,7 @@ def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatc
 @pytest.mark.parametrize(
     ("pool", "fix"),
     [
-        ("cp", "set a type with that much$"),
+        ("cp", "set a type with that much, or keep cx33 [^,]*$"),
         ("worker", "or raise rollout.workersGeneration by one"),
         ("arm", "or raise the pool's generation by one"),
     ],
