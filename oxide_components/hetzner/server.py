@@ -11,7 +11,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.engine.component import apply_all, child_options, computed, with_run_error
-from oxide_components.engine.dependencies import fact
+from oxide_components.engine.dependencies import fact, waits_for
 from oxide_components.engine.properties import later
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -73,6 +73,7 @@ class ServerPool:
     rdns: str | None
     """DNS name of public addresses, with {name} for the server's name. None for Hetzner's own."""
     _types: ServerTypes | None = None
+    _addresses: list[hcloud.PrimaryIp] = field(default_factory=list)
     _groups: dict[int, hcloud.PlacementGroup] = field(default_factory=dict)
 
     def resource_name(self, node: PlannedNode) -> str:
@@ -104,7 +105,7 @@ class ServerPool:
         """
         # Protection at Hetzner is people's business.
         ignored = ["delete_protection"] if moves else ["location", "delete_protection"]
-        return hcloud.PrimaryIp(
+        address = hcloud.PrimaryIp(
             f"{self.resource_name(node)}-ipv4",
             name=f"{node.name}-ipv4",
             type="ipv4",
@@ -118,8 +119,12 @@ class ServerPool:
                 ignore_changes=ignored,
                 # Its name is unique.
                 delete_before_replace=moves or None,
+                # At the project's limit, the control planes that a lower number keeps have theirs.
+                depends_on=waits_for(self._addresses[-1:]),
             ),
         )
+        self._addresses.append(address)
+        return address
 
     def server(
         self,

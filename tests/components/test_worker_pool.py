@@ -1,5 +1,8 @@
 """What a worker pool declares."""
 
+import pulumi
+import pytest
+
 from oxide_components import JoinArgs, WorkerPool, WorkerPoolArgs
 from oxide_components.settings.schema import Settings
 
@@ -118,3 +121,20 @@ def test_a_pool_without_a_server_type_has_that_of_a_stack(join: JoinArgs) -> Non
 
 def test_user_data_of_a_worker_is_secret(join: JoinArgs) -> None:
     assert "userData" in _pool(join, 1).named("db-1", SERVER).secret_inputs
+
+
+def test_a_pool_with_fallback_types_chooses_between_them(join: JoinArgs) -> None:
+    args = WorkerPoolArgs(join=join, count=3, without=[2], fallback_server_types=["cpx32"])
+    pools: list[WorkerPool] = []
+    choice = record(lambda: pools.append(WorkerPool("db", args))).named("db-types").inputs
+
+    assert (choice["server_type"], choice["fallback_types"]) == ("cx33", ["cpx32"])
+    assert [node["name"] for node in choice["nodes"]] == ["demo-db-1", "demo-db-3"]
+    assert [node["fallback_types"] for node in pools[0].nodes] == [("cpx32",)] * 2
+
+
+def test_a_fallback_type_of_another_architecture_is_refused(join: JoinArgs) -> None:
+    args = WorkerPoolArgs(join=join, count=1, fallback_server_types=["cax21"])
+
+    with pytest.raises(pulumi.RunError, match="cax21 is for arm and cannot stand in for cx33"):
+        record(lambda: WorkerPool("db", args) and None)

@@ -20,6 +20,7 @@ from pulumi.runtime import mocks
 
 from oxide_components.cluster.component import Cluster
 from oxide_components.engine.compression import pack, unpack
+from oxide_components.hetzner import server
 from oxide_components.nodes import workers
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.components import recording
@@ -132,7 +133,7 @@ def _wanted(settings: str) -> tuple[Goal, ...]:
         @mocks.test
         def run() -> None:
             # The mocks show no wait that is not a dependency.
-            with patch.object(workers, "waits_for", list):
+            with patch.object(workers, "waits_for", list), patch.object(server, "waits_for", list):
                 Cluster("cluster", config)
 
         run()
