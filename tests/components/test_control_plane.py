@@ -214,3 +214,27 @@ def test_hetzner_is_asked_about_a_server_whose_state_has_only_a_planned_network(
     built = request.getfixturevalue("built")
 
     assert built.recorder.named("cp-bootstrap").inputs["outside"] == outside
+
+
+def test_only_an_address_without_a_server_follows_a_new_location(
+    cluster: ClusterArgs, client_configuration: dict[str, str]
+) -> None:
+    args = ControlPlaneArgs(
+        cluster=cluster,
+        server_type="cx33",
+        location="fsn1",
+        image_id="4711",
+        subnet_id="1-10.0.0.0/24",
+        firewall_ids=[78],
+        client_configuration=client_configuration,
+    )
+    unused = {"demo-cp-1": "nbg1", "demo-cp-2": "fsn1"}
+    recorder = record(
+        lambda: ControlPlane("cp", args, protect=True, unused_addresses=unused) and None
+    )
+    moving, *staying = (recorder.named(f"cp-{index}-ipv4") for index in (1, 2, 3))
+
+    assert "location" not in moving.ignore_changes
+    assert moving.delete_before_replace
+    assert not moving.protect
+    assert all("location" in one.ignore_changes for one in staying)
