@@ -15,6 +15,7 @@ from oxide_components.nodes.rebuild import erasable, rebuild, refuse_rebuild, ta
 from oxide_components.talos.talosctl import Talosctl
 
 from .changing_node import ChangingNode
+from .mark import Mark, digest, mark_of
 from .node import NodeProps
 from .turn import DOWN_AFTER, History, Turn
 
@@ -58,11 +59,19 @@ class Replacement:
         with node.out_of_service():
             if new := sorted(self._local_volumes() - may_erase):
                 raise OxideError(f"{node.name} has got the local volume of PVC {listed(new)}")
+            self._mark()
             if new_server:
                 self._delete_server()
                 return
             rebuild(node, self._talosctl, image_id=wanted.image_id, config=wanted.config)
         self._finish()
+
+    def _mark(self) -> None:
+        """Let `pulumi up --refresh` restart the node if this run ends after it has left etcd."""
+        node, server = self._node, self._props.server_id
+        node.mark = mark_of(node.node(), server)
+        node.next_mark = node.mark or Mark(server=server, wanted=digest(self._wanted))
+        node.write_mark(may_need_reboot=True)
 
     def _local_volumes(self) -> set[str]:
         return {"/".join(claim) for claim in placement(self._node.api, [self._node.name]).erased}

@@ -191,3 +191,23 @@ def test_a_run_that_was_killed_after_the_deletion_orders_the_new_server() -> Non
 
     assert _replace(life, CONTROL_PLANE, "--new-server", "--yes").code == 0
     _check(life, CONTROL_PLANE)
+
+
+@pytest.mark.parametrize("step", ["remove from etcd", "powered off", "rebuilt"])
+def test_an_update_with_a_refresh_also_brings_the_node_back(step: str) -> None:
+    life = _started()
+    world, touch = life.world, life.world.touch
+
+    def touch_and_kill(name: str, what: str) -> None:
+        touch(name, what)
+        world.calls_until_kill = 0 if what == step else None
+
+    world.touch = touch_and_kill
+    assert _replace(life, CONTROL_PLANE, "--yes").code is None
+    world.touch = touch
+
+    assert life.engine.refresh().ok
+    run = life.engine.up(wanted(life.wish.settings()))
+
+    assert run.ok, run.failures
+    _check(life, CONTROL_PLANE)
