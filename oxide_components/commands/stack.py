@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -33,7 +34,12 @@ class PulumiCli:
 
     def show(self, *args: str) -> int:
         """Run a command in the user's terminal and return its exit code."""
-        return subprocess.run([self._executable, *args, *self._stack], check=False).returncode
+        # Pulumi gets Ctrl-C too, and ends by itself. `run` would kill it and leave the stack locked.
+        before = signal.signal(signal.SIGINT, lambda *_: None)
+        try:
+            return subprocess.run([self._executable, *args, *self._stack], check=False).returncode
+        finally:
+            signal.signal(signal.SIGINT, before)
 
     def read(self, *args: str, text: str = "") -> str:
         """Run a command on the stack without prompts, with `text` as its input. Return its output."""

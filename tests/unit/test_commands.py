@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.__main__ import main
-from oxide_components.commands.stack import outputs_of
+from oxide_components.commands.stack import PulumiCli, outputs_of
 from oxide_components.errors import OxideError
 
 ROOT = Path(__file__).parents[2]
@@ -110,3 +110,15 @@ def test_recovery_looks_for_the_project_before_it_asks(
     said = capsys.readouterr()
     assert "no Pulumi.yaml project file found" in said.err
     assert said.out == ""
+
+
+def test_after_ctrl_c_pulumi_ends_by_itself(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If it were killed, it would leave the stack locked."""
+    pulumi = tmp_path / "pulumi"
+    pulumi.write_text("#!/bin/sh\nkill -INT $PPID\nsleep 0.5\nexit 7\n")
+    pulumi.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+    assert PulumiCli(None).show("up") == 7
