@@ -1,12 +1,17 @@
 """A project of somebody's own, as README makes it. The tests build on each other."""
 
+import os
+import pty
 import re
 import shlex
+import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from lab import api
 from lab.instance import Lab
 
 from .addons import deploy_web
@@ -28,9 +33,46 @@ def _without_gnu_tools(folder: Path) -> str:
     return f"export PATH={shlex.quote(str(stubs))}:$PATH"
 
 
+def _dependencies(folder: Path) -> Path:
+    """A directory with what Oxide depends on, from the virtualenv of these tests."""
+    (site,) = (ROOT / ".venv").glob("lib/python*/site-packages")
+    links = folder.parent / "dependencies"
+    links.mkdir()
+    for entry in site.iterdir():
+        if not re.match(r"oxide|__editable__|pip\b|setuptools|wheel", entry.name):
+            (links / entry.name).symlink_to(entry)
+    return links
+
+
+def _at_terminal(lab: Lab, folder: Path, script: str, answers: list[tuple[str, str]]) -> str:
+    """Run a script at a terminal, type each answer after its question, and return the screen."""
+    env = {**lab.env(), "HOME": str(folder.parent), "TERM": "screen"}
+    env["PULUMI_DISABLE_CI_DETECTION"] = "true"
+    for name in ("HCLOUD_TOKEN", "PULUMI_SKIP_CONFIRMATIONS"):
+        env.pop(name, None)
+    keyboard, terminal = pty.openpty()
+    command = ["timeout", "--foreground", "300", "bash", "-e", "-c", script]
+    streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
+    with subprocess.Popen(command, cwd=folder, env=env, start_new_session=True, **streams) as shell:
+        os.close(terminal)
+        screen, answered = "", 0
+        # Linux ends a terminal with an error.
+        with suppress(OSError):
+            while chunk := os.read(keyboard, 4096):
+                screen += chunk.decode(errors="replace")
+                if answers and re.search(f"{answers[0][0]}.*: ", screen[answered:]):
+                    os.write(keyboard, f"{answers.pop(0)[1]}\r".encode())
+                    answered = len(screen)
+        os.close(keyboard)
+    assert (shell.returncode, answers) == (0, []), screen
+    return screen
+
+
 @pytest.fixture(scope="module")
 def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
-    """The cluster that README's commands make, typed as they stand there, but smaller."""
+    """The cluster of README's commands, in a new account while cx and cax are sold out."""
+    api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
+    api.plan_fault(lab, {"kind": "limit", "servers": 5})
     _, _, section = (ROOT / "README.md").read_text().partition("\n## A cluster at Hetzner\n")
     clone, new, *others = re.findall(r"^    (\S.*)$", section.partition("\n## ")[0], re.MULTILINE)
     assert clone.startswith("git clone ")
@@ -38,12 +80,20 @@ def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     folder = tmp_path_factory.mktemp("own") / "my clusters"
     folder.mkdir()
     (folder / "oxide").symlink_to(ROOT)
-    new = new.replace("new prod", "new prod --yes --config=controlPlanes=1 --config=workers=1")
-    (site,) = (ROOT / ".venv").glob("lib/python*/site-packages")
+    dependencies = _dependencies(folder)
+    setup = f"{_without_gnu_tools(folder)}\nexport PIP_NO_DEPS=1 PYTHONPATH={dependencies}"
+    answers = [
+        ("Control planes", ""),
+        ("Workers", ""),
+        ("token", lab.token),
+        ("keep cx33", "cpx32"),
+    ]
+    screen = _at_terminal(lab, folder, f"{setup}\n{new}", answers)
+    assert re.search(r"cpx32 +4 +8 GB +35.49 +177.45", screen), screen
     charts = ROOT / "lab" / "charts"
     settings = {
         **{"hcloud:endpoint": lab.endpoint, "adminCidrs[0]": "127.0.0.0/8"},
-        **{"deletionProtection": "false", "talos.image": "os=talos"},
+        "deletionProtection": "false",
         "cilium.chart": charts / "cilium",
         "addons.cloudController.chart": charts / "hcloud-cloud-controller-manager",
         "addons.csi.chart": charts / "hcloud-csi",
@@ -52,18 +102,20 @@ def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     for_the_lab = " ".join(f"'--plaintext={key}={value}'" for key, value in settings.items())
     script = [
         _without_gnu_tools(folder),
-        # What Oxide depends on comes from the virtualenv of these tests.
-        "export PIP_NO_DEPS=1",
-        new,
-        f"echo {site} > $(echo .venv/lib/python*/site-packages)/dependencies.pth",
-        "pulumi config set --secret hcloud:token",
+        "cd prod",
+        f"echo {dependencies} > $(echo .venv/lib/python*/site-packages)/dependencies.pth",
         f"pulumi config set-all --path {for_the_lab}",
         *others,
     ]
-    done = typed(lab, folder, "\n".join(script), lab.token)
+    done = typed(lab, folder, "\n".join(script))
     assert done.returncode == 0, done.stdout
-    assert ready_rows(done.stdout) == 2
+    assert ready_rows(done.stdout) == 5
+    assert "Monthly cost of the cluster: 44.95 to 179.95 EUR" in done.stdout
     return Stack(lab, folder / "prod", "prod")
+
+
+def test_the_nodes_have_the_type_that_the_user_has_chosen(project: Stack) -> None:
+    assert [one.server_type.name for one in project.cloud.servers.get_all()] == ["cpx32"] * 5
 
 
 def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> None:
@@ -98,4 +150,4 @@ def test_it_is_destroyed_with_what_pods_have_ordered(project: Stack) -> None:
     project.destroy()
 
     assert project.cloud.servers.get_all(label_selector="cluster=prod") == []
-    assert project.cloud.load_balancers.get_all() == []
+    assert project.cloud.load_balancers.get_all() == project.cloud.ssh_keys.get_all() == []
