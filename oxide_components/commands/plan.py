@@ -13,6 +13,7 @@ from oxide_components.errors import OxideError, listed
 from oxide_components.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.deletion import Deletion
+from oxide_components.hetzner.server_types import ServerTypes
 from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.drain import pods_to_move
@@ -21,6 +22,8 @@ from oxide_components.nodes.api_gate import ApiGate
 from oxide_components.nodes.bootstrap import Bootstrap
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.node import Node, NodeProps
+from oxide_components.rollout.node_config import NodeConfig
+from oxide_components.rollout.repairs import Repairs
 from oxide_components.settings.cost import Span
 
 from .markdown import code_block, inline, table
@@ -33,6 +36,9 @@ from .terminal import columns, spans
 
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, those of `terraform plan -detailed-exitcode`."""
+
+_COMPANIONS: Final = {one.type_token for one in (Deletion, NodeConfig, Repairs, ServerTypes)}
+"""Resources that only accompany the change of a node or a server."""
 
 _IMAGE_MINUTES: Final = 2
 """What a new image takes, before anything that needs it."""
@@ -102,7 +108,7 @@ def _is_change(step: Step) -> bool:
     """The gate and the bootstrap also update when they choose another control plane to talk to."""
     if step.op == "update" and step.kind in (ApiGate.type_token, Bootstrap.type_token):
         return bool(step.wanted.get("restore_from"))
-    return step.op != "same" and step.kind != Deletion.type_token
+    return step.op != "same" and step.kind not in _COMPANIONS
 
 
 def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:

@@ -329,7 +329,7 @@ class ChangingNode(ClusterNode):
         return [one for one in self.props.control_planes if one.name in servers]
 
     def has_recovered(self) -> bool:
-        with suppress(ApiUnavailableError):
+        with suppress(ApiUnavailableError, TalosError):
             return self._down_reason() is None
         return False
 

@@ -89,7 +89,8 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
         text = "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist"
         log_warning(node.urn, text)
     for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
-    what, effect = summary(list(dict.fromkeys([*for_reboot, *keys]))), Effect.SERVING
+    noticed = [key for key in keys if not is_unnoticed([key])]
+    what, effect = summary(list(dict.fromkeys([*for_reboot, *noticed]))), Effect.SERVING
     if new_taints := taints.added(taints.evicting(after), taints.evicting(before)):
         names = ", ".join(f"{taint['key']}:NoExecute" for taint in new_taints)
         what = f"{what}; pods that do not tolerate the taint {names} are evicted first"

@@ -36,12 +36,11 @@ def test_a_new_talos_reboots_one_node_after_another_and_etcd_keeps_its_quorum() 
     ]
 
 
-def test_type_and_talos_of_a_node_change_in_one_row_and_its_config_in_another() -> None:
-    changes = [one.change for one in _plan("together").nodes if one.node == "lab-worker-1"]
+def test_type_talos_and_config_of_a_node_change_in_one_row() -> None:
+    (change,) = (one.change for one in _plan("together").nodes if one.node == "lab-worker-1")
 
-    assert changes[0].startswith("cx33 -> cx43, with its disk kept")
-    assert changes[0].endswith("Talos v1.14.6 -> v1.14.8")
-    assert changes[1].startswith("machine.udev.rules")
+    assert change.startswith("cx33 -> cx43, with its disk kept")
+    assert "; Talos v1.14.6 -> v1.14.8; machine.udev.rules" in change
 
 
 def test_the_old_generation_leaves_after_the_new_one_has_come() -> None:
@@ -80,10 +79,10 @@ def test_the_reboot_of_the_only_control_plane_takes_the_api_away() -> None:
 @pytest.mark.parametrize(
     ("name", "prices"),
     [
-        ("label", [27.45, 27.45]),
-        ("scale", [27.45, 32.94]),
-        ("control-planes", [27.45, 16.47]),
-        ("server-type", [27.45, 35.45]),
+        ("label", [44.95, 44.95]),
+        ("scale", [44.95, 53.94]),
+        ("control-planes", [44.95, 26.97]),
+        ("server-type", [44.95, 59.95]),
     ],
 )
 def test_the_price_is_that_of_all_servers_before_and_after(name: str, prices: list[float]) -> None:
@@ -113,7 +112,7 @@ def test_nodes_that_the_cluster_has_not_counted_are_added_to_its_cost() -> None:
 
     text = as_text(plan_of(read(json.dumps(preview))), markdown=False)
 
-    assert "- Monthly cost: 50.00 -> 65.49 to 205.49 EUR (" in text
+    assert "- Monthly cost: 50.00 -> 68.99 to 208.99 EUR (" in text
 
 
 def test_a_price_that_hetzner_has_not_told_is_unknown() -> None:
