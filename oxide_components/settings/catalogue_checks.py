@@ -112,14 +112,17 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     if is_control_plane and group.names & catalogue.servers:
         others = list(alternatives(server_type, others))
     named = ", ".join(_likely(others, server_type, location, catalogue))
+    near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
+    places = f"{' or '.join(sorted(near))}, where it is free" if near else ""
+    if not named:
+        return f"use {places}" if places and not group.names & catalogue.servers else "", ""
     # A changed type would restart the nodes that there are.
     if group.names & catalogue.servers or (group.pool.autoscale and catalogue.servers):
         use = "put new nodes into a pool with another type"
         if is_control_plane:
             use = "take another type, which restarts the control planes one after another"
         return f"{use}: {named}", ""
-    near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
-    elsewhere = f", or {' or '.join(sorted(near))}, where it is free" if near else ""
+    elsewhere = f", or {places}" if places else ""
     return f"use {f'one that {location} has:' if zone else 'another, such as'} {named}", elsewhere
 
 
@@ -128,6 +131,7 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
     offers = catalogue.server_types.get(server_type, {})
     end = offers.get(location)
     use, elsewhere = _instead(group, catalogue)
+    use, other_fix = use or "use a different type or location", f"{use}{elsewhere}"
     problem = partial(Problem, group.type_path, server_type)
     if not offers:
         yield problem("does not exist at Hetzner", use)
@@ -138,7 +142,7 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
     elif end and end <= datetime.now(UTC):
         yield problem(f"can no longer be ordered in {location} since {end:%Y-%m-%d}", use)
     elif (server_type, location) in catalogue.sold_out:
-        yield _sold_out_warning(group, catalogue, f"{use}{elsewhere}")
+        yield _sold_out_warning(group, catalogue, other_fix)
     elif end:
         reason = f"can be ordered in {location} until {end:%Y-%m-%d} only"
         yield problem(reason, f"for later nodes, {use}", level=WARNING)
@@ -160,7 +164,8 @@ def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Pro
         if catalogue.can_stand_in(one, server_type) and catalogue.is_available(one, location)
     ]
     if not offered:
-        return Problem(group.type_path, server_type, reason, f"wait, or {other_fix}", level=WARNING)
+        fix = f"wait, or {other_fix}" if other_fix else "wait"
+        return Problem(group.type_path, server_type, reason, fix, level=WARNING)
     best = min(offered, key=lambda one: (catalogue.prices.get((one, location), inf), one))
     fix = f"wait, or let them fall back to {best}"
     price, usual = (catalogue.prices.get((one, location)) for one in (best, server_type))

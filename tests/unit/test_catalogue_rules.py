@@ -202,6 +202,18 @@ def test_a_type_that_is_too_small_is_named_with_its_size() -> None:
     assert "cpx02 has 1 core and 1 GB, and a worker needs 1 core and 2 GB; use one" in problem
 
 
+@pytest.mark.parametrize(
+    ("locations", "fix"),
+    [(["nbg1"], "wait, or use fsn1 or new1, where it is free"), (["nbg1", "fsn1", "new1"], "wait")],
+)
+def test_a_location_without_any_stock_has_no_type_to_propose(
+    locations: list[str], fix: str
+) -> None:
+    empty = {(name, location) for name in OFFERS.server_types for location in locations}
+    (warning,) = _config({}, replace(OFFERS, sold_out=empty)).warnings
+    assert warning.endswith(f"may refuse new servers; {fix}")
+
+
 def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
     values = {
         "fallbackServerTypes": ["cpx32"],
