@@ -42,7 +42,6 @@ class Wish:
     kubernetes_minor: int = 35
     skip: frozenset[str] = frozenset()
     fallback_types: tuple[str, ...] = ()
-    location: str = "nbg1"
 
     @property
     def talos_version(self) -> str:
@@ -64,7 +63,6 @@ class Wish:
             "kubernetesVersion": f"1.{self.kubernetes_minor}.{2 + self.kubernetes}",
             # Snapshots would be files.
             "backup.directory": "",
-            "location": self.location,
             "fallbackServerTypes": list(self.fallback_types),
             "controlPlanes": self.control_planes,
             "controlPlaneServerType": TYPES[self.control_plane_type],
