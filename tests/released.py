@@ -26,3 +26,10 @@ LAST: Final = VERSIONS[-1]
 def golden(version: str, part: str) -> Path:
     """Where it stands what a release has: its `surface`, `settings` or `state`."""
     return _TESTS / "golden" / f"released-{version}-{part}.json"
+
+
+MOVED_TO_NODE = (
+    *("control_planes", "drain_timeout", "load_balancer", "max_unavailable", "node_timeout"),
+    *("private_address", "public_address", "server_id", "skip_nodes"),
+)
+"""Inputs of `NodeConfig` until 0.3.0. `Node` has them too, and now applies the config."""

@@ -15,7 +15,7 @@ from oxide_components import Cluster, WorkerPool
 from oxide_components.cluster import identity
 from oxide_components.plugin import RESOURCES
 from tests.recorded import cluster, merged, missing, shape
-from tests.released import VERSIONS, golden
+from tests.released import MOVED_TO_NODE, VERSIONS, golden
 
 from . import recording
 from .engine import Engine
@@ -30,14 +30,7 @@ RECORDED = [
     (version, kind) for version, then in THEN.items() for kind in sorted(then.keys() - {"outputs"})
 ]
 
-NO_LONGER = frozenset(
-    # `Node` has the same inputs, and applies the config.
-    f"oxide:index:NodeConfig.{name}"
-    for name in (
-        *("control_planes", "drain_timeout", "load_balancer", "max_unavailable", "node_timeout"),
-        *("private_address", "public_address", "server_id", "skip_nodes"),
-    )
-)
+NO_LONGER = frozenset(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE)
 """Recorded properties that nothing reads any more, as `oxide:index:Node.name`; what took the place of each stands beside it."""
 
 ASKS_HETZNER = frozenset({"oxide:index:AutoscaledPool"})

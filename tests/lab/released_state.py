@@ -19,7 +19,7 @@ from lab.instance import Lab, running
 from lab.program import copy_program
 from oxide_components.facts.naming import CLUSTER_AUTOSCALER
 from tests.recorded import cluster, missing, of_state
-from tests.released import LAST, WHEELS, golden
+from tests.released import LAST, MOVED_TO_NODE, WHEELS, golden
 from tests.vault import vault
 
 from .cilium_agents import gateway_manifest
@@ -103,7 +103,8 @@ def untouched_nodes(stack: Stack, version: str = LAST) -> Iterator[None]:
     harmless = re.compile(f"ready$|/{CLUSTER_AUTOSCALER}-{new_flag}")
     events = [one for one in of_stack(stack, after=before) if not harmless.search(one.detail)]
     assert events == []
-    assert missing(recorded, of_state(stack.state(plain=True))) == []
+    moved = {f"oxide:index:NodeConfig.inputs.{name}" for name in MOVED_TO_NODE}
+    assert set(missing(recorded, of_state(stack.state(plain=True)))) <= moved
 
 
 def main(version: str) -> None:

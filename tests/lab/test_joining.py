@@ -156,7 +156,7 @@ def test_a_program_in_yaml_makes_two_clusters_with_the_same_names_and_scales_one
         assert _names(r["urn"] for r in stack.resources()) == _names(_made_in_python())
 
         stack.set("workers", 2)
-        assert stack.up().changes == {"created": 3, "updated": 1}
+        assert stack.up().changes == {"created": 4, "updated": 2}
         assert stack.ready_nodes() == [*nodes, "yaml-worker-2"]
         assert _west(stack) == ["west-cp-1"]
 

@@ -140,7 +140,7 @@ def test_a_node_is_looked_at_and_changed_with_credentials_that_its_rows_do_not_h
     run = life.ok("up", "--yes", "--skip-preview", *targets)
     rows = [r for r in life.resources() if r["type"] in (NODE, "oxide:index:NodeConfig")]
 
-    assert run.changes == {"updated": 2}
+    assert run.changes == {"updated": 1}
     assert "unschedulable" not in life.nodes()["prod-worker-2"]["spec"]
     assert len(rows) == 10
     assert all(CREDENTIALS.isdisjoint({**row["inputs"], **row["outputs"]}) for row in rows)
@@ -162,7 +162,7 @@ def test_no_changed_setting_replaces_or_updates_a_server(life: Stack) -> None:
             life.unset(key)
 
     # All of them are seen: three control planes get another type, and two workers the rest.
-    assert planned["update", NODE] == planned["update", f"{NODE}Config"] == len(NODES)
+    assert planned["update", NODE] == len(NODES)
     assert [step for step in planned if step[1] == SERVER] == []
 
 
@@ -188,11 +188,12 @@ def test_five_workers_add_exactly_three_servers_and_their_nodes(life: Stack) -> 
     after = {r["urn"]: r.get("id") for r in life.resources()}
 
     added = sorted(urn.rsplit("::", 1)[-1] for urn in after.keys() - before.keys())
-    # A server, the node on it and the node's config.
-    assert added == sorted([f"cluster-worker-{i}" for i in (3, 4, 5)] * 3)
+    # A server, the node on it, the node's config, and the server's deletion.
+    ends = ("", "", "", "-deletion")
+    assert added == sorted(f"cluster-worker-{i}{end}" for i in (3, 4, 5) for end in ends)
     assert {urn: after.get(urn) for urn in before} == before
-    # The roster is the list of nodes.
-    assert run.changes == {"created": 9, "updated": 1}
+    # The roster and the repairs have the list of nodes.
+    assert run.changes == {"created": 12, "updated": 2}
     assert len(life.ready_nodes()) == 8
     # The plan has said so.
     steps = [(one["node"], one["effect"]) for one in json.loads(planned.stdout)["nodes"]]

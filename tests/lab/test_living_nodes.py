@@ -37,12 +37,11 @@ def test_the_preview_says_what_happens_to_which_node_and_no_value(live: Stack) -
     text = live.ok("preview").text
 
     for name in NODES:
-        row = (
-            f"NodeConfig {live.resource_of(name)} update machine.udev.rules (drained and rebooted)"
-        )
+        row = f"Node {live.resource_of(name)} update machine.udev.rules (drained and rebooted)"
         assert row in re.sub(r"\s+", " ", text)
     assert "SUBSYSTEM" not in text
-    assert re.findall(r"\d+ to \w+", text) == [f"{len(NODES)} to update"]
+    # The nodes, and `Repairs`.
+    assert re.findall(r"\d+ to \w+", text) == [f"{len(NODES) + 1} to update"]
 
 
 def test_the_plan_names_what_holds_up_the_change(live: Stack) -> None:
@@ -102,7 +101,7 @@ def test_labels_and_taints_of_one_pool_reach_its_nodes_and_nobody_else(live: Sta
     run = live.up()
 
     # Nothing was left to do by the run before.
-    assert run.changes == {"updated": 1}
+    assert run.changes == {"updated": 2}
     node = live.nodes()["live-extra-1"]
     assert (node["metadata"]["labels"]["tier"], node["metadata"]["labels"]["more"]) == (
         "two",

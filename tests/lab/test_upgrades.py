@@ -219,7 +219,7 @@ def test_an_image_that_is_not_found_leaves_the_node_as_it_was(up: Stack) -> None
     assert f"{SECOND} keeps Talos {OLD_TALOS}" in run.text
     assert "not found" in run.text
     assert_one_at_a_time(up, [FIRST], before)
-    assert touched(up, before) == {FIRST, SECOND}
+    assert touched(up, before) == {FIRST}
     assert recorded(up) == running(up) == STOPPED
     assert unfinished(up) == [SECOND]
     assert cordoned(up) == []
@@ -250,7 +250,7 @@ def test_a_node_that_never_returns_stays_out_of_service_and_the_cluster_serves(u
         run = _failed(up)
 
     assert f"{SECOND} to boot: not within 15 s" in run.text
-    for way in ("hcloud server reset ", "replaced", "rollout.skipNodes", "pulumi up"):
+    for way in ("hcloud server reset ", "oxide replace ", "rollout.skipNodes", "pulumi up"):
         assert way in run.text
     assert seen.shortages == []
     assert rebooted(up, before) == [SECOND]
