@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import yaml
+
 from lab.instance import Lab, running
 from lab.program import copy_program
 from oxide_components.facts.naming import CLUSTER_AUTOSCALER
@@ -57,6 +59,11 @@ def use_release(project: Path, version: str = LAST) -> None:
     zipfile.ZipFile(WHEELS[version]).extractall(project)
     # The program of the checkout may use what is newer.
     shutil.copy(_ROOT / "template" / "__main__.py", project)
+    file = project / "Pulumi.yaml"
+    described = yaml.safe_load(file.read_text())
+    # Its defaults include settings that the release rejects as unknown.
+    del described["config"]
+    file.write_text(yaml.safe_dump(described))
     # The plugin beside the checkout's program would run the checkout's code.
     (project / "bin").unlink()
     shutil.copytree(_ROOT / "bin", project / "bin")
