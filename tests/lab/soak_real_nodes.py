@@ -5,6 +5,7 @@ import pytest
 from lab.instance import Lab
 from lab.tools.install import install
 
+from .broken_etcd import break_and_revert
 from .documented_restore import perform, restoring, take_snapshot
 from .inline_manifests import NAMESPACE_PATCH, assert_namespace_is_intact, remove_namespace_patch
 from .killed_engines import Point, grow_and_shrink
@@ -45,6 +46,12 @@ def test_an_upgrade_of_kubernetes_restarts_no_node_and_prunes_nothing(real: Stac
     assert set(_seen(real, "kubeletVersion").values()) == {f"v{KUBERNETES_VERSION}"}
     assert _seen(real, "bootID") == boots
     assert_namespace_is_intact(real)
+    assert serves(real)
+
+
+def test_a_typo_that_stops_the_only_etcd_is_reverted(real: Stack) -> None:
+    break_and_revert(real, node_timeout=60)
+
     assert serves(real)
 
 

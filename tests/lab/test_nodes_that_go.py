@@ -70,8 +70,8 @@ def test_a_preview_refuses_and_announces_beside_new_control_planes_and_credentia
 
 
 def test_beside_a_control_plane_that_is_gone_no_other_is_replaced(down: Stack) -> None:
-    """`up --refresh` makes the lost one anew."""
-    gone = down.cloud.servers.get_by_name("down-cp-3")
+    """`up --refresh` creates it again, and skips no change although the provider had its address."""
+    gone = down.cloud.servers.get_by_name("down-cp-1")
     assert gone is not None
     gone.delete().wait_until_finished()
     before = _ids(down)
@@ -80,11 +80,13 @@ def test_beside_a_control_plane_that_is_gone_no_other_is_replaced(down: Stack) -
 
     assert run.code != 0
     assert "down-cp-2 cannot be replaced, etcd would lose its quorum" in run.text
-    assert "down-cp-3: " in run.text
+    assert "down-cp-1: " in run.text
     assert TRACEBACK not in run.text
     assert _ids(down) == before
+    down.set("cilium.values.k8sClientRateLimit.qps", 21)
     down.ok("up", "--refresh", "--yes", "--skip-preview")
     assert down.agreed() == NODES
+    assert "qps: 21" in down.helm("-n", "kube-system", "get", "values", "cilium")
 
 
 def test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster(down: Stack) -> None:
@@ -233,6 +235,23 @@ def test_control_planes_and_a_pool_that_died_leave_while_the_api_serves(down: St
     assert seen.shortages == []
     assert down.agreed() == ["down-cp-1", "down-worker-1"]
     assert down.up().changes == {}
+
+
+def test_what_was_deleted_by_hand_blocks_no_removal_and_no_destroy(down: Stack) -> None:
+    def delete(name: str) -> None:
+        """The server, and its placement group, which has the same name."""
+        down.cloud.servers.get_by_name(name).delete().wait_until_finished()
+        down.cloud.placement_groups.get_by_name(name).delete()
+
+    delete("down-worker-1")
+    down.set_all({"workers": 0, "deletionProtection": False})
+    down.up()
+    assert down.agreed() == ["down-cp-1"]
+
+    delete("down-cp-1")
+    down.destroy()
+    assert down.cloud_objects() == {}
+    assert down.resources() == []
 
 
 def _ids(stack: Stack, *, without: str = "") -> dict[str, int]:
