@@ -159,8 +159,10 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
         if open_ := [text for kind, text in one.drift.items() if kind not in held]:
             yield Finding(one.name, f"has {', '.join(open_)}", "run `pulumi up --refresh`")
         if waiting := {text: held[kind] for kind, text in one.drift.items() if kind in held}:
-            step = f"to continue, remove {' and '.join(sorted({*waiting.values()}))} and run `pulumi up`"
-            yield Finding(one.name, f"has {', '.join(waiting)}", step, Severity.WARNING)
+            settings = " and ".join(sorted({*waiting.values()}))
+            step = f"to continue, remove {settings} and run `pulumi up`"
+            problem = f"has {', '.join(waiting)}, because of {settings}"
+            yield Finding(one.name, problem, step, Severity.WARNING)
         pool = pools.get(one.server.labels.get(LABEL_POOL)) if one.server else None
         if pool and one.server and one.server.labels.get(LABEL_CONFIG) != pool["config"]:
             severity = Severity.WARNING if pool.get("held") else Severity.PROBLEM

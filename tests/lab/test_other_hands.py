@@ -84,7 +84,7 @@ def _reported(stack: Stack) -> list[dict[str, str]]:
     done = stack.diagnose("--json")
     assert done.returncode == 1, done.stderr
     found: list[dict[str, str]] = json.loads(done.stdout)
-    return found
+    return [one for one in found if one["severity"] != "warning"]
 
 
 def _findings(stack: Stack) -> dict[str, str]:

@@ -89,7 +89,9 @@ def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCl
     assert "--refresh" not in found[CP_2]
     assert "Kubernetes v1.35.1 instead of v1.36.8" in found[CP_3]
     assert "server type cx33 instead of cx43" in found[WORKER_1]
-    assert found[WORKER_2].startswith("warning: has Talos v1.14.6 instead of v1.14.8")
+    assert found[WORKER_2].startswith(
+        "warning: has Talos v1.14.6 instead of v1.14.8, because of rollout.pause"
+    )
 
 
 def test_a_deleted_daemon_set_and_a_killed_run(demo: SurveyedCluster) -> None:
