@@ -80,7 +80,7 @@ def _objects(stack: Stack, token: str) -> list[tuple[str, str]]:
 
 def _assert_separate(stack: Stack, tokens: dict[str, str]) -> None:
     for cluster, token in tokens.items():
-        one_each = ("image", "network", "placement group", "primary IP", "server")
+        one_each = ("image", "network", "placement group", "primary IP", "server", "SSH key")
         expected = [(kind, cluster) for kind in (*one_each, "firewall", "firewall")]
         # Hetzner creates the IPv6 address of the server, without labels.
         expected = sorted([*expected, ("primary IP", "")])
