@@ -222,9 +222,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
                 reason = reason or f"{node.name}: {error}"
                 if node.name not in looked_at and time.monotonic() - begin >= POWER_PATIENCE:
                     looked_at.add(node.name)
-                    # Servers without public addresses start last, so that a killed run may have left one off.
-                    if Project.of(props.run, props.cluster_name).power(node.name, on=True):
-                        log_warning(props.urn, f"{node.name} was off and is started")
+                    _look_at_server(props, node.name)
         return reason
 
     wait_until(
@@ -236,6 +234,16 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
         hint=lambda: _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not holds else "",
     )
     return next((name for name, is_holder in holds.items() if is_holder), None)
+
+
+def _look_at_server(props: BootstrapProps, name: str) -> None:
+    """Start the server of a silent control plane, or report that it has none."""
+    project = Project.of(props.run, props.cluster_name)
+    # Servers without public addresses start last, so that a killed run may have left one off.
+    if project.power(name, on=True):
+        log_warning(props.urn, f"{name} was off and is started")
+    elif not project.with_server({name}):
+        log_warning(props.urn, f"{name} has no server: `pulumi up --refresh` creates a new one")
 
 
 def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:
