@@ -416,14 +416,25 @@ class ChangingNode(ClusterNode):
     def silent_error(self, reason: str) -> OxideError:
         if is_interrupted():
             return OxideError(f"{reason}. It may still be booting: leave it running")
+        if not (self.is_control_plane or self._has_quorum()):
+            return OxideError(
+                f"{reason}. Nodes are reached through the control planes, and none of these is "
+                "healthy. Repair them first: `oxide diagnose` names the problem"
+            )
         reset = f"`hcloud server reset {self.props.server_id}`"
         fix = f"give it a new system with `oxide replace {self.name}`, or set rollout.skipNodes"
-        if self.is_control_plane and len(self.props.control_planes) == 1:
+        if self.is_control_plane and not self._has_quorum():
+            # A rebuild needs the quorum of the others.
             fix = "restore a snapshot of etcd (docs/backups.md, 'All control planes are lost')"
         return OxideError(
             f"{reason}. Its console at Hetzner may tell why. If a setting is the cause, revert it. "
             f"Otherwise a reset may bring it back ({reset}); if not, {fix}"
         )
+
+    def _has_quorum(self) -> bool:
+        """Whether another control plane has a healthy member of etcd, which needs a leader."""
+        others = (one.name for one in self.props.control_planes if one.name != self.name)
+        return any(not self.health.etcd_reason(name) for name in others)
 
     def gone_error(self) -> OxideError:
         return OxideError(
