@@ -23,6 +23,8 @@ class ClusterRun:
     """The packed config of each node as Oxide 0.3 recorded it, and whether it was pending."""
     turns: dict[str, threading.Lock] = field(default_factory=dict)
     """A lock for each node, held by its turn or by its repair."""
+    repair_ids: dict[str, str] = field(default_factory=dict)
+    """The last repair of each node that `Repairs` has recorded, in this run or an earlier one."""
     repaired: set[str] = field(default_factory=set)
     """Names of the nodes that were down and went first. A run tries that once."""
     server_ids: set[str] = field(default_factory=set)

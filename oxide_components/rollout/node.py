@@ -48,6 +48,8 @@ class NodeProps(NodeInputs):
     fallback_types: Sequence[str] = ()
     made_as: str = ""
     """Server type with which the server was created."""
+    made_from: str = ""
+    """Id of the image from which the server was created."""
     server_urn: str = ""
     has_deletion: bool = False
     """Whether the state has a `Deletion` for the server. Until Oxide 0.3, it had none."""
@@ -65,6 +67,14 @@ class NodeProps(NodeInputs):
     """Whether the node is not yet what it is meant to be."""
     boots_other: bool | None = None
     """Whether an unfinished node may start another Talos with its next boot."""
+    repair_id: str | None = None
+    """The id of the last repair before its last turn. See `RepairsProps.repair_ids`."""
+
+    @property
+    def last_repair_id(self) -> str | None:
+        if is_known(self.cluster_name) and is_known(self.node_name):
+            return self.run.cluster(self.cluster_name).repair_ids.get(self.node_name)
+        return None
 
     @property
     def wanted(self) -> WantedNode:
@@ -110,7 +120,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         if not is_known(news.server_id):
             _refuse_sold_out(olds, news)
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
-        olds = _with_older_record(olds)
+        olds = _with_repair(_with_older_record(olds))
         changes = dict(_changes(olds, news))
         # A refresh compares without a program: `recover` may be about to finish an upgrade.
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
@@ -139,7 +149,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         return _take_turn(props, None)
 
     def update(self, olds: NodeProps, news: NodeProps) -> NodeProps:
-        return _take_turn(news, _with_older_record(olds))
+        return _take_turn(news, _with_repair(_with_older_record(olds)))
 
     def delete(self, props: NodeProps) -> None:
         departures.refuse_deletion(props.run, props.node_name)
@@ -192,6 +202,7 @@ class Node(
             server_type=later(node["server_type"]),
             fallback_types=node.get("fallback_types", ()),
             made_as=later(node["server"].server_type),
+            made_from=later(node["server"].image),
             server_urn=later(node["server"].urn),
             has_deletion=True,
             lacks=later(lacks.apply(dump)),
@@ -253,6 +264,11 @@ def _with_older_record(olds: NodeProps) -> NodeProps:
         pending=olds.pending or pending,
         boots_other=bool(olds.pending) and olds.boots_other is not False,
     )
+
+
+def _with_repair(olds: NodeProps) -> NodeProps:
+    """A node that was repaired after its last turn may not be what is recorded."""
+    return olds if olds.last_repair_id in (None, olds.repair_id) else replace(olds, pending=True)
 
 
 def _observe(props: NodeProps) -> Observed:
@@ -379,7 +395,8 @@ def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
 def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
     wanted = news.wanted
     if had is None:
-        return wanted
+        # A run that has failed may have created the server before the extensions changed.
+        return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
     attempted = replace(wanted, config=unpack(had.machine_configuration))
     return replace(
         wanted,
@@ -429,6 +446,7 @@ def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> Node
         schematic_id=before.schematic_id if is_held else news.schematic_id,
         machine_configuration=pack(config) if config else before.machine_configuration,
         pending=False,
+        repair_id=news.last_repair_id,
     )
 
 

@@ -8,13 +8,14 @@ does anything else to the cluster, and again when a gate has to wait.
 
 import hashlib
 import threading
-from collections.abc import Iterator, Sequence
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import fields, replace
 
 from hcloud.servers import BoundServer
 
-from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.progress import comes_true, is_interrupted, log_info, log_warning
 from oxide_components.engine.properties import Secret, is_known, record
 from oxide_components.engine.resource import Resource
@@ -49,6 +50,13 @@ class RepairsProps(ChangeInputs):
     """An output, for when no control plane answers, as after a server type that does not boot."""
     pending: bool | None = None
     """Whether a repair of a control plane has failed."""
+    repair_ids: Mapping[str, str] | None = None
+    """
+    An id for the last repair of each node. Its `Node` gets a turn until it has recorded the id.
+
+    A run can fail between a repair and that turn. The next run may then want what `Node` has
+    recorded, while the node has something else.
+    """
 
 
 class RepairsLifeCycle(LifeCycle[RepairsProps]):
@@ -68,6 +76,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         return replace(news, wanted=hashlib.sha256(text.encode()).hexdigest()[:16])
 
     def diff(self, olds: RepairsProps, news: RepairsProps) -> bool:
+        news.run.cluster(olds.cluster_name).repair_ids.update(olds.repair_ids or {})
         return bool(olds.pending) or olds.wanted != news.wanted
 
     def create(self, props: RepairsProps) -> RepairsProps:
@@ -80,13 +89,23 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
             servers = Project.of(news.run, news.cluster_name, LOOK).by_node()
             if not servers.keys().isdisjoint(news.nodes):
                 with news.locked() as talosctl:
-                    if kubeconfig := _kubeconfig(talosctl, news, servers) or kubeconfig:
+                    kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
+                    if kubeconfig and not _awaits_bootstrap(talosctl, olds, servers):
                         cluster = replace(news, kubeconfig=kubeconfig)
                         is_done = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
-        except OxideError:
+        except OxideError as error:
             if is_interrupted():
-                raise
-        return replace(news, pending=not is_done, last_kubeconfig=kubeconfig)
+                raise UnfinishedError(str(error), _recorded(news, kubeconfig, False)) from None
+        return _recorded(news, kubeconfig, is_done)
+
+
+def _recorded(props: RepairsProps, kubeconfig: str, is_done: bool) -> RepairsProps:
+    run = props.run.cluster(props.cluster_name)
+    for name in props.nodes:
+        if name in run.wanted and run.wanted[name].is_unfinished:
+            run.repair_ids[name] = uuid.uuid4().hex[:8]
+    ids = {name: run.repair_ids[name] for name in props.nodes if name in run.repair_ids}
+    return replace(props, last_kubeconfig=kubeconfig, pending=not is_done, repair_ids=ids or None)
 
 
 class Repairs(
@@ -106,6 +125,15 @@ def _kubeconfig(talosctl: Talosctl, cluster: ChangeInputs, servers: dict[str, Bo
                 ordered = [*ways[index:], *ways[:index]]
                 return fresh_kubeconfig(talosctl, ordered, cluster.cluster_name, LOOK_UP_TIMEOUT)
     return ""
+
+
+def _awaits_bootstrap(
+    talosctl: Talosctl, last: RepairsProps, servers: dict[str, BoundServer]
+) -> bool:
+    """Whether the first run has ended for lack of servers. Then no node is down: none was up."""
+    there = [one for one in last.control_planes if one.name in servers]
+    is_incomplete = any(name not in servers for name in last.nodes)
+    return is_incomplete and bool(there) and not etcd.may_hold_data(talosctl, there)
 
 
 def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
