@@ -17,6 +17,7 @@ from .things import Server
 from .world import World, labels_match
 
 SUBNET = "hcloud:index/networkSubnet:NetworkSubnet"
+GROUP = "hcloud:index/placementGroup:PlacementGroup"
 NETWORK = "hcloud:index/network:Network"
 
 REPLACED_FOR: Mapping[str, frozenset[str]] = {
@@ -24,7 +25,7 @@ REPLACED_FOR: Mapping[str, frozenset[str]] = {
     PRIMARY_IP: frozenset({"type", "location"}),
     SUBNET: frozenset({"networkId", "type", "networkZone", "ipRange"}),
     NETWORK: frozenset({"ipRange"}),
-    "hcloud:index/placementGroup:PlacementGroup": frozenset({"type"}),
+    GROUP: frozenset({"type"}),
 }
 """Inputs for which the provider replaces."""
 
@@ -69,6 +70,9 @@ class Cloud:
         if type_ == PRIMARY_IP and exceeds(addresses + 1, world.stock.primary_ips):
             raise CloudError(f"primary IP {inputs['name']}: {LIMIT}")
         world.objects[type_, id_] = dict(inputs)
+        if type_ == GROUP:
+            # Only its servers record its id, so one without servers is found by its name alone.
+            world.objects[type_, id_]["is_unused"] = True
         if type_ == PRIMARY_IP:
             world.objects[type_, id_]["address"] = f"198.51.{world.new_id()}.1"
         world.call()
@@ -126,7 +130,7 @@ class Cloud:
                 raise CloudError(f"server {server.name}: protected")
             world.stop(server, "server deleted", for_good=True)
             del world.servers[id_]
-        elif type_ == "hcloud:index/placementGroup:PlacementGroup" and any(
+        elif type_ == GROUP and any(
             server.placement_group == float(id_) for server in world.servers.values()
         ):
             raise CloudError(f"placement group {id_}: still in use")
@@ -163,6 +167,7 @@ class Cloud:
             up_at=world.now + world.random.randint(20, 90),
         )
         world.write_image(server, inputs["image"])
+        world.objects[GROUP, str(int(server.placement_group))].pop("is_unused", None)
         world.servers[id_] = server
         world.touch(server.name, "server created")
         return server
@@ -191,7 +196,7 @@ class Client:
         self.images = SimpleNamespace(get_by_id=_image)
         self.networks = _Objects(world, NETWORK)
         self.firewalls = _Objects(world, "hcloud:index/firewall:Firewall")
-        self.placement_groups = _Objects(world, "hcloud:index/placementGroup:PlacementGroup")
+        self.placement_groups = _Objects(world, GROUP)
         self.primary_ips = _Objects(world, PRIMARY_IP)
         self.load_balancers = _Objects(world, "hcloud:index/loadBalancer:LoadBalancer")
         # The cluster's own controllers make none here.
@@ -210,7 +215,7 @@ class _Objects:
         return [
             SimpleNamespace(
                 id=int(id_),
-                name=f"renamed-{id_}",
+                name=found["name"] if found.get("is_unused") else f"renamed-{id_}",
                 ip=found.get("address"),
                 labels=dict(found.get("labels") or {}),
                 assignee_id=None,
@@ -342,8 +347,9 @@ class _BoundServer:
             if type_ == PRIMARY_IP and found["address"] == server.public
         )
         self.public_net = SimpleNamespace(
-            ipv4=SimpleNamespace(ip=server.public), primary_ipv4=next(primary, None)
+            ipv4=SimpleNamespace(ip=server.public), primary_ipv4=next(primary, None), firewalls=[]
         )
+        self.placement_group = SimpleNamespace(id=int(server.placement_group))
         # The model has one network, and every server is in it.
         self.private_net = [SimpleNamespace(network=SimpleNamespace(id=ANY), ip=server.private)]
         self._look()
@@ -383,6 +389,12 @@ class _BoundServer:
         if not self._server.on:
             self._world.touch(self._server.name, "powered on")
             self._world.boot(self._server)
+        return _Action(self._world)
+
+    def reset(self) -> "_Action":
+        assert self._server.on, "Hetzner resets only servers that run"
+        self._world.stop(self._server, "reset at Hetzner", for_good=False)
+        self._world.boot(self._server)
         return _Action(self._world)
 
     def rebuild(self, image: Any, *, user_data: str) -> SimpleNamespace:

@@ -39,7 +39,7 @@ from .wish import CLUSTER
 from .world import KilledError, World
 
 _OUTPUTS = {
-    SERVER: ("id", "public", "private", "serverType"),
+    SERVER: ("id", "public", "private", "serverType", "image"),
     PRIMARY_IP: ("address",),
     ROSTER: ("superseded",),
     IMAGE: ("image_id",),

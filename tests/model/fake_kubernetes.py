@@ -8,6 +8,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.kubeconfig import credentials
 
+from . import workloads
 from .machine_config_text import kubelet_version
 from .things import Node, moment
 from .world import MARK, STATIC_PODS, World
@@ -50,6 +51,8 @@ class FakeKubernetesApi(KubernetesApi):
     def _answer(self, method: str, url: Any, body: Any) -> tuple[int, Any]:
         world, parts = self.world, [unquote(part) for part in url.path.strip("/").split("/")]
         query = {key: values[0] for key, values in parse_qs(url.query).items()}
+        if found := workloads.answer(world, method, parts, query.get("labelSelector", "")):
+            return found
         match method, parts:
             case "GET", ["readyz"]:
                 return 200, b"ok"

@@ -7,12 +7,15 @@ from dataclasses import dataclass
 from oxide_components.engine import progress
 from oxide_components.errors import ConfigError
 
+from . import promises, way_back
 from .engine import Engine
 from .flaws import TYPES, schematic
 from .machine_config_text import main_document
 from .order import CHANGES, unordered
 from .program import OWN, ROSTER, SERVER, Goal, filled, wanted
+from .replacing import Result, oxide_replace
 from .state import Run, recovered
+from .stock import Stock
 from .things import Server
 from .wish import Wish, node_of, pool_of
 from .world import World
@@ -45,10 +48,14 @@ class Life:
         self.world = World(seed)
         self.engine = Engine(self.world, seed)
         self.wish = Wish()
+        self.good: Wish | None = None
+        """The last settings without a bad value for which `up` has succeeded."""
+        self.checked_advice: set[str] = set()
         self.killed = False
+        self._was_downgraded = False
         self.cordoned_by_hand: set[str] = set()
         self.runs = 0
-        self._on_roster: Wish | None = None
+        self.on_roster: Wish | None = None
         self._settled: dict[str, tuple[object, ...]] = {}
         self._owed: set[str] = set()
 
@@ -66,6 +73,8 @@ class Life:
         started = len(self.world.touched)
         held = self._protected() - set(wish.nodes())
         has_no_place = self._has_no_place(wish)
+        start, is_calm = promises.Before.of(self.world), trouble == NONE and self._is_whole()
+        self._was_downgraded |= wish.kubernetes < before.kubernetes
         self._bring_on(trouble)
         self.world.warnings.clear()
         try:
@@ -76,8 +85,11 @@ class Life:
         self.cordoned_by_hand &= set(self.world.nodes)
         self.runs += 1
         self._check(run, wish, concerned, started)
+        start.check_damage(self.world, wish.max_unavailable, is_green=run.ok and not wish.skip)
+        if is_calm and not self.broken():
+            start.check_one_restart(self.world)
         if self._recorded_nodes() == set(wish.nodes()):
-            self._on_roster = wish
+            self.on_roster = wish
         harmed = held & {name for name, _ in self.world.touched[started:]}
         assert not harmed, f"protected at Hetzner, and touched: {harmed}"
         assert not (held and run.ok), f"protected at Hetzner, and yet left: {held}"
@@ -92,6 +104,10 @@ class Life:
         if run.ok:
             self._note_success()
         return run
+
+    def _is_whole(self) -> bool:
+        """Whether no node is broken, and nothing that the state records is missing."""
+        return not (self.broken() or way_back.missing(self))
 
     def _has_no_place(self, wish: Wish) -> bool:
         """Whether no untainted node that stays accepts pods, so that a removal may be refused."""
@@ -140,7 +156,19 @@ class Life:
             self._note_success()
         return done
 
+    def replace_node(self, *arguments: str) -> Result:
+        """`oxide replace`, answered with yes."""
+        while self.killed:
+            self.recover()
+        concerned, started = self._concerned(self.wish) | {arguments[0]}, len(self.world.touched)
+        result = oxide_replace(self.engine, self._goals(self.wish), *arguments, typed="yes\n")
+        self._owed.add(arguments[0])
+        self._check(Run(), self.wish, concerned, started)
+        return result
+
     def _note_success(self) -> None:
+        if way_back.corrected(self.wish, Wish()) == self.wish:
+            self.good = self.wish
         skipped, before = self.wish.skip, self._settled
         self._settled = {
             name: before.get(name, ()) if name in skipped else spec
@@ -148,48 +176,19 @@ class Life:
         }
         self._owed &= skipped
 
-    def settle(self) -> None:
-        """Repair what is broken; then `up` converges, everything agrees, and a second `up` is empty."""
-        while self.killed:
-            self.recover()
-        self.wish = dataclasses.replace(self.wish, skip=frozenset())
-        for server in self.world.servers.values():
-            server.protected = False
-        self._repair(self.wish)
-        self.world.sleep(200)
-        for name, node in self.world.nodes.items():
-            if node.cordoned and name in self.wish.nodes() and name not in self.cordoned_by_hand:
-                # The error of the failed leave says so.
-                node.cordoned = False
-                node.annotations.pop("oxide/cordoned", None)
-        if self._has_no_place(self.wish):
-            # The refusal to remove a node says so.
-            for name in self.cordoned_by_hand:
-                self.world.nodes[name].cordoned = False
-            self.cordoned_by_hand.clear()
-        self._replace_lost(self.wish)
-        if not self.world.founded and self._on_roster is not None:
-            # Nobody can leave a cluster that never came up; its error says to set the old numbers back first.
-            wish, before = self.wish, self._on_roster
-            self._repair(before)
-            self._replace_lost(before)
-            run = self.up(before)
-            assert run.ok, f"up with the old numbers does not converge: {run.failures}"
-            self.wish = wish
-        run = self.up(self.wish)
-        assert run.ok, f"up does not converge: {run.failures}"
-        self.check_agreement()
-        self.check_repeated()
+    def good_settings(self, *, whole: bool) -> Wish:
+        """The settings without their bad values, or the `whole` last ones that were good."""
+        if not (whole and self.good):
+            return way_back.corrected(self.wish, self.good or Wish())
+        # Kubernetes has no way back to an older minor version.
+        return dataclasses.replace(self.good, kubernetes_minor=self.wish.kubernetes_minor)
 
-    def _repair(self, wish: Wish) -> None:
-        """Start what can be started of these nodes."""
-        for server in self.broken():
-            if server.name in wish.nodes() and self._is_repairable(server):
-                self.world.boot(server)
-
-    def _replace_lost(self, wish: Wish) -> None:
-        for name in [s.name for s in self.broken() if s.name in wish.nodes()]:
-            self.up(wish, replace=[name])
+    def settle(self, *, whole: bool = False) -> None:
+        """With good settings, `up` converges, everything agrees, and a second `up` is empty."""
+        wish = dataclasses.replace(self.good_settings(whole=whole), skip=frozenset())
+        if way_back.come_back(self, wish):
+            self.check_agreement()
+            self.check_repeated()
 
     def check_repeated(self) -> None:
         """A second `up` does nothing."""
@@ -218,7 +217,9 @@ class Life:
         assert self.engine.state.pending == [], "pending operations"
         known = {(r.type, r.id) for r in resources if r.type.startswith("hcloud:")}
         there = {*world.objects, *((SERVER, id_) for id_ in world.servers)}
-        assert known == there, "objects at Hetzner"
+        assert known == there, f"objects at Hetzner: {known ^ there}"
+        assert not world.trials, "trial servers"
+        assert world.has_cilium, "Cilium"
         self._check_configs()
 
     def broken(self) -> list[Server]:
@@ -228,6 +229,7 @@ class Life:
             server
             for server in world.servers.values()
             if server.dead
+            or promises.is_ill(world, server)
             # One that has left is off and wiped: the next `up` takes it back or deletes it.
             or (not server.on and server.config is not None)
             or (server.etcd_left and server.is_control_plane)
@@ -237,6 +239,10 @@ class Life:
     def must_succeed(self, wish: Wish, replace: Collection[str] = ()) -> bool:
         """Whether an `up` for these values has every reason to succeed: what is broken is none of its business."""
         if self.killed or not (self.world.founded or self.runs == 0):
+            return False
+        if way_back.missing(self) or self.world.stock != Stock():
+            return False
+        if self.world.flaws and way_back.corrected(wish, Wish()) != wish:
             return False
         nodes = wish.nodes()
         if self._protected() - (nodes.keys() - set(replace)):
@@ -267,10 +273,6 @@ class Life:
         member = self.world.member_on(server)
         return self.world.could_lose(member) and not server.dead
 
-    def _is_repairable(self, server: Server) -> bool:
-        gone = server.etcd_data and self.world.member_on(server) is None
-        return not gone
-
     def _run(self, wish: Wish, trouble: Trouble, replace: Collection[str]) -> Run:
         urns = [
             resource.urn
@@ -293,11 +295,13 @@ class Life:
         there = {s.name for s in world.servers.values()} | set(world.nodes)
         there |= {m.name for m in world.members.values()}
         changed = {name for name, spec in nodes.items() if self._settled.get(name) != spec}
-        self._owed |= changed | (there - set(nodes))
-        return self._owed | (set(nodes) - there)
+        self._owed |= changed | (there - set(nodes)) | way_back.missing(self)
+        self._owed |= set(nodes) - {server.name for server in world.servers.values()}
+        return set(self._owed)
 
     def _check(self, run: Run, wish: Wish, concerned: set[str], started: int) -> None:
         assert not self.world.violations, "; ".join(self.world.violations)
+        promises.check_skew(self.world, patch_counts=not self._was_downgraded)
         done = self.world.touched[started:]
         assert {name for name, _ in done} <= concerned, f"touched without need: {done}"
         left_alone = wish.skip & set(wish.nodes())
@@ -332,7 +336,8 @@ class Life:
             assert server.talos == self.wish.talos_version, f"Talos of {server.name}"
             wanted_schematic = schematic(self.wish.extensions or 0)
             assert server.schematic == wanted_schematic, f"schematic of {server.name}"
-            assert server.type == self._type_of(server.name), f"type of {server.name}"
+            types = (self._type_of(server.name), *self.wish.fallback_types)
+            assert server.type in types, f"type of {server.name}"
 
     def _taints_of(self, name: str) -> list[str]:
         return [taint["value"] for taint in self.world.nodes[name].taints]

@@ -208,6 +208,7 @@ class _Tokens(recording._ProviderMocks):
                 "networks": networks,
                 "ipv4Address": f"<<{args.name}.public>>",
                 "serverType": f"<<{args.name}.serverType>>",
+                "image": f"<<{args.name}.image>>",
             }
             return f"<<{args.name}.id>>", outputs
         if args.typ == PRIMARY_IP:

@@ -7,10 +7,12 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from pulumi.runtime.rpc import UNKNOWN
+
 from oxide_components.commands.recover import recover
 from oxide_components.hetzner.deletion import SUFFIX, Deletion
 
-from .program import Goal
+from .program import Goal, filled, with_unknowns
 
 
 @dataclass(kw_only=True)
@@ -68,8 +70,13 @@ class State:
     def load(self, exported: dict[str, Any]) -> None:
         """As `pulumi stack import` reads it."""
         inner = exported["deployment"]
-        self.resources = {found["urn"]: Resource(**found) for found in inner["resources"]}
+        self.resources = {found["urn"]: _loaded(found) for found in inner["resources"]}
         self.pending = [Resource(**found["resource"]) for found in inner["pending_operations"]]
+
+
+def _loaded(found: dict[str, Any]) -> Resource:
+    known = {key: value for key, value in found.items() if key not in ("custom", "provider")}
+    return Resource(**{"name": found["urn"].rpartition("::")[2], **known})
 
 
 def deletion_of(goal: Goal) -> str:
@@ -127,9 +134,20 @@ class Cli:
         return 0 if self._engine.up(self._goals).ok else 255
 
     def read(self, *args: str) -> str:
-        """Cancel or export."""
+        """Cancel, export, or the preview of what is to be created at Hetzner."""
+        if args[0] == "preview":
+            return json.dumps({"steps": [*self._creations()]})
         exported = self._engine.state.exported() if args[:2] == ("stack", "export") else {}
         return json.dumps(exported)
+
+    def _creations(self) -> Iterator[dict[str, Any]]:
+        for goal in self._goals:
+            if goal.type.startswith("hcloud:") and goal.urn not in self._engine.state.resources:
+                inputs = with_unknowns(filled(goal.inputs, self._engine._known))
+                planned = asdict(resource_of(goal, "", {}, {}))
+                planned |= {"custom": True, "provider": "", "inputs": inputs}
+                text = json.dumps(planned, default=lambda _unknown: UNKNOWN)
+                yield {"op": "create", "newState": json.loads(text)}
 
     def write(self, text: str, *args: str) -> None:
         """Import."""

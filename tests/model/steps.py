@@ -4,9 +4,10 @@ import dataclasses
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from hypothesis import strategies as st
-
+from . import way_back
+from .flaws import Flaw
 from .life import NONE, Life, Trouble
+from .stock import SIZES, Stock
 from .things import Server
 from .wish import Pool, Wish
 
@@ -18,25 +19,32 @@ class Step:
     what: str
     value: int = 0
     pool: str = ""
+    flaw: Flaw | None = None
+    """What the value breaks. A setting keeps its first flaw for the whole life."""
+    also: tuple["Step", ...] = ()
+    """Further changes in the same run."""
     trouble: Trouble = NONE
     pause: float = 0.0
     skipped: frozenset[str] = frozenset()
 
     def __repr__(self) -> str:
-        shown = {
-            field.name: getattr(self, field.name)
-            for field in dataclasses.fields(self)
-            if field.name != "what" and getattr(self, field.name) != field.default
-        }
-        return " ".join([self.what, *(f"{key}={value}" for key, value in shown.items())])
+        return _short(self)
 
     def on(self, life: Life) -> None:
         """Take the step."""
         life.world.sleep(self.pause)
         if self.what in _EVENTS:
             _EVENTS[self.what](life, self)
-            return
-        wish = self._wish(life.wish)
+        else:
+            self._change(life)
+        way_back.check_advice(life)
+
+    def _change(self, life: Life) -> None:
+        wish = life.wish
+        for step in (*self.also, self):
+            wish = step._wish(wish)
+            if step.flaw and all(one.setting != step.flaw.setting for one in life.world.flaws):
+                life.world.flaws.append(step.flaw)
         calm = self.trouble == NONE and life.must_succeed(wish)
         run = life.up(wish, self.trouble)
         if calm and not run.refused:
@@ -45,6 +53,8 @@ class Step:
     def _wish(self, wish: Wish) -> Wish:
         if self.what in _OF_CLUSTER:
             return dataclasses.replace(wish, **{self.what: self.value})
+        if self.what == "fall-back types":
+            return dataclasses.replace(wish, fallback_types=("cpx32", "cpx62")[: self.value])
         if self.what == "skip":
             return dataclasses.replace(wish, skip=self.skipped)
         pools = dict(wish.pools)
@@ -59,14 +69,29 @@ class Step:
         return dataclasses.replace(wish, pools=pools)
 
 
+def _short(value: object) -> str:
+    """A dataclass as Python, without the fields that have their default."""
+    if not dataclasses.is_dataclass(value):
+        return repr(value)
+    given = [
+        one.name for one in dataclasses.fields(value) if getattr(value, one.name) != one.default
+    ]
+    shown = ", ".join(f"{name}={_short(getattr(value, name))}" for name in given)
+    return f"{type(value).__name__}({shown})"
+
+
 _OF_CLUSTER = (
     "control_planes",
     "sysctl",
     "udev",
+    "kubelet_argument",
     "api_argument",
+    "etcd_argument",
+    "extensions",
     "control_plane_type",
     "talos",
     "kubernetes",
+    "kubernetes_minor",
     "max_unavailable",
 )
 _OF_POOL = ("count", "label", "taint", "pool_sysctl", "pool_udev", "type", "generation")
@@ -76,6 +101,50 @@ def _lose_a_node(life: Life, step: Step) -> None:
     servers = sorted(life.world.servers.values(), key=lambda server: server.name)
     if servers and life.can_lose(server := servers[step.value % len(servers)]):
         server.dead = True
+
+
+def _crash_any_node(life: Life, step: Step) -> None:
+    """Also one that etcd's quorum needs: its data stays."""
+    servers = sorted(life.world.servers.values(), key=lambda server: server.name)
+    if servers:
+        servers[step.value % len(servers)].dead = True
+
+
+def _delete_a_server(life: Life, step: Step) -> None:
+    servers = sorted(life.world.servers.values(), key=lambda server: server.name)
+    if servers and life.can_lose(server := servers[step.value % len(servers)]):
+        del life.world.servers[server.id]
+
+
+def _delete_a_node_object(life: Life, step: Step) -> None:
+    if (names := sorted(life.world.nodes)) and life.world.api_serves():
+        del life.world.nodes[name := names[step.value % len(names)]]
+        life.cordoned_by_hand.discard(name)
+
+
+def _delete_cilium(life: Life, _step: Step) -> None:
+    if life.good:
+        life.world.has_cilium = False
+
+
+def _change_stock(life: Life, step: Step) -> None:
+    """It lasts until a run with good settings needs a server that Hetzner refuses."""
+    types = [server.type for server in life.world.servers.values()]
+    more = step.value % 3
+    life.world.stock = (
+        Stock(most={"cx33": types.count("cx33") + more}),
+        Stock(most={"cx33": 0, "cx43": more, "cx53": more}),
+        Stock(most={"cx33": 0}, flags={"cx33": True}),
+        Stock(flags={"cx33": False, "cx43": False}),
+        Stock(vanishing=1 + more),
+        Stock(servers=len(types) + more),
+        Stock(cores=sum(SIZES[one][0] for one in types) + 4 * more),
+    )[step.value % 7]
+
+
+def _oxide_replace(life: Life, step: Step) -> None:
+    if names := sorted(life.wish.nodes().keys() - life.wish.skip):
+        life.replace_node(names[step.value % len(names)], *["--new-server"] * (step.value > 14))
 
 
 def _replace_a_broken_node(life: Life, step: Step) -> None:
@@ -114,14 +183,34 @@ def _settle(life: Life, _step: Step) -> None:
     life.settle()
 
 
+def _settle_with_a_revert(life: Life, _step: Step) -> None:
+    life.settle(whole=True)
+
+
+def _revert(life: Life, step: Step) -> None:
+    life.up(life.good_settings(whole=True), step.trouble)
+
+
+def _correct(life: Life, step: Step) -> None:
+    life.up(life.good_settings(whole=False), step.trouble)
+
+
+def _refresh(life: Life, _step: Step) -> None:
+    life.refresh()
+
+
+def _up_with_refresh(life: Life, step: Step) -> None:
+    life.refresh()
+    life.up(life.wish, step.trouble)
+
+
 def _skip_broken_nodes(life: Life, step: Step) -> None:
     names = frozenset(server.name for server in life.broken())
     Step(what="skip", skipped=names, trouble=step.trouble).on(life)
 
 
 def _recover(life: Life, step: Step) -> None:
-    if life.killed:
-        life.recover(step.trouble.kill_at)
+    life.recover(step.trouble.kill_at)
 
 
 def _repeat(life: Life, step: Step) -> None:
@@ -138,61 +227,15 @@ _EVENTS: dict[str, Callable[[Life, Step], None]] = {
     "up again": _repeat,
     "skip broken nodes": _skip_broken_nodes,
     "recover": _recover,
+    "crash any node": _crash_any_node,
+    "delete a server": _delete_a_server,
+    "delete a Node object": _delete_a_node_object,
+    "settle with a revert": _settle_with_a_revert,
+    "delete Cilium": _delete_cilium,
+    "change stock": _change_stock,
+    "oxide replace": _oxide_replace,
+    "revert": _revert,
+    "correct": _correct,
+    "refresh": _refresh,
+    "up with refresh": _up_with_refresh,
 }
-
-_troubles = st.one_of(
-    st.just(NONE),
-    st.just(NONE),
-    st.builds(Trouble, interrupt_after=st.integers(0, 20)),
-    st.builds(Trouble, kill_at=st.integers(0, 150)),
-    st.builds(Trouble, worker_dies_at=st.integers(0, 60)),
-    st.builds(Trouble, no_stock=st.integers(1, 2)),
-    st.builds(Trouble, cloud_refusals=st.integers(1, 2)),
-    st.builds(Trouble, api_refusals=st.integers(1, 40)),
-    st.builds(Trouble, talos_refusals=st.integers(1, 40)),
-    st.builds(Trouble, apply_refusals=st.integers(1, 2)),
-)
-_pauses = st.sampled_from((0.0, 5.0, 40.0, 300.0))
-_small = st.integers(0, 2)
-_extra_pool = st.sampled_from(("a", "b"))
-_no_pool = st.just("")
-
-
-def _step(
-    what: str, value: st.SearchStrategy[int] = _small, pool: st.SearchStrategy[str] = _no_pool
-) -> st.SearchStrategy[Step]:
-    return st.builds(
-        Step, what=st.just(what), value=value, pool=pool, trouble=_troubles, pause=_pauses
-    )
-
-
-creations = st.builds(
-    Step,
-    what=st.just("control_planes"),
-    value=st.sampled_from((1, 3)),
-    trouble=_troubles,
-)
-steps = st.one_of(
-    _step("control_planes", st.sampled_from((1, 3, 5))),
-    _step("count", st.integers(0, 4), st.just("worker")),
-    _step("count", st.integers(0, 3), _extra_pool),
-    _step("remove pool", pool=_extra_pool),
-    _step("reorder pools"),
-    st.one_of([_step(what, pool=_extra_pool) for what in _OF_POOL[1:5]]),
-    st.one_of([_step(what) for what in ("sysctl", "udev", "api_argument")]),
-    _step("type", pool=st.sampled_from(("worker", "a"))),
-    _step("control_plane_type"),
-    _step("talos"),
-    _step("kubernetes"),
-    _step("generation", st.integers(1, 3), st.sampled_from(("worker", "a"))),
-    _step("skip broken nodes"),
-    st.builds(Step, what=st.just("recover"), trouble=_troubles),
-    _step("max_unavailable", st.integers(1, 3)),
-    _step("up again"),
-    _step("lose a node", st.integers(0, 20)),
-    _step("replace a broken node"),
-    _step("replace a worker", st.integers(0, 20)),
-    st.builds(Step, what=st.just("cordon by hand"), value=st.integers(0, 20)),
-    st.builds(Step, what=st.just("protect or not"), value=st.integers(0, 20)),
-    st.builds(Step, what=st.just("settle")),
-)

@@ -9,10 +9,13 @@ from oxide_components.commands import recover
 from oxide_components.hetzner import deletions, server
 from oxide_components.nodes import etcd_membership, removal, roster
 from oxide_components.nodes.cluster_node import ClusterNode
-from oxide_components.rollout import gates, node_config, order
+from oxide_components.rollout import gates, node, order, turn
+from oxide_components.rollout import steps as steps_of_turn
+from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.changing_node import ChangingNode
 
-from . import program
+from . import program, world
+from .cloud import Cloud
 from .life import Life, Trouble
 from .steps import Step
 
@@ -51,8 +54,22 @@ def _nothing(*_args: Any, **_options: Any) -> None:
 
 
 def _apply_every_config(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(node_config, "_difference", lambda *_: (["machine"], "changes everything"))
-    patch.setattr(node_config, "changed_keys", lambda *_: ["machine"])
+    patch.setattr(node, "_changes", lambda *_: [("changes everything", Effect.SERVING)])
+    for module in (node, turn, steps_of_turn):
+        patch.setattr(module, "config_changes", lambda *_: ["machine.sysctls"])
+
+
+def _forget_a_new_server(patch: pytest.MonkeyPatch) -> None:
+    create = Cloud._new_server
+
+    def create_and_kill(cloud: Cloud, inputs: Any) -> Any:
+        made = create(cloud, inputs)
+        cloud._world.calls_until_kill = 0
+        return made
+
+    patch.setattr(Cloud, "_new_server", create_and_kill)
+    patch.setattr(recover, "existing_ids", lambda *_: {})
+    patch.setattr(recover, "_find_lost", _nothing)
 
 
 BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
@@ -64,7 +81,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "a removed node keeps its Node object": (
         lambda patch: patch.setattr(removal.RemovedNode, "leave", _nothing),
         _FEWER_WORKERS,
-        "Node objects",
+        "Node objects|does not converge",
     ),
     "nobody leaves": (
         lambda patch: patch.setattr(roster, "who_leaves", lambda *_: ([], [])),
@@ -84,7 +101,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "a server is replaced for its user data": (
         lambda patch: patch.setattr(server, "_AT_CREATION_ONLY", []),
         (_step("sysctl", 1),),
-        "took etcd's quorum",
+        "etcd would lose its quorum",
     ),
     "the provider changes server types": (
         lambda patch: patch.setattr(server, "_AT_CREATION_ONLY", ["user_data"]),
@@ -114,6 +131,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         lambda patch: [
             patch.setattr(gates.Gate, "before_control_plane", _nothing),
             patch.setattr(ChangingNode, "finish", _nothing),
+            patch.setattr(world, "API_SECONDS", 100),
         ],
         (_step("api_argument", 1),),
         "nothing served the API",
@@ -136,12 +154,12 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "protected at Hetzner, and touched",
     ),
     "recovery forgets what exists": (
-        lambda patch: patch.setattr(recover, "existing_ids", lambda *_: {}),
-        (_step("count", 3, "worker", kill_at=1),),
+        _forget_a_new_server,
+        (_step("count", 3, "worker", kill_at=9999),),
         "does not converge",
     ),
     "configs never reach living nodes": (
-        lambda patch: patch.setattr(node_config, "_apply", _nothing),
+        lambda patch: patch.setattr(turn.Turn, "_apply", lambda *_: True),
         (_step("sysctl", 1),),
         "config of",
     ),

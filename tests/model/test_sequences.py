@@ -1,54 +1,17 @@
-"""
-Random lives of clusters: whatever is changed, killed or interrupted, in whatever order, the invariants hold.
-
-The real program and the real life-cycle providers run on a world in memory: the same few lives in `make test`, many others in
-each `make soak`.
-"""
-
-from hypothesis import HealthCheck, given, settings
-from hypothesis import strategies as st
-
-from tests.soak import SOAK
+"""Sequences of changes, kills and failures that random lives have found."""
 
 from .life import Life, Trouble
-from .steps import Step, creations, steps
-
-
-@settings(
-    max_examples=500 if SOAK else 15,
-    derandomize=not SOAK,
-    deadline=None,
-    database=None,
-    suppress_health_check=list(HealthCheck),
-)
-@given(
-    seed=st.integers(0, 2**16), first=creations, sequence=st.lists(steps, min_size=5, max_size=9)
-)
-def test_every_life_of_a_cluster_keeps_the_invariants(
-    seed: int, first: Step, sequence: list[Step]
-) -> None:
-    life = Life(seed)
-    for step in [first, *sequence]:
-        step.on(life)
-    life.settle()
+from .steps import Step
 
 
 def test_a_cluster_that_never_came_up_takes_the_old_number_back() -> None:
-    life = _without_control_plane()
-    Step(what="count", value=1, pool="worker", trouble=Trouble(no_stock=99)).on(life)
+    life = Life(1)
+    Step(what="control_planes", value=1, trouble=Trouble(talos_refusals=9999)).on(life)
+    life.world.server_named("demo-cp-1").dead = True
+    Step(what="count", value=1, pool="worker").on(life)
     assert "cluster-cp-roster" in life.engine.last.failures
 
     life.settle()
-
-
-def _without_control_plane() -> Life:
-    """The life of a cluster with both workers. Chance decides which server Hetzner has no room for."""
-    for seed in range(40):
-        life = Life(seed)
-        Step(what="control_planes", value=1, trouble=Trouble(no_stock=1)).on(life)
-        if [server.is_control_plane for server in life.world.servers.values()] == [False, False]:
-            return life
-    raise AssertionError("a worker was missing each time")
 
 
 def test_a_replaced_worker_has_the_taints_of_today_on_the_node_object_of_its_predecessor() -> None:

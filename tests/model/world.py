@@ -43,6 +43,8 @@ class World:
         """Talos version and schematic of each snapshot, by its id."""
         self.flaws: list[Flaw] = []
         self.warnings: list[str] = []
+        self.has_cilium = True
+        """False after someone has deleted its DaemonSet."""
         self.founded = False
         self.violations: list[str] = []
         self.touched: list[tuple[str, str]] = []
@@ -366,6 +368,9 @@ def _taints(config: str) -> list[dict[str, str]]:
 
 
 def labels_match(labels: Mapping[str, str], selector: str) -> bool:
-    """Hetzner's selector, as far as it is used: `key=value`."""
-    key, _, value = selector.partition("=")
-    return labels.get(key) == value
+    """Hetzner's selector, as far as it is used: `key=value` and `!key`, with commas between."""
+    terms = (term.partition("=") for term in selector.split(","))
+    return all(
+        key[1:] not in labels if key.startswith("!") else labels.get(key) == value
+        for key, _, value in terms
+    )

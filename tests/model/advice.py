@@ -1,0 +1,150 @@
+"""The commands that Oxide's errors and warnings advise, and what they do to the model."""
+
+import re
+import shlex
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from .things import Server
+
+if TYPE_CHECKING:
+    from .life import Life
+
+_TOOL = r"(?:\w+=\S+ )*(?:pulumi|kubectl|hcloud|talosctl|(?:bin/)?oxide)"
+_COMMAND = re.compile(rf"`({_TOOL} [^`]*)`|(?<=: )((?:pulumi|kubectl|hcloud|oxide) [a-z][^\n;`]*)")
+
+_NOT_FOLLOWED = (
+    # They only show something, or name the step that was interrupted.
+    r"talosctl( -n \S+)? (dmesg|service|logs \S+|etcd status)",
+    r"talosctl (apply-config|upgrade|upgrade-k8s|reboot|reset|etcd|image)",
+    r"kubectl( -n \S+)? (get|logs|describe) .*",
+    r"oxide (status|diagnose)",
+    # It ends the life of the cluster. tests/lab/test_destroy.py runs it.
+    r"pulumi destroy",
+)
+
+PLAIN_UP = "pulumi up"
+
+
+@dataclass(frozen=True)
+class Advice:
+    """One command, and the message that has it."""
+
+    command: str
+    message: str
+
+    @property
+    def kind(self) -> str:
+        """The command without its names and numbers."""
+        return " ".join(word for word in self.command.split() if not re.search(r"\d", word))
+
+    @property
+    def changes_settings(self) -> bool:
+        return self.command.startswith("pulumi config ")
+
+    def follow(self, life: "Life") -> None:
+        """Run the command with the life's current settings, and fail unless it is accepted."""
+        for command in self.command.split(" && "):
+            problem = _run(life, shlex.split(command), self.message)
+            assert not problem, (
+                f"advice fails: `{command}`: {problem}\n  advised by: {self.message}"
+            )
+
+
+def advice_in(messages: Iterable[str]) -> list[Advice]:
+    """The commands that change something, each once and in the order of the messages."""
+    found: dict[str, Advice] = {}
+    for message in messages:
+        for quoted, bare in _COMMAND.findall(message):
+            command = quoted or bare
+            if not any(re.fullmatch(pattern, command) for pattern in _NOT_FOLLOWED):
+                found.setdefault(command, Advice(command, message))
+    return list(found.values())
+
+
+def _run(life: "Life", words: list[str], message: str) -> str | None:
+    """Why the command fails. None if it succeeds."""
+    world = life.world
+    match words:
+        case ["pulumi", "up"]:
+            return _up(life)
+        case ["pulumi", "up", "--refresh"]:
+            life.refresh()
+            return _up(life)
+        case ["pulumi", "up", "--replace", urn]:
+            if urn not in life.engine.state.resources:
+                return "no such resource in the state"
+            return _up(life, life.engine.state.resources[urn].inputs["name"])
+        case ["pulumi", "refresh"]:
+            return None if life.refresh().ok else str(life.engine.last.failures)
+        case ["pulumi", "config", "set", "talosVersion", version]:
+            life.wish = replace(life.wish, talos=int(version.removeprefix("v1.13.")) - 7)
+        case ["pulumi", "config", "set", "kubernetesVersion", version]:
+            _, minor, patch = map(int, version.split("."))
+            life.wish = replace(life.wish, kubernetes_minor=minor, kubernetes=patch - 2)
+        case ["oxide", "recover"]:
+            life.recover()
+        case ["oxide", "replace", *arguments]:
+            result = life.replace_node(*arguments)
+            return result.text if result.code else None
+        case ["kubectl", *_] if not world.api_serves():
+            return "the Kubernetes API does not answer"
+        case ["kubectl", "uncordon", *names] | ["kubectl", "delete", "node", *names]:
+            if missing := set(names) - set(world.nodes):
+                return f"no such node: {missing}"
+            life.cordoned_by_hand -= set(names)
+            for name in names:
+                world.nodes[name].cordoned = False
+                if words[1] == "delete":
+                    del world.nodes[name]
+        case ["kubectl", "drain", *arguments]:
+            for name in (one for one in arguments if not one.startswith("--")):
+                if (node := world.nodes.get(name)) is None:
+                    return f"no such node: {name}"
+                if node.pods and "--force" not in arguments:
+                    return "cannot delete Pods that declare no controller"
+                life.cordoned_by_hand |= set() if node.cordoned else {name}
+                node.cordoned, node.pods = True, {}
+        case ["hcloud", "server", "reset"]:
+            for server in world.servers.values():
+                if world.hangs(server):
+                    world.boot(server)
+        case ["hcloud", "server", verb, name, *rest]:
+            server = _server(life, name)
+            return _on_server(life, server, [verb, *rest]) if server else "no such server"
+        case _:
+            raise AssertionError(f"the model cannot run `{shlex.join(words)}` of: {message}")
+    return None
+
+
+def _up(life: "Life", *replaced: str) -> str | None:
+    """A run may still fail for a different reason, but it must not be refused or leave its job."""
+    before = {
+        life.world.server_named(name) and life.world.server_named(name).id for name in replaced
+    }
+    run = life.up(life.wish, replace=replaced)
+    if run.refused or before & life.world.servers.keys():
+        return str(run.failures)
+    return None
+
+
+def _server(life: "Life", name: str) -> Server | None:
+    """By id, or by its name at Hetzner, which differs from the node's in the model."""
+    return life.world.servers.get(name.removeprefix("renamed-"))
+
+
+def _on_server(life: "Life", server: Server, words: list[str]) -> str | None:
+    match words:
+        case ["reset"] if not server.on:
+            return "the server is off"
+        case ["reset"]:
+            life.world.boot(server)
+        case ["poweron"]:
+            if not server.on:
+                life.world.boot(server)
+        case ["disable-protection", "delete", "rebuild"]:
+            server.protected = False
+        case _:
+            raise AssertionError(f"the model cannot run `hcloud server {shlex.join(words)}`")
+    return None

@@ -1,0 +1,24 @@
+"""
+Random lives of clusters: whatever is changed, broken, killed or interrupted, the invariants hold.
+
+The real program and the real life cycles run on a world in memory. `make check` runs the same few
+lives each time. With OXIDE_SOAK, the lives start at that number, and OXIDE_LIVES says how many.
+"""
+
+import os
+
+import pytest
+
+from tests.soak import SEED, SOAK
+
+from .lives import story
+
+_COUNT = int(os.environ.get("OXIDE_LIVES", "500"))
+_FEW = (1, 2, 3, 11, 12, 13, 21, 22, 23, 31, 32, 33)
+
+
+@pytest.mark.parametrize("number", range(SEED, SEED + _COUNT) if SOAK else _FEW)
+def test_every_life_of_a_cluster_keeps_the_invariants(number: int) -> None:
+    if story(number).failure() is not None:
+        shortest = story(number).shrunk()
+        pytest.fail(f"{shortest.failure()}\n{shortest}", pytrace=False)

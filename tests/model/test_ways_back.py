@@ -1,0 +1,152 @@
+"""Lives in which a setting breaks nodes. The last good settings and one `up` bring them back."""
+
+from dataclasses import replace
+
+import pytest
+
+from .advice import advice_in
+from .flaws import BAD, Flaw
+from .life import Life, Trouble
+from .wish import Pool, Wish
+
+SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
+WITH_POOL = replace(SINGLE, pools={"worker": Pool(count=1), "a": Pool(count=2)})
+THREE = replace(SINGLE, control_planes=3)
+
+
+def _started(wish: Wish, *flaws: Flaw) -> Life:
+    life = Life(1)
+    life.world.flaws += flaws
+    assert life.up(wish).ok
+    life.world.sleep(100)
+    life.world.touched.clear()
+    return life
+
+
+def _with_pool(wish: Wish, **values: int) -> Wish:
+    return replace(wish, pools={**wish.pools, "a": replace(wish.pools["a"], **values)})
+
+
+def _reverts(life: Life, good: Wish) -> None:
+    run = life.up(good)
+    assert run.ok, run.failures
+    life.check_agreement()
+    life.check_repeated()
+
+
+def _done_to(life: Life, name: str) -> list[str]:
+    return [what for node, what in life.world.touched if node == name]
+
+
+@pytest.mark.parametrize("between", [Life.refresh, Life.recover])
+def test_a_bad_patch_is_reverted_after_a_refresh(between) -> None:
+    life = _started(WITH_POOL, Flaw("pool_udev", "kubelet"))
+    assert not life.up(_with_pool(WITH_POOL, pool_udev=BAD)).ok
+    between(life)
+
+    _reverts(life, WITH_POOL)
+
+
+@pytest.mark.parametrize(
+    ("flaw", "bad"),
+    [
+        (Flaw("udev", "etcd", "demo-cp-2"), replace(THREE, udev=BAD)),
+        (Flaw("type", "boot", "demo-cp-2"), replace(THREE, control_plane_type=BAD)),
+    ],
+    ids=["patch", "type"],
+)
+def test_a_change_that_breaks_the_second_control_plane_is_reverted_there_first(
+    flaw: Flaw, bad: Wish
+) -> None:
+    life = _started(THREE, flaw)
+    assert not life.up(bad).ok
+    assert _done_to(life, "demo-cp-1")
+    assert not _done_to(life, "demo-cp-3")
+    life.world.touched.clear()
+
+    _reverts(life, THREE)
+    assert life.world.touched[0][0] == "demo-cp-2"
+
+
+def test_a_typo_in_etcds_arguments_is_reverted_on_the_only_control_plane() -> None:
+    life = _started(SINGLE, Flaw("etcd_argument", "etcd"))
+    assert not life.up(replace(SINGLE, etcd_argument=BAD)).ok
+    assert not life.world.api_serves()
+
+    _reverts(life, SINGLE)
+
+
+def test_a_patch_that_cuts_the_kubelet_off_stops_at_the_first_worker() -> None:
+    good = _with_pool(WITH_POOL, count=5)
+    life = _started(good, Flaw("pool_sysctl", "kubelet"))
+
+    assert not life.up(_with_pool(good, pool_sysctl=BAD)).ok
+    assert {name for name, _ in life.world.touched} == {"demo-a-1"}
+    _reverts(life, good)
+
+
+def test_reverted_extensions_bring_the_old_image_back() -> None:
+    good = replace(SINGLE, extensions=0)
+    life = _started(good, Flaw("extensions", "kubelet", "demo-worker-1"))
+    assert not life.up(replace(good, extensions=BAD)).ok
+
+    _reverts(life, good)
+
+
+def test_a_talos_version_without_an_installer_drains_nothing() -> None:
+    life = _started(THREE, Flaw("talos", "installer"))
+    run = life.up(replace(THREE, talos=BAD))
+
+    assert "not found" in str(run.failures)
+    assert life.world.touched == []
+    _reverts(life, THREE)
+
+
+def test_type_talos_and_config_together_cost_one_drain_and_one_reboot() -> None:
+    life = _started(Wish())
+    workers = {"worker": Pool(count=2, type=1)}
+
+    assert life.up(Wish(control_plane_type=1, pools=workers, talos=1, udev=1)).ok
+    for server in life.world.servers.values():
+        done = _done_to(life, server.name)
+        assert (done.count("cordoned"), server.boot) == (1, 2)
+    life.check_agreement()
+
+
+def test_a_repair_whose_run_fails_before_the_nodes_turn_is_reverted_too() -> None:
+    life = _started(THREE, Flaw("talos", "upgrade"))
+    # Without a Node object it is down, goes first, and cannot be marked.
+    del life.world.nodes["demo-cp-2"]
+    assert not life.up(replace(THREE, talos=BAD)).ok
+    assert "upgrade" in _done_to(life, "demo-cp-2")
+
+    _reverts(life, THREE)
+
+
+def test_a_server_of_a_failed_run_gets_the_extensions_of_the_next() -> None:
+    life, first = Life(1), replace(SINGLE, extensions=0)
+    life.world.flaws.append(Flaw("api_argument", "api"))
+    assert not life.up(replace(first, api_argument=BAD)).ok
+    assert life.world.server_named("demo-worker-1")
+
+    _reverts(life, replace(first, extensions=1))
+
+
+def test_a_worker_is_not_blamed_while_no_control_plane_answers() -> None:
+    life = _started(SINGLE)
+    life.world.server_named("demo-cp-1").dead = True
+    said = str(life.up(replace(SINGLE, pools={"worker": Pool(count=2)})).failures)
+
+    assert "control planes, and none of these is healthy" in said
+    assert "oxide replace" not in said
+    life.settle()
+
+
+def test_a_server_that_is_deleted_before_the_bootstrap_is_named() -> None:
+    life = Life(1)
+    assert not life.up(SINGLE, Trouble(talos_refusals=9999)).ok
+    del life.world.servers[life.world.server_named("demo-cp-1").id]
+
+    assert not life.up(SINGLE).ok
+    assert "pulumi up --refresh" in [one.command for one in advice_in(life.messages)]
+    life.settle()

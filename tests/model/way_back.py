@@ -1,0 +1,163 @@
+"""
+The two invariants of a cluster that has gone wrong.
+
+- The last good settings bring it back with `pulumi up`, wherever etcd has kept its data.
+- Every command that a message advises works in the state that printed it.
+
+The user here repairs nothing on their own: they set values, run `up`, and follow messages.
+"""
+
+import copy
+import re
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from .advice import PLAIN_UP, advice_in
+from .flaws import BAD, PATCHES
+from .program import SERVER
+from .state import Run
+from .stock import LIMIT, NO_STOCK, Stock
+from .wish import Pool, Wish
+
+if TYPE_CHECKING:
+    from .life import Life
+
+_MOST_RUNS = 10
+_CAN_BE_BAD = (*PATCHES, "control_plane_type", "type", "talos", "extensions")
+_IN_STEPS = re.compile(r"Go \d+ -> (\d+) -> \d+ in separate runs")
+_NO_SERVER = re.compile(f"{NO_STOCK}|{LIMIT}|sold out")
+_REVERT_FIRST = "If a setting is the cause, revert it. Otherwise"
+_OLD_NUMBER = "If the cluster never came up, set the old number back"
+
+
+def corrected(wish: Wish, good: Wish) -> Wish:
+    """The settings with good values in place of the bad ones. Other changes stay."""
+
+    def values(now: Wish | Pool, before: Wish | Pool) -> dict[str, int]:
+        bad = [name for name in _CAN_BE_BAD if getattr(now, name, None) == BAD]
+        return {name: getattr(before, name) or 0 for name in bad}
+
+    pools = {
+        name: replace(pool, **values(pool, good.pools.get(name, Pool(count=0))))
+        for name, pool in wish.pools.items()
+    }
+    return replace(wish, pools=pools, **values(wish, good))
+
+
+def is_beyond_reach(life: "Life") -> bool:
+    """
+    Whether etcd's data is on servers that no command can repair.
+
+    Without its Talos API, a server gets a different config or system only by a rebuild. That erases
+    the disk, so the other members need a quorum. The fix is then a restore.
+    """
+    world = life.world
+    lasting = [one for one in world.flaws if one.part == "boot" and one.setting != "type"]
+    servers = [world.servers.get(member.server) for member in world.voters()]
+    usable = [one for one in servers if one and not any(flaw.breaks(one) for flaw in lasting)]
+    return world.founded and len(usable) <= len(servers) // 2
+
+
+def come_back(life: "Life", wish: Wish) -> bool:
+    """Run `up` with good settings until the cluster is whole. False if only a restore helps."""
+    life.wish, followed, has_looked = wish, set[str](), False
+    for _ in range(_MOST_RUNS):
+        life.world.sleep(200)
+        must_succeed = not (life.killed or _damage_from_outside(life))
+        run = life.up(wish)
+        if is_beyond_reach(life):
+            assert not run.ok or not run.ops, "success without a quorum"
+            return False
+        fresh = [
+            one
+            for one in advice_in(life.messages)
+            if not (one.command == PLAIN_UP or one.command in followed or one.changes_settings)
+        ]
+        if between := _settings_between(life, wish, run):
+            _end_outage(life)
+            _end_shortage(life, life.up(between))
+        elif _end_shortage(life, run):
+            continue
+        elif "not_found" in str(run.failures) and missing(life) and not fresh:
+            # The program advises this, from a look-up for which the model's mocks have no answer.
+            life.refresh()
+        elif "uniqueness_error" in str(run.failures) and "oxide recover" in life.checked_advice:
+            # The error of a failed deletion has advised this for a revert.
+            life.recover()
+        elif not run.ok and must_succeed:
+            raise AssertionError(f"up with the good settings does not converge: {run.failures}")
+        elif fresh:
+            followed.add(fresh[0].command)
+            life.wish = wish
+            fresh[0].follow(life)
+        elif not run.ok:
+            assert _end_outage(life), f"up does not converge, and has no advice: {run.failures}"
+        elif not has_looked and (_end_outage(life) or missing(life) or not life.world.has_cilium):
+            # A run without changes asks no node, so it cannot know what happened outside of Oxide.
+            has_looked = True
+            life.world.sleep(200)
+            life.refresh()
+        else:
+            return True
+    raise AssertionError(f"up does not converge in {_MOST_RUNS} runs: {life.engine.last.failures}")
+
+
+def check_advice(life: "Life") -> None:
+    """Follow each command of the last run in a copy of the life, and go back from there."""
+    for one in advice_in(life.messages):
+        # `come_back` covers the plain `up`.
+        if one.command == PLAIN_UP or one.kind in life.checked_advice or is_beyond_reach(life):
+            continue
+        if _REVERT_FIRST in one.message and life.good_settings(whole=False) != life.wish:
+            continue
+        life.checked_advice.add(one.kind)
+        other = copy.deepcopy(life)
+        # No command is meant to work with a bad value.
+        other.wish = life.good_settings(whole=False)
+        one.follow(other)
+        other.settle()
+
+
+def _settings_between(life: "Life", wish: Wish, run: Run) -> Wish | None:
+    """The settings for a run that an error asks for in words."""
+    said = " ".join(run.failures.values())
+    if found := _IN_STEPS.search(said):
+        return replace(wish, control_planes=int(found[1]))
+    if _OLD_NUMBER in said and not life.world.founded and life.on_roster:
+        return corrected(life.on_roster, wish)
+    return None
+
+
+def _damage_from_outside(life: "Life") -> bool:
+    """Whether something is wrong that no setting has caused."""
+    servers = life.world.servers.values()
+    return (
+        any(one.dead or one.protected for one in servers)
+        or bool(life.cordoned_by_hand)
+        or bool(missing(life))
+    )
+
+
+def missing(life: "Life") -> set[str]:
+    """The nodes whose server or Node object someone has deleted."""
+    world = life.world
+    recorded = (one for one in life.engine.state.resources.values() if one.type == SERVER)
+    gone = {one.inputs["name"] for one in recorded if one.id not in world.servers}
+    registered = {one.name for one in world.servers.values() if one.registered and world.is_up(one)}
+    return gone | (registered - world.nodes.keys())
+
+
+def _end_shortage(life: "Life", run: Run) -> bool:
+    """Hetzner has servers again, if the run has failed for lack of them."""
+    is_short = life.world.stock != Stock() and bool(_NO_SERVER.search(str(run.failures)))
+    if is_short:
+        life.world.stock = Stock()
+    return is_short
+
+
+def _end_outage(life: "Life") -> bool:
+    """Hetzner restarts the hosts that have crashed. False if there are none."""
+    dead = [one for one in life.world.servers.values() if one.dead and one.on]
+    for server in dead:
+        life.world.boot(server)
+    return bool(dead)
