@@ -113,6 +113,7 @@ def test_fewer_nodes_fit_whichever_servers_came_first(limit: Stock, fewer: Wish,
 
     run = _up(life, fewer)
     assert run.ok, run.failures
+    assert "reboot" not in {what for _, what in life.world.touched}
     _assert_healthy(life, fewer)
 
 
