@@ -3,7 +3,7 @@ The output `versions`: what a cluster runs, which is not what it is set to durin
 
 Pulumi records the outputs of a stack together. If `versions` always waited for the nodes, a failed
 run would record no kubeconfig either. So it waits only until the cluster has once been seen to run
-the desired versions. The resource keeps that in its inputs, which each run records without a change.
+the desired versions. The resource keeps that in its inputs, which need no update to change.
 """
 
 from collections.abc import Mapping, Sequence

@@ -33,7 +33,7 @@ from .survey import Survey, Topic
 from .survey_workloads import RELEASE, Component
 
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
-"""Labels of the budgets of CloudNativePG and of Zalando's operator, with their value if it is fixed."""
+"""Labels on the budgets of CloudNativePG and Zalando's operator. None matches any value."""
 
 
 def findings(survey: Survey) -> list[Finding]:

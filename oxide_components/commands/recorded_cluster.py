@@ -1,4 +1,4 @@
-"""One cluster as the stack's state describes it: what the last `pulumi up` wanted, and left open."""
+"""A cluster in the stack's state: what the last `pulumi up` wanted, and what it left open."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -64,7 +64,7 @@ class RecordedCluster:
         self.server_ids = {
             naming.node_name(given["name"], given.get("labels") or {}): str(one.get("id"))
             for one in self._resources
-            if one["type"] == SERVER and (given := one["inputs"])
+            if one["type"] == SERVER and (given := unwrapped(one["inputs"]))
         }
         """The servers in the state by the names of their nodes, also those of removed nodes."""
         self.nodes = list(self._nodes())

@@ -55,7 +55,7 @@ class SharedCredentials:
                 self._change.notify_all()
 
     def with_credentials(self, props: P, names: Set[str]) -> P:
-        """Fill in these credentials from the cluster's other resources, waiting up to `PATIENCE`."""
+        """Take these credentials from the cluster's other resources. Wait up to `PATIENCE`."""
         with self._change:
             found = self._found.setdefault(getattr(props, "cluster_name", ""), {})
             self._change.wait_for(lambda: found.keys() >= names, PATIENCE)

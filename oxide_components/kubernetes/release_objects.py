@@ -1,4 +1,4 @@
-"""The objects of a Helm release, compared with the cluster. Helm and its provider notice no deletion."""
+"""Compares the objects of a Helm release with the cluster. Helm itself notices no deletion."""
 
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor

@@ -22,6 +22,8 @@ from hcloud.servers import BoundServer
 
 from lab.api import clear_faults, plan_fault
 from lab.program import copy_program
+from oxide_components.commands.findings import _restoring
+from oxide_components.commands.survey_workloads import Component
 
 from .availability import NAME, run_application
 from .hetzner_support import new_server
@@ -130,6 +132,17 @@ def test_a_deleted_daemon_set_is_found_and_restored(hands: Stack) -> None:
     hands.ok(*found["next_step"].split("`")[1].split()[1:], "--yes", "--skip-preview")
     assert HEALTHY in hands.diagnose().stdout
     assert (plan := hands.oxide(*drift)).returncode == 0, plan.stdout + plan.stderr
+
+
+def test_a_stack_of_an_older_release_restores_an_object_with_helm(hands: Stack) -> None:
+    hands.kubectl("-n", "kube-system", "delete", "configmap", "cilium-config")
+    missing = Component(kind="ConfigMap", name="cilium-config", release="cilium")
+    command = _restoring(missing, can_restore=False).split("`")[1]
+    access = f'eval "$(bin/oxide access --stack {hands.name})"'
+    done = typed(hands.lab, hands.project, f"{access}\n{command}")
+
+    assert done.returncode == 0, done.stdout
+    assert HEALTHY in hands.diagnose().stdout
 
 
 def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(hands: Stack) -> None:
