@@ -18,7 +18,7 @@ BUDGET = 3
 
 @pytest.fixture(scope="module")
 def swap(new_stack: Callable[..., Stack]) -> Stack:
-    stack = new_stack("swap", controlPlanes="3", workers="2", **{"api.loadBalancer": "public"})
+    stack = new_stack("swap", controlPlanes="3", workers="2", **{"api.loadBalancer": "private"})
     stack.up()
     run_application(stack, replicas=4, budget=4)
     stack.apply(disruption_budget(BUDGET))
