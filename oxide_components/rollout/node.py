@@ -117,8 +117,10 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
 
     def diff(self, olds: NodeProps, news: NodeProps) -> bool:
         """Announce what changes, and refuse what the existing node cannot get."""
-        if not is_known(news.server_id):
-            _refuse_sold_out(olds, news)
+        _refuse_sold_out(olds, news)
+        if not (is_known(news.server_id) or news.kubeconfig):
+            # The engine asks before it deletes the server, and again with the program's inputs.
+            return True
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
         olds = _with_repair(_with_older_record(olds))
         changes = dict(_changes(olds, news))
@@ -183,7 +185,10 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
 
 
 class Node(
-    Resource[NodeProps], life_cycle=NodeLifeCycle, secret_outputs=NodeLifeCycle.secret_outputs
+    Resource[NodeProps],
+    life_cycle=NodeLifeCycle,
+    secret_outputs=NodeLifeCycle.secret_outputs,
+    asked_by=("server_id",),
 ):
     """One node that has joined and is healthy."""
 
@@ -216,6 +221,8 @@ class Node(
 
 def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
     """Refuse a `--replace` that deletes a server which Hetzner may not sell again."""
+    if is_known(news.server_id):
+        return
     reason = None
     # If Hetzner does not answer, it deletes nothing either.
     with suppress(OxideError), explained(olds.node_name):
