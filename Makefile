@@ -70,7 +70,7 @@ test-all: install-emulated lint ## That, all other tests with emulated nodes, an
 test-rest: install-emulated ## The tests of test-all that test does not run
 	@$(PYTEST) $(EMULATED) $(OTHER_TESTS)
 
-test-real: ## The tests with real Talos nodes; needs root and cgroups version 1
+test-real: ## The tests with real Talos nodes; needs root and Linux 6.15 or newer
 	@$(PYTHON3) -m lab install real-nodes
 	@$(PYTHON3) -m lab install
 	@$(PYTEST) $(REAL) tests/lab

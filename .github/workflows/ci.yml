@@ -48,3 +48,21 @@ jobs:
           go-version-file: lab/go.mod
           cache-dependency-path: lab/**/go.sum
       - run: make test-all
+
+  test-real:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # Real nodes need Linux 6.15 and Debian's package names, and a runner may have neither.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: lab/go.mod
+          cache: false
+      - run: sudo env "PATH=$PATH" make test-real

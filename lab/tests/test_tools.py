@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab import cli, paths
-from lab.tools import install, launchers, on_path, stamps
+from lab.tools import install, launchers, on_path, real_nodes, stamps
 from lab.tools.catalog import Executable, Tool, catalog, parse_version
 from lab.tools.errors import InstallError
 from lab.tools.progress import duration
@@ -217,6 +217,40 @@ def test_real_nodes_are_rejected_in_one_sentence_without_root(
     (line,) = capsys.readouterr().err.splitlines()
     assert line.startswith("lab: real nodes need root")
     assert sorted(lab_dir.rglob("*")) == before
+
+
+@pytest.mark.parametrize(
+    ("files", "is_usable"),
+    [
+        ({"memory": ""}, True),
+        ({"cgroup.controllers": "cpu memory pids", "cgroup.procs": "1\n"}, True),
+        ({"cgroup.controllers": "cpu pids", "cgroup.procs": "1\n"}, False),
+        ({"cgroup.controllers": "memory", "cgroup.type": "domain", "cgroup.procs": "1\n"}, False),
+        ({"cgroup.controllers": "memory", "cgroup.type": "domain", "cgroup.procs": ""}, True),
+        ({}, False),
+    ],
+)
+def test_real_nodes_accept_both_versions_of_cgroups(
+    tmp_path: Path, files: dict[str, str], is_usable: bool
+) -> None:
+    root = tmp_path / "cgroup"
+    root.mkdir()
+    for name, text in files.items():
+        (root / name).write_text(text)
+
+    assert real_nodes.has_cgroups(root) is is_usable
+
+
+@pytest.mark.parametrize(
+    ("system", "release", "is_missing"),
+    [("Linux", "6.12.122+deb12", True), ("Linux", "6.15.0", False), ("Darwin", "25.1.0", True)],
+)
+def test_real_nodes_need_a_recent_kernel(
+    monkeypatch: pytest.MonkeyPatch, system: str, release: str, is_missing: bool
+) -> None:
+    monkeypatch.setattr(os, "uname", lambda: os.uname_result((system, "", release, "", "")))
+
+    assert ("Linux 6.15 or newer" in real_nodes.missing()) is is_missing
 
 
 def test_a_changed_pin_builds_again(tool: Tool, builds: Path) -> None:

@@ -133,9 +133,28 @@ def missing() -> list[str]:
         "root": os.geteuid() == 0,
         "gcc": shutil.which("gcc") is not None,
         "apt-get": shutil.which("apt-get") is not None,
-        "the old cgroups (version 1) in /sys/fs/cgroup": Path("/sys/fs/cgroup/memory").exists(),
+        # Talos builds its /etc from detached mounts. An older kernel leaves it waiting for ever.
+        "Linux 6.15 or newer": _linux_version() >= (6, 15),
+        "the host's cgroups in /sys/fs/cgroup": has_cgroups(Path("/sys/fs/cgroup")),
     }
     return [name for name, there in needed.items() if not there]
+
+
+def _linux_version() -> tuple[int, ...]:
+    system = os.uname()
+    numbers = re.findall(r"\d+", system.release)[:2] if system.sysname == "Linux" else ()
+    return tuple(map(int, numbers))
+
+
+def has_cgroups(root: Path) -> bool:
+    """Whether nodes can get cgroups with the memory controller below this mount point."""
+    controllers = root / "cgroup.controllers"
+    if not controllers.exists():
+        return (root / "memory").exists()
+    # In a container, the top of version 2 is an ordinary cgroup, which has a type. It cannot pass
+    # controllers on while it has processes.
+    is_occupied = (root / "cgroup.type").exists() and (root / "cgroup.procs").read_text().strip()
+    return "memory" in controllers.read_text().split() and not is_occupied
 
 
 def _programs() -> Tool:
@@ -294,7 +313,7 @@ def _lay_out_cilium() -> None:
     # Images that the lab has made have other digests than the makers' own.
     values = chart / "values.yaml"
     values.write_text(values.read_text().replace("useDigest: true", "useDigest: false"))
-    # The old cgroups have no place for Cilium's programs, so the nodes have the new ones elsewhere.
+    # Cilium attaches its programs to cgroups version 2, which nodes have there on every host.
     for template in (chart / "templates").rglob("*.yaml"):
         text = re.sub(
             r"\{\{ \.Values\.cgroup\.hostRoot ?(\| quote )?\}\}",

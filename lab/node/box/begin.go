@@ -87,7 +87,11 @@ func mountAll(s start.Container, root string) error {
 	add("sysfs", "sys", "sysfs", "", unix.MS_RDONLY)
 	add("bpf", "sys/fs/bpf", "bpf", "", 0)
 
-	add("cgroup", "sys/fs/cgroup", "tmpfs", "mode=755", 0)
+	if len(s.Controllers) == 0 {
+		add("cgroup2", "sys/fs/cgroup", "cgroup2", "", 0)
+	} else {
+		add("cgroup", "sys/fs/cgroup", "tmpfs", "mode=755", 0)
+	}
 
 	for _, one := range s.Controllers {
 		target := "sys/fs/cgroup/" + strings.TrimPrefix(one, "name=")

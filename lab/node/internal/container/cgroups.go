@@ -3,6 +3,7 @@ package container
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,12 +18,17 @@ const cgroupRoot = "/sys/fs/cgroup"
 // cgroups are where the processes of one container are counted: a directory in each hierarchy of the computer.
 type cgroups struct {
 	directories []string
-	// controllers are the old hierarchies, as mount(2) names them.
+	// controllers are the hierarchies of version 1, as mount(2) names them. Version 2 has none.
 	controllers []string
 }
 
-// newCgroups names them below those of this process.
+// newCgroups names them: in version 1 below those of this process, in version 2 below the root.
+// There, a cgroup that has processes cannot pass controllers on to its children.
 func newCgroups(name string) (cgroups, error) {
+	if _, err := os.Stat(filepath.Join(cgroupRoot, "cgroup.controllers")); err == nil {
+		return cgroups{directories: []string{filepath.Join(cgroupRoot, name)}}, nil
+	}
+
 	var found cgroups
 
 	data, err := os.ReadFile("/proc/self/cgroup")
@@ -60,15 +66,46 @@ func (c cgroups) add(pid int) error {
 			return err
 		}
 
-		// A new cpuset is empty, and takes nobody.
-		for _, name := range []string{"cpuset.cpus", "cpuset.mems"} {
-			if err := inherit(directory, name); err != nil {
-				return err
-			}
+		if err := c.prepare(directory); err != nil {
+			return err
 		}
 
 		if err := os.WriteFile(filepath.Join(directory, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o600); err != nil {
 			return err
+		}
+	}
+
+	return nil
+}
+
+// prepare makes a new cgroup usable for a node.
+func (c cgroups) prepare(directory string) error {
+	if len(c.controllers) == 0 {
+		return delegate(filepath.Dir(directory))
+	}
+
+	// In version 1, a new cpuset is empty and accepts no process.
+	return errors.Join(inherit(directory, "cpuset.cpus"), inherit(directory, "cpuset.mems"))
+}
+
+// delegate enables all controllers for the children of a version 2 cgroup, from the root down.
+func delegate(directory string) error {
+	if directory != cgroupRoot {
+		if err := delegate(filepath.Dir(directory)); err != nil {
+			return err
+		}
+	}
+
+	available, err := os.ReadFile(filepath.Join(directory, "cgroup.controllers"))
+	if err != nil {
+		return err
+	}
+
+	control := filepath.Join(directory, "cgroup.subtree_control")
+
+	for name := range strings.FieldsSeq(string(available)) {
+		if err := os.WriteFile(control, []byte("+"+name), 0o600); err != nil {
+			return fmt.Errorf("enabling the cgroup controller %s: %w", name, err)
 		}
 	}
 

@@ -8,6 +8,6 @@ type Container struct {
 	Root, Dir string
 	// Env is what Talos finds in its environment.
 	Env []string
-	// Controllers are the hierarchies of the old cgroups, as mount(2) names them.
+	// Controllers are the hierarchies of cgroups version 1, as mount(2) names them. Version 2 has none.
 	Controllers []string
 }
