@@ -6,6 +6,7 @@ from oxide_components.facts.certificates import authority_expiry, expiry_notice
 from oxide_components.nodes import api_gate
 from oxide_components.nodes.api_gate import ApiGate
 from tests.certificates import day, kubeconfig, talosconfig
+from tests.stored_objects import StoredObjects
 
 from .engine import Engine
 
@@ -37,6 +38,7 @@ def _gate(days: int) -> dict[str, str]:
 
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    StoredObjects(monkeypatch)
     found: list[str] = []
     monkeypatch.setattr(api_gate, "log_warning", lambda _, text: found.append(text))
     return found
