@@ -12,7 +12,7 @@ from oxide_components.engine.progress import comes_true, log_info, log_warning
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.facts.certificates import RENEWAL, expiry_notice
+from oxide_components.facts.certificates import RENEWAL, expiry_notice, has_expired
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, switch_off_refusals
 from oxide_components.kubernetes.api import ATTACHMENTS, LOOK_UP_TIMEOUT, KubernetesApi
@@ -129,6 +129,8 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         """Explain why other resources fail to refresh, or are going to."""
         if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
             log_warning(props.urn, f"the stack's {notice}; {RENEWAL}")
+        if has_expired(props.kubeconfig):
+            return props
         # A refresh has to work with damaged credentials, too.
         with suppress(OxideError, OSError):
             api = KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT)

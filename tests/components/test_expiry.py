@@ -59,8 +59,11 @@ def test_a_refresh_names_the_renewal_and_then_uses_the_new_credentials(
     monkeypatch.setattr("oxide_components.engine.shared_credentials.PATIENCE", 0)
     engine, old, new = Engine(ApiGate), _gate(-1), _gate(365)
     engine.recorded(old, old)
-    engine.refresh()
-    assert "run `pulumi up` without `--refresh`" in warnings[0]
+    with monkeypatch.context() as rejected:
+        StoredObjects(rejected).silent.add("https://127.0.0.1:6443")
+        engine.refresh()
+    (text,) = warnings
+    assert "run `pulumi up` without `--refresh`" in text
 
     assert not engine.up(new)
     warnings.clear()
