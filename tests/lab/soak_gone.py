@@ -8,7 +8,8 @@ from lab.instance import Lab
 from .released_state import released_stack, use_checkout
 from .stacks import Stack
 
-_QPS = "cilium.values.k8sClientRateLimit.qps"
+_UNUSED = "cilium.values.hubble.ui.replicas"
+"""It restarts no agent. Helm would wait for the one on the missing node."""
 
 
 def _delete(stack: Stack, name: str) -> None:
@@ -22,11 +23,11 @@ def test_every_run_without_the_first_control_plane_works_or_names_the_command_th
     stack.up()
     _delete(stack, "headless-cp-1")
 
-    stack.set(_QPS, 21)
+    stack.set(_UNUSED, 21)
     assert ("update", "kubernetes:helm.sh/v3:Release") in stack.planned()
     assert "`pulumi up --refresh`" in stack.up().text
     second = ("--kube-context", "admin@headless-cp-2", "-n", "kube-system")
-    assert "qps: 21" in stack.helm(*second, "get", "values", "cilium")
+    assert "replicas: 21" in stack.helm(*second, "get", "values", "cilium")
 
     replace = ("--replace", stack.server_urn("headless-cp-1"))
     failed = stack.run("up", "--yes", "--skip-preview", *replace)

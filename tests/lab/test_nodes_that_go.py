@@ -83,10 +83,10 @@ def test_beside_a_control_plane_that_is_gone_no_other_is_replaced(down: Stack) -
     assert "down-cp-1: " in run.text
     assert TRACEBACK not in run.text
     assert _ids(down) == before
-    down.set("cilium.values.k8sClientRateLimit.qps", 21)
+    down.set("cilium.values.hubble.ui.replicas", 21)
     down.ok("up", "--refresh", "--yes", "--skip-preview")
     assert down.agreed() == NODES
-    assert "qps: 21" in down.helm("-n", "kube-system", "get", "values", "cilium")
+    assert "replicas: 21" in down.helm("-n", "kube-system", "get", "values", "cilium")
 
 
 def test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster(down: Stack) -> None:
