@@ -4,6 +4,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 
 from hcloud.servers import BoundServer
 
@@ -81,7 +82,6 @@ class Turn:
         """What is planned, with what the Node object reports of an unfinished change."""
         planned, observed, mark = self.planned, self.observed, self.node.mark
         is_unfinished = planned.is_unfinished or bool(self._was_marked)
-        never_joined = observed.is_registered is False and not self.node.is_new
         keeps_type = not (self.history.expects_type or is_unfinished) and observed.server_type
         return replace(
             planned,
@@ -90,9 +90,19 @@ class Turn:
             needs_schematic=planned.needs_schematic or bool(mark and mark.replaces_talos),
             is_unfinished=is_unfinished and not self._has_restarted,
             reverts_change=(
-                mark.wanted != digest(planned) if mark else never_joined and planned.has_changed
+                mark.wanted != digest(planned)
+                if mark
+                else planned.has_changed and self._never_joined
             ),
         )
+
+    @property
+    def _never_joined(self) -> bool:
+        """Whether the server has no Node object, or only that of its predecessor."""
+        observed, server = self.observed, self._server
+        if observed.lease and server and datetime.fromisoformat(observed.lease) < server.created:
+            return not self.node.is_new
+        return observed.is_registered is False and not self.node.is_new
 
     def take(self) -> None:
         """Execute all steps."""
@@ -129,6 +139,8 @@ class Turn:
             found = found.with_server(self._server)
         if found.power == Power.ON:
             found = self._with_talos(found)
+        if found.node and "Talos" in found.silent:
+            found = found.with_lease(node.api)
         self.observed = found
         return found
 

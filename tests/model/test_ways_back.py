@@ -150,3 +150,13 @@ def test_a_server_that_is_deleted_before_the_bootstrap_is_named() -> None:
     assert not life.up(SINGLE).ok
     assert "pulumi up --refresh" in [one.command for one in advice_in(life.messages)]
     life.settle()
+
+
+def test_a_replaced_server_that_never_booted_is_rebuilt_after_the_revert() -> None:
+    life = _started(WITH_POOL, Flaw("pool_udev", "boot"))
+    bad = _with_pool(WITH_POOL, pool_udev=BAD)
+    assert not life.up(bad, replace=["demo-a-1"]).ok
+    # It is that of the old server.
+    assert "demo-a-1" in life.world.nodes
+
+    _reverts(life, WITH_POOL)
