@@ -59,12 +59,14 @@ class ByText:
 
     def check(self, olds: Mapping[str, Any], news: Mapping[str, Any]) -> Any:
         before = self._typed(olds) if olds else None
-        after = self._life_cycle.filled(before, self._typed(news))
+        after = self._life_cycle.filled(before, given := self._typed(news))
         failures = [
             SimpleNamespace(property="", reason=reason)
             for reason in self._life_cycle.check(before, after)
         ]
-        return SimpleNamespace(inputs=self._outs(news, after), failures=failures)
+        # The common case, and comparing two dumps is a third of the time of tests/model.
+        inputs = Outs(self._life_cycle.kind, news) if after == given else self._outs(news, after)
+        return SimpleNamespace(inputs=inputs, failures=failures)
 
     def diff(self, _id: str, olds: Mapping[str, Any], news: Mapping[str, Any]) -> Any:
         changes = self._life_cycle.diff(self._typed(olds), self._typed(news))

@@ -32,7 +32,8 @@ class Before:
     def of(cls, world: World) -> Self:
         servers = world.servers.values()
         ill = frozenset(one.id for one in servers if is_ill(world, one))
-        in_service = frozenset(one.id for one in servers if one.registered)
+        ready = {name for name, node in world.nodes.items() if world.node_is_ready(node)}
+        in_service = frozenset(one.id for one in servers if one.registered and one.name in ready)
         return cls({one.id: one.boot for one in servers}, ill, in_service, len(world.touched))
 
     def check_one_restart(self, world: World) -> None:
@@ -51,7 +52,7 @@ class Before:
         ]
         names = [one.name for one in broken]
         assert not (broken and is_green), f"the run broke {names} and succeeded"
-        # Servers that have not joined yet get a value side by side.
+        # Nodes that are new or down get a value side by side.
         old = [one.name for one in broken if one.id in self.in_service]
         assert len(old) <= most, f"the run went on after it broke a node: {old}"
 

@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from . import way_back
 from .flaws import Flaw
 from .life import NONE, Life, Trouble
+from .program import OWN
+from .promises import is_ill
 from .stock import SIZES, Stock
 from .things import Server
 from .wish import Pool, Wish
@@ -148,7 +150,10 @@ def _oxide_replace(life: Life, step: Step) -> None:
 
 
 def _replace_a_broken_node(life: Life, step: Step) -> None:
-    _replace(life, step, [server for server in life.broken() if life.is_wanted(server)])
+    # Until the bootstrap has finished, etcd has nothing to lose and nothing guards its member.
+    is_guarded = any(one.type == f"{OWN}Bootstrap" for one in life.engine.state.resources.values())
+    broken = [one for one in life.broken() if is_guarded or not one.etcd_data]
+    _replace(life, step, [server for server in broken if life.is_wanted(server)])
 
 
 def _replace_a_worker(life: Life, step: Step) -> None:
@@ -205,7 +210,9 @@ def _up_with_refresh(life: Life, step: Step) -> None:
 
 
 def _skip_broken_nodes(life: Life, step: Step) -> None:
-    names = frozenset(server.name for server in life.broken())
+    """Not a control plane with a bad value: the next one would get it too, and lose the quorum."""
+    ill = {one.name for one in life.world.servers.values() if is_ill(life.world, one)}
+    names = frozenset(one.name for one in life.broken()) - (ill & life.wish.control_plane_names())
     Step(what="skip", skipped=names, trouble=step.trouble).on(life)
 
 

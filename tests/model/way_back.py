@@ -49,13 +49,17 @@ def is_beyond_reach(life: "Life") -> bool:
     Whether etcd's data is on servers that no command can repair.
 
     Without its Talos API, a server gets a different config or system only by a rebuild. That erases
-    the disk, so the other members need a quorum. The fix is then a restore.
+    the disk, so the other members need a quorum. The fix is then a restore. Before the bootstrap,
+    Oxide cannot tell such a control plane from one with data behind a closed firewall.
     """
     world = life.world
     lasting = [one for one in world.flaws if one.part == "boot" and one.setting != "type"]
+    if not world.founded:
+        control_planes = (one for one in world.servers.values() if one.is_control_plane)
+        return any(flaw.breaks(one) for one in control_planes for flaw in lasting)
     servers = [world.servers.get(member.server) for member in world.voters()]
     usable = [one for one in servers if one and not any(flaw.breaks(one) for flaw in lasting)]
-    return world.founded and len(usable) <= len(servers) // 2
+    return len(usable) <= len(servers) // 2
 
 
 def come_back(life: "Life", wish: Wish) -> bool:
@@ -64,6 +68,7 @@ def come_back(life: "Life", wish: Wish) -> bool:
     for _ in range(_MOST_RUNS):
         life.world.sleep(200)
         must_succeed = not (life.killed or _damage_from_outside(life))
+        is_short = life.world.stock != Stock()
         run = life.up(wish)
         if is_beyond_reach(life):
             assert not run.ok or not run.ops, "success without a quorum"
@@ -75,9 +80,10 @@ def come_back(life: "Life", wish: Wish) -> bool:
         ]
         if between := _settings_between(life, wish, run):
             _end_outage(life)
-            _end_shortage(life, life.up(between))
-        elif _end_shortage(life, run):
-            continue
+            if _NO_SERVER.search(str(life.up(between).failures)):
+                life.world.stock = Stock()
+        elif is_short and _NO_SERVER.search(str(run.failures)):
+            life.world.stock = Stock()
         elif "not_found" in str(run.failures) and missing(life) and not fresh:
             # The program advises this, from a look-up for which the model's mocks have no answer.
             life.refresh()
@@ -145,14 +151,6 @@ def missing(life: "Life") -> set[str]:
     gone = {one.inputs["name"] for one in recorded if one.id not in world.servers}
     registered = {one.name for one in world.servers.values() if one.registered and world.is_up(one)}
     return gone | (registered - world.nodes.keys())
-
-
-def _end_shortage(life: "Life", run: Run) -> bool:
-    """Hetzner has servers again, if the run has failed for lack of them."""
-    is_short = life.world.stock != Stock() and bool(_NO_SERVER.search(str(run.failures)))
-    if is_short:
-        life.world.stock = Stock()
-    return is_short
 
 
 def _end_outage(life: "Life") -> bool:

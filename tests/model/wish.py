@@ -100,7 +100,7 @@ class Wish:
         """Every node that is to exist, and all that its machine config and its server hang on."""
         patches = (self.sysctl, self.udev, self.kubelet_argument)
         versions = (self.talos, self.extensions, self.kubernetes, self.kubernetes_minor)
-        common = (self.control_planes, *patches, *versions)
+        common = (self.control_planes, *patches, *versions, self.fallback_types)
         schedulable = not any(pool.count for pool in self.pools.values())
         nodes: dict[str, tuple[object, ...]] = {
             f"{CLUSTER}-cp-{index}": (
