@@ -24,6 +24,8 @@ from .inputs import ChangeInputs
 GATE_TIMEOUT = 300.0
 """Seconds that the other nodes may take to be healthy before one is changed."""
 
+_IF_DELETED = " (if its Node object was deleted, `pulumi up --refresh` registers it again)"
+
 
 class Gate:
     """
@@ -56,8 +58,8 @@ class Gate:
 
         def reason() -> str | None:
             for node in relied_on:
-                if why := not_ready_reason(self._api.node(node.name)):
-                    return f"node {node.name} {why}"
+                if why := not_ready_reason(found := self._api.node(node.name)):
+                    return f"node {node.name} {why}{'' if found else _IF_DELETED}"
                 if (why := self._health.api_reason(node.name)) is not None:
                     return f"the Kubernetes API of {node.name}: {why}"
             if why := self._health.etcd_reason(*(node.name for node in relied_on)):
@@ -67,7 +69,7 @@ class Gate:
         def cause() -> str:
             return next(filter(None, map(self._cause, relied_on)), "") if timeout else ""
 
-        what = f"the other control planes before {name}"
+        what = f"the other control planes before {name}" if name else "the control planes"
         wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
 
     def before_restart_of_down(self, name: str) -> None:

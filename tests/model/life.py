@@ -296,7 +296,7 @@ class Life:
         there |= {m.name for m in world.members.values()}
         changed = {name for name, spec in nodes.items() if self._settled.get(name) != spec}
         self._owed |= changed | (there - set(nodes)) | way_back.missing(self)
-        self._owed |= set(nodes) - {server.name for server in world.servers.values()}
+        self._owed |= nodes.keys() - ({one.name for one in world.servers.values()} & {*world.nodes})
         return set(self._owed)
 
     def _check(self, run: Run, wish: Wish, concerned: set[str], started: int) -> None:

@@ -160,3 +160,13 @@ def test_a_replaced_server_that_never_booted_is_rebuilt_after_the_revert() -> No
     assert "demo-a-1" in life.world.nodes
 
     _reverts(life, WITH_POOL)
+
+
+def test_a_kubernetes_upgrade_names_the_fix_for_a_deleted_node_object() -> None:
+    life = _started(THREE)
+    del life.world.nodes["demo-cp-1"]
+    run = life.up(replace(THREE, kubernetes=1))
+
+    (fix,) = (one for one in advice_in(run.failures.values()) if "--refresh" in one.command)
+    fix.follow(life)
+    life.check_agreement()

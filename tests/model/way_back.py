@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from .advice import PLAIN_UP, advice_in
-from .flaws import BAD, PATCHES
+from .flaws import BAD, PATCHES, TYPES
 from .program import SERVER
 from .state import Run
 from .stock import LIMIT, NO_STOCK, Stock
@@ -97,7 +97,10 @@ def come_back(life: "Life", wish: Wish) -> bool:
             life.wish = wish
             fresh[0].follow(life)
         elif not run.ok:
-            assert _end_outage(life), f"up does not converge, and has no advice: {run.failures}"
+            # Such an error asks to repair a node and to run `up` again.
+            is_new = (said := str(run.failures)) not in followed
+            followed.add(said)
+            assert _end_outage(life) or is_new, f"up does not converge, and has no advice: {said}"
         elif not has_looked and (_end_outage(life) or missing(life) or not life.world.has_cilium):
             # A run without changes asks no node, so it cannot know what happened outside of Oxide.
             has_looked = True
@@ -114,7 +117,7 @@ def check_advice(life: "Life") -> None:
         # `come_back` covers the plain `up`.
         if one.command == PLAIN_UP or one.kind in life.checked_advice or is_beyond_reach(life):
             continue
-        if _REVERT_FIRST in one.message and life.good_settings(whole=False) != life.wish:
+        if _REVERT_FIRST in one.message and _has_bad_value(life):
             continue
         life.checked_advice.add(one.kind)
         other = copy.deepcopy(life)
@@ -122,6 +125,12 @@ def check_advice(life: "Life") -> None:
         other.wish = life.good_settings(whole=False)
         one.follow(other)
         other.settle()
+
+
+def _has_bad_value(life: "Life") -> bool:
+    """Whether the settings have one, or a server still has a bad type."""
+    types = [server.type for server in life.world.servers.values()]
+    return life.good_settings(whole=False) != life.wish or TYPES[BAD] in types
 
 
 def _settings_between(life: "Life", wish: Wish, run: Run) -> Wish | None:
