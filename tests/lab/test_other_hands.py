@@ -99,14 +99,15 @@ def test_servers_whose_attachment_failed_are_attached_by_the_next_up(hands: Stac
     plan_fault(
         hands.lab, {"method": "POST", "path": r"/servers/\d+/actions/attach_to_network$", **refusal}
     )
-    # Otherwise the engine creates no worker once the control plane has failed, which a busy machine shows.
-    assert "ip_not_available" in hands.run(*UP, "--continue-on-error").text
-    assert not any(_server(hands, name).private_net for name in NODES)
+    # The worker's server is ordered only after the control plane's, so each fails in its own run.
+    for name in NODES:
+        assert "ip_not_available" in hands.run(*UP).text
+        assert not _server(hands, name).private_net
 
-    text = hands.up().text
+    hands.up()
 
     for name in NODES:
-        assert f"{name} is not in the cluster's network" in text
+        assert f"{name} is not in the cluster's network" in hands.log
     assert hands.agreed() == NODES
     # The state never learns of it, and nothing is to be done all the same.
     assert hands.up().changes == {}
