@@ -87,6 +87,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         is_done, kubeconfig = True, olds.last_kubeconfig
         try:
             servers = Project.of(news.run, news.cluster_name, LOOK).by_node()
+            news = _with_removed(olds, news, servers)
             if not servers.keys().isdisjoint(news.nodes):
                 with news.locked() as talosctl:
                     kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
@@ -97,6 +98,16 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
             if is_interrupted():
                 raise UnfinishedError(str(error), _recorded(news, kubeconfig, False)) from None
         return _recorded(news, kubeconfig, is_done)
+
+
+def _with_removed(
+    olds: RepairsProps, news: RepairsProps, servers: dict[str, BoundServer]
+) -> RepairsProps:
+    """Add the control planes that the roster has yet to remove. They still vote."""
+    left_out = {one.name for one in news.control_planes}
+    left_out |= {name for name, server in servers.items() if server.status == "off"}
+    removed = [one for one in olds.control_planes if one.name in servers.keys() - left_out]
+    return replace(news, control_planes=[*news.control_planes, *removed])
 
 
 def _recorded(props: RepairsProps, kubeconfig: str, is_done: bool) -> RepairsProps:

@@ -170,3 +170,11 @@ def test_a_kubernetes_upgrade_names_the_fix_for_a_deleted_node_object() -> None:
     (fix,) = (one for one in advice_in(run.failures.values()) if "--refresh" in one.command)
     fix.follow(life)
     life.check_agreement()
+
+
+def test_control_planes_that_a_revert_removes_still_count_for_the_repair() -> None:
+    life = _started(THREE, Flaw("talos", "boot"))
+    assert not life.up(replace(THREE, talos=BAD)).ok
+    assert not life.up(replace(SINGLE, talos=BAD)).ok
+
+    _reverts(life, SINGLE)

@@ -82,7 +82,7 @@ def come_back(life: "Life", wish: Wish) -> bool:
             _end_outage(life)
             if _NO_SERVER.search(str(life.up(between).failures)):
                 life.world.stock = Stock()
-        elif is_short and _NO_SERVER.search(str(run.failures)):
+        elif is_short and _NO_SERVER.search(str(life.messages)) and not run.ok:
             life.world.stock = Stock()
         elif "not_found" in str(run.failures) and missing(life) and not fresh:
             # The program advises this, from a look-up for which the model's mocks have no answer.
