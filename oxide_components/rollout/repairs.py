@@ -85,13 +85,17 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
     def update(self, olds: RepairsProps, news: RepairsProps) -> RepairsProps:
         """Repair what can be repaired. The node's own turn reports what remains broken."""
         is_done, kubeconfig = True, olds.last_kubeconfig
+        # That changes every config, which is no reason for a restart before the bootstrap.
+        is_resized = len(olds.control_planes) != len(news.control_planes)
         try:
             servers = Project.of(news.run, news.cluster_name, LOOK).by_node()
             news = _with_removed(olds, news, servers)
             if not servers.keys().isdisjoint(news.nodes):
                 with news.locked() as talosctl:
                     kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
-                    if kubeconfig and not _awaits_bootstrap(talosctl, olds, servers):
+                    if kubeconfig and not (
+                        is_resized and _awaits_bootstrap(talosctl, olds, servers)
+                    ):
                         cluster = replace(news, kubeconfig=kubeconfig)
                         is_done = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
         except OxideError as error:

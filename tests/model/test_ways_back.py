@@ -7,6 +7,7 @@ import pytest
 from .advice import advice_in
 from .flaws import BAD, Flaw
 from .life import Life, Trouble
+from .stock import Stock
 from .wish import Pool, Wish
 
 SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
@@ -178,3 +179,15 @@ def test_control_planes_that_a_revert_removes_still_count_for_the_repair() -> No
     assert not life.up(replace(SINGLE, talos=BAD)).ok
 
     _reverts(life, SINGLE)
+
+
+def test_a_bad_patch_is_reverted_after_a_first_run_without_enough_servers() -> None:
+    life = Life(2)
+    life.world.flaws.append(Flaw("etcd_argument", "etcd"))
+    life.world.stock = Stock(servers=2)
+    assert not life.up(replace(THREE, etcd_argument=BAD)).ok
+    assert life.world.server_named("demo-cp-1")
+    life.world.sleep(100)
+    life.world.stock = Stock()
+
+    _reverts(life, THREE)
