@@ -447,7 +447,7 @@ class ChangingNode(ClusterNode):
         log_progress(self.urn, text)
 
 
-def foresee_repair(node: NodeInputs) -> bool:
+def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
     """In a preview, announce what happens to a node that a change has left down, if it is."""
     run = node.run.cluster(node.cluster_name)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
@@ -457,7 +457,7 @@ def foresee_repair(node: NodeInputs) -> bool:
     except OxideError:
         run.is_api_silent = True
         return False
-    if found and found.is_ready:
+    if found and (found.is_ready or not (is_pending or found.change)):
         return False
     log_warning(
         node.urn,

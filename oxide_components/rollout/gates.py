@@ -64,7 +64,10 @@ class Gate:
                     return f"the Kubernetes API of {node.name}: {why}"
             if why := self._health.etcd_reason(*(node.name for node in relied_on)):
                 return why
-            return self._quorum_reason(relied_on) if goes_down and others else None
+            # The change that has broken a skipped control plane can break this one too.
+            skipped = [self._api.node(node.name) for node in others if node not in relied_on]
+            is_at_risk = bool(name) and any(node and node.change for node in skipped)
+            return self._quorum_reason(relied_on) if (goes_down or is_at_risk) and others else None
 
         def cause() -> str:
             return next(filter(None, map(self._cause, relied_on)), "") if timeout else ""

@@ -142,7 +142,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             announce(news.urn, what, Effect.WAITING)
             return True
         announce(news.urn, what, effect)
-        is_down = bool(olds.pending) and _RESUMES not in changes and foresee_repair(news)
+        may_repair = effect not in (Effect.CREATED, Effect.WAITING) and _RESUMES not in changes
+        is_down = may_repair and foresee_repair(news, is_pending=bool(olds.pending))
         if effect.takes_out and not is_down:
             foresee_restart(news)
         return effect != Effect.WAITING or needs_record

@@ -11,7 +11,7 @@ from oxide_components.hetzner import api as hetzner_api
 
 from .fake_cluster import address_of
 from .fake_hetzner import FakeServer
-from .living import SECRETS, Living, Owner
+from .living import LABELS, SECRETS, Living, Owner, config
 
 
 @pytest.fixture
@@ -426,3 +426,17 @@ def test_with_a_dead_cluster_destroying_and_refreshing_work(living: Living) -> N
     Owner().delete("demo-cp-1", props)
     assert Owner().read("demo-cp-1", props).outs == props
     assert living.cluster.calls == []
+
+
+def test_the_preview_announces_that_a_node_without_a_node_object_may_be_rebuilt(
+    living: Living,
+) -> None:
+    name = "demo-worker-1"
+    news = living.props(name, **config(name, **LABELS))
+    living.cluster.kill(name)
+    living.preview(Owner(), living.props(name), news)
+    assert "rebuilt" not in " ".join(living.said)
+
+    del living.cluster.nodes[name]
+    living.preview(Owner(), living.props(name), news)
+    assert "its server is rebuilt" in living.said[-1]

@@ -12,6 +12,19 @@ SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
 GROWN = replace(SINGLE, pools={"worker": Pool(count=2)})
 
 
+def test_a_patch_that_broke_a_skipped_control_plane_does_not_reach_the_next_one():
+    life, three = Life(1), replace(SINGLE, control_planes=3)
+    life.world.flaws.append(Flaw("sysctl", "etcd"))
+    assert life.up(three).ok
+    assert not life.up(replace(three, sysctl=BAD)).ok
+
+    run = life.up(replace(three, sysctl=BAD, skip=frozenset({"demo-cp-1"})))
+
+    assert "rollout.skipNodes leaves out demo-cp-1" in run.failures["cluster-cp-2"]
+    assert life.world.has_quorum()
+    assert life.up(three).ok
+
+
 @pytest.mark.parametrize(
     ("flaw", "bad"),
     [
