@@ -19,6 +19,8 @@ from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.engine.orphans import end_orphans
 from oxide_components.engine.progress import comes_true
+from oxide_components.engine.properties import load
+from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.hetzner import api
@@ -30,6 +32,11 @@ from oxide_components.hetzner.pending_creates import (
     PendingCreate,
     existing_ids,
     pending_resources,
+)
+from oxide_components.hetzner.server_types import (
+    ServerTypes,
+    ServerTypesLifeCycle,
+    ServerTypesProps,
 )
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.settings.account import Account
@@ -128,10 +135,13 @@ def _refuse_other_projects(pulumi: PulumiCli) -> None:
 def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) -> dict[str, str]:
     """Return the ids, by URN, of the objects that a killed engine had begun to create."""
     recorded = [(one["type"], str(one.get("id"))) for one in resources_of(deployment)]
-    pending = [
-        PendingCreate.of(one)
-        for one in accounts.resources_in(account, pending_resources(deployment))
-    ]
+    resources = accounts.resources_in(account, pending_resources(deployment))
+    for one in resources:
+        if one["type"] == ServerTypes.type_token:
+            # Its trial servers are in no state, and the settings may no longer have its pool.
+            props = load(ServerTypesProps, {**one["inputs"], "run": Run(account=account)})
+            ServerTypesLifeCycle().delete(props)
+    pending = [PendingCreate.of(one) for one in resources]
     found = existing_ids(pending, api.client(account), recorded)
     for one in pending:
         id_ = found.get(one.urn)
