@@ -15,7 +15,7 @@ from oxide_components.nodes.rebuild import erasable, rebuild, refuse_rebuild, ta
 from oxide_components.talos.talosctl import Talosctl
 
 from .changing_node import ChangingNode
-from .mark import Mark, digest, mark_of
+from .mark import Mark, digest, mark_of, set_mark
 from .node import NodeProps
 from .turn import DOWN_AFTER, History, Turn
 
@@ -109,3 +109,8 @@ class Replacement:
         node.wait_booted()
         Turn(node, wanted, history).take()
         node.finish()
+        recorded = replace(wanted, config=history.config, talos_version=self._props.talos_version)
+        if digest(recorded) != digest(wanted):
+            # The last update has not reached this node. If it is reverted, the state shows no change.
+            mark = Mark(server=self._props.server_id, wanted=digest(wanted))
+            set_mark(node.api, node.name, mark)
