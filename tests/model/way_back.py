@@ -12,6 +12,8 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from oxide_components.kubernetes.objects import CHANGING
+
 from .advice import PLAIN_UP, advice_in
 from .flaws import BAD, PATCHES, TYPES
 from .program import SERVER
@@ -150,6 +152,23 @@ def _damage_from_outside(life: "Life") -> bool:
         any(one.dead or one.protected for one in servers)
         or bool(life.cordoned_by_hand)
         or bool(missing(life))
+        or _hangs_after_a_crash(life)
+    )
+
+
+def _hangs_after_a_crash(life: "Life") -> bool:
+    """
+    Whether a node has met a bad value in a boot that was not part of a change.
+
+    Nothing tells Oxide that a setting is the cause, so it erases no disk and advises a replacement.
+    """
+    world = life.world
+    return any(
+        # A server that has never joined is rebuilt without a mark.
+        node.boot_id.startswith(f"boot-{server.id}-") and CHANGING not in node.annotations
+        for server in world.servers.values()
+        if world.hangs(server) and server.type != TYPES[BAD]
+        if (node := world.nodes.get(server.name))
     )
 
 
