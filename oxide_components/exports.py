@@ -26,6 +26,7 @@ from .cluster.typed_arguments import RolloutDict as RolloutDict
 from .cluster.typed_arguments import SnapshotBucketDict as SnapshotBucketDict
 from .cluster.typed_arguments import TaintDict as TaintDict
 from .cluster.typed_arguments import TalosDict as TalosDict
+from .cluster.typed_arguments import WaitConditionDict as WaitConditionDict
 from .cluster.typed_arguments import WorkerPoolDict as WorkerPoolDict
 from .cluster.worker_pool import WorkerPool as WorkerPool
 from .errors import ConfigError as ConfigError

@@ -272,7 +272,7 @@ def test_a_smaller_cluster_that_fails_twice_can_be_taken_back(
         assert _names(recorded["leaving"]) == ["demo-worker-2", "demo-worker-3"]
 
     assert engine.up(roster_props(3, 3))
-    assert "power on demo-worker-3" in cluster.done
+    assert "rebuild demo-worker-3" in cluster.done
     assert cluster.cordoned() == []
     assert engine.outputs["leaving"] == []
     assert not engine.up(roster_props(3, 3))
