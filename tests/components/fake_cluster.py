@@ -325,7 +325,7 @@ class FakeCluster(KubernetesApi):
     def last_report(self, name: str) -> str | None:
         lives = name in self.alive.values() and name not in self.dead_kubelets
         self._reports += lives or name in self.reporting
-        return (datetime(2026, 1, 1) + self._reports * self.report_interval).isoformat()
+        return (datetime(2026, 1, 1, tzinfo=UTC) + self._reports * self.report_interval).isoformat()
 
     def patch_node(self, name: str, patch: Mapping[str, Any]) -> bool:
         if self.conflicts:

@@ -1,6 +1,6 @@
 """A server at Hetzner, under a node of the fake cluster."""
 
-from datetime import datetime
+from datetime import UTC, datetime
 from types import SimpleNamespace
 from typing import Any
 
@@ -36,6 +36,7 @@ class FakeServer:
 
     STATUS_OFF = "off"
     id = 11
+    created = datetime(2025, 1, 1, tzinfo=UTC)
     public_net = None
 
     def __init__(self, cluster: FakeCluster, name: str, server_type: str = "cpx21") -> None:

@@ -95,14 +95,15 @@ def _findings(stack: Stack) -> dict[str, str]:
 
 
 def test_servers_whose_attachment_failed_are_attached_by_the_next_up(hands: Stack) -> None:
-    refusal = {"kind": "error", "status": 422, "code": "ip_not_available", "count": 2}
+    refusal = {"kind": "error", "status": 422, "code": "ip_not_available", "count": 0}
     plan_fault(
         hands.lab, {"method": "POST", "path": r"/servers/\d+/actions/attach_to_network$", **refusal}
     )
-    # The worker's server is ordered only after the control plane's, so each fails in its own run.
-    for name in NODES:
-        assert "ip_not_available" in hands.run(*UP).text
-        assert not _server(hands, name).private_net
+    # The worker's server is ordered only after the control plane's, so it fails in a second run.
+    for _ in NODES:
+        assert "ip_not_available" in hands.run(*UP, "--continue-on-error").text
+    assert not any(_server(hands, name).private_net for name in NODES)
+    clear_faults(hands.lab)
 
     hands.up()
 
