@@ -136,10 +136,10 @@ def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) 
     """Return the ids, by URN, of the objects that a killed engine had begun to create."""
     recorded = [(one["type"], str(one.get("id"))) for one in resources_of(deployment)]
     resources = accounts.resources_in(account, pending_resources(deployment))
-    for one in resources:
-        if one["type"] == ServerTypes.type_token:
+    for resource in resources:
+        if resource["type"] == ServerTypes.type_token:
             # Its trial servers are in no state, and the settings may no longer have its pool.
-            props = load(ServerTypesProps, {**one["inputs"], "run": Run(account=account)})
+            props = load(ServerTypesProps, {**resource["inputs"], "run": Run(account=account)})
             ServerTypesLifeCycle().delete(props)
     pending = [PendingCreate.of(one) for one in resources]
     found = existing_ids(pending, api.client(account), recorded)

@@ -152,8 +152,7 @@ class ChangingNode(ClusterNode):
         """Drain the node, too, and take it off the API's load balancer, for a restart inside. Afterwards the caller has to `finish` it."""
         if self.is_down:
             self.wait_for_others(goes_down=True)
-            if self.node() is None:
-                # There is no API, or no Node object to cordon.
+            if not self._can_be_cordoned():
                 yield
                 return
         with super().out_of_service():
@@ -165,6 +164,12 @@ class ChangingNode(ClusterNode):
             self.wait_for_others(goes_down=True)
             self.leave_load_balancer()
             yield
+
+    def _can_be_cordoned(self) -> bool:
+        """False without an API or a Node object, and while a full etcd rejects all writes."""
+        return self.node() is not None and not (
+            self.is_control_plane and "NOSPACE" in (self.health.etcd_reason(self.name) or "")
+        )
 
     @contextmanager
     def drained_for(self, new_taints: Sequence[Taint]) -> Iterator[None]:

@@ -6,6 +6,7 @@ A node that is down already passes all of them but `before_restart_of_down`.
 """
 
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import POOL_NODE_LABEL
@@ -17,7 +18,7 @@ from oxide_components.nodes.health import Health
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.talosctl import Talosctl
+from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from .inputs import ChangeInputs
 
@@ -80,13 +81,17 @@ class Gate:
         others = [node for node in self._control_planes if node.name != name]
 
         def reason() -> str | None:
-            if voting := [node for node in others if not self._health.etcd_reason(node.name)]:
+            if voting := [node for node in others if self._votes(node.name)]:
                 return self._quorum_reason(voting)
+            (me,) = (node for node in self._control_planes if node.name == name)
             if not self._health.etcd_reason(name):
                 # It may be the only member, as before the others have joined.
-                (me,) = (node for node in self._control_planes if node.name == name)
                 is_alone = len(etcd.members(self._talosctl, me)) == 1
                 return None if is_alone else "no other member of etcd is healthy"
+            with suppress(TalosError):
+                etcd.answer(self._talosctl, me, "status")
+                # The fault is with the others, and this may be the last member that runs.
+                return f"{self._health.etcd_reason(*(node.name for node in others))}"
             # Without a healthy member there is no quorum to lose, unless only Talos is silent.
             serving = [node.name for node in others if self._health.api_reason(node.name) is None]
             return f"etcd of {serving[0]} does not report its state" if serving else None
@@ -133,6 +138,11 @@ class Gate:
 
         wait_for(f"a node for the pods of {name}", self._urn, timeout, reason, self._meanwhile)
         return found
+
+    def _votes(self, name: str) -> bool:
+        """A member whose database is full still votes, and only a restart raises its quota."""
+        reason = self._health.etcd_reason(name)
+        return reason is None or ("NOSPACE" in reason and "leader" not in reason)
 
     def _cause(self, node: Endpoint) -> str:
         machine = TalosNode(self._talosctl, node.name, node.private_address, self._control_planes)

@@ -38,6 +38,8 @@ class FakeCluster(KubernetesApi):
         self.addresses = {name: address for address, name in self.alive.items()}
         self.nodes = {name: _node(name, address) for name, address in self.addresses.items()}
         self.sick: set[str] = set()
+        self.sickness = "unwell"
+        """The error that the etcd members of `sick` nodes report."""
         self.blocked: set[str] = set()
         self.databases: set[str] = set()
         """Nodes with a pod whose volume is in their location."""
@@ -166,7 +168,7 @@ class FakeCluster(KubernetesApi):
                 ]
                 return _table(rows)
             case ["etcd", "status"]:
-                state = ["unwell" if name in self.sick else ""]
+                state = [self.sickness if name in self.sick else ""]
                 heads = ["NODE", "MEMBER", "LEADER", "LEARNER", "PROTOCOL", "STORAGE", "ERRORS"]
                 learner = str(name in self.learners).lower()
                 versions = [f"{self.etcd.member(name)}.9", f"{self.etcd.cluster}.0"]

@@ -325,3 +325,18 @@ def test_taints_of_a_config_that_talos_refused_go_with_it(living: Living) -> Non
     Owner().update(name, outs, before)
 
     assert not living.cluster.nodes[name]["spec"]["taints"]
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_full_etcd_gets_a_larger_quota_without_a_cordon(living: Living, count: int) -> None:
+    name, cluster = "demo-cp-1", living.cluster
+    cluster.sick, cluster.sickness = set(cluster.members), "memberID:1 alarm:NOSPACE"
+    cluster.during["reboot"] = lambda: cluster.clock.after(60, cluster.sick.clear)
+    main, hostname = yaml.safe_load_all(config_of(name))
+    main["cluster"]["etcd"] = {"extraArgs": {"quota-backend-bytes": "4294967296"}}
+    control_planes = living.props(name)["control_planes"][:count]
+
+    raised = yaml.safe_dump_all([main, hostname])
+    update(living, name, machine_configuration=raised, control_planes=control_planes)
+
+    assert cluster.done == [f"apply {name} staged", f"reboot {name}"]

@@ -384,7 +384,9 @@ def test_another_architecture_is_refused_in_the_preview_and_taken_back(hands: St
             assert run.code != 0
             assert fix in run.text
         hands.unset(key)
-    assert hands.up().changes == {}
+    # Only the look for broken nodes follows the setting.
+    assert hands.planned() == {("update", "oxide:index:Repairs"): 1}
+    hands.up()
     assert of_stack(hands, "cordon", after=before) == []
 
 
