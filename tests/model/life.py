@@ -54,6 +54,7 @@ class Life:
         self.killed = False
         self._was_downgraded = False
         self.cordoned_by_hand: set[str] = set()
+        self.unregistered_by_hand: set[str] = set()
         self.runs = 0
         self.on_roster: Wish | None = None
         self._settled: dict[str, tuple[object, ...]] = {}

@@ -122,6 +122,7 @@ def _delete_a_node_object(life: Life, step: Step) -> None:
     if (names := sorted(life.world.nodes)) and life.world.api_serves():
         del life.world.nodes[name := names[step.value % len(names)]]
         life.cordoned_by_hand.discard(name)
+        life.unregistered_by_hand.add(name)
 
 
 def _delete_cilium(life: Life, _step: Step) -> None:

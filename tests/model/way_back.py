@@ -19,6 +19,7 @@ from .flaws import BAD, PATCHES, TYPES
 from .program import SERVER
 from .state import Run
 from .stock import LIMIT, NO_STOCK, Stock
+from .things import Server
 from .wish import Pool, Wish
 
 if TYPE_CHECKING:
@@ -152,24 +153,26 @@ def _damage_from_outside(life: "Life") -> bool:
         any(one.dead or one.protected for one in servers)
         or bool(life.cordoned_by_hand)
         or bool(missing(life))
-        or _hangs_after_a_crash(life)
+        or _hangs_without_a_mark(life)
     )
 
 
-def _hangs_after_a_crash(life: "Life") -> bool:
+def _hangs_without_a_mark(life: "Life") -> bool:
     """
-    Whether a node has met a bad value in a boot that was not part of a change.
+    Whether a node has met a bad value outside of a change, or someone deleted its Node object.
 
     Nothing tells Oxide that a setting is the cause, so it erases no disk and advises a replacement.
     """
     world = life.world
-    return any(
+
+    def lacks_mark(server: Server) -> bool:
+        if (node := world.nodes.get(server.name)) is None:
+            return server.name in life.unregistered_by_hand
         # A server that has never joined is rebuilt without a mark.
-        node.boot_id.startswith(f"boot-{server.id}-") and CHANGING not in node.annotations
-        for server in world.servers.values()
-        if world.hangs(server) and server.type != TYPES[BAD]
-        if (node := world.nodes.get(server.name))
-    )
+        return node.boot_id.startswith(f"boot-{server.id}-") and CHANGING not in node.annotations
+
+    hanging = (one for one in world.servers.values() if world.hangs(one))
+    return any(lacks_mark(one) for one in hanging if one.type != TYPES[BAD])
 
 
 def missing(life: "Life") -> set[str]:
