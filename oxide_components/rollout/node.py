@@ -418,7 +418,9 @@ def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
 def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> History:
     config = unpack(olds.machine_configuration) if olds else ""
     if had is None:
-        is_as_created = olds is None and news.made_as in (news.server_type, *news.fallback_types)
+        # A repair can change the type of a server before its first turn.
+        is_untouched = olds is None and not (news.wanted.is_unfinished or news.last_repair_id)
+        is_as_created = is_untouched and news.made_as in (news.server_type, *news.fallback_types)
         return History(
             config=config,
             has_old_taints=olds is not None,
