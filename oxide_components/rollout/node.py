@@ -285,13 +285,15 @@ def _observe(props: NodeProps) -> Observed:
     with suppress(Exception):
         found = found.with_kubernetes(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT))
     with suppress(Exception):
-        project = Project.for_preview(props.run, props.cluster_name)
-        found = found.with_server(project.client.servers.get_by_id(int(props.server_id)))
+        client = hetzner_api.client(props.run.account, server_type.PREVIEW_PATIENCE)
+        found = found.with_server(client.servers.get_by_id(int(props.server_id)))
     # Each silent node would cost a time-out per control plane.
-    if found.node and found.node.is_ready:
+    ways = props.control_planes if found.node and found.node.is_ready else []
+    # The config of a control plane may be why the API does not answer.
+    if ways := ways or [one for one in props.control_planes if one.name == props.node_name]:
         with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
-            address, ways = props.private_address, props.control_planes
-            found = found.with_config(TalosNode(talosctl, props.node_name, address, ways))
+            machine = TalosNode(talosctl, props.node_name, props.private_address, ways)
+            found = replace(found, config=machine.config(LOOK_UP_TIMEOUT))
     return found
 
 
