@@ -10,7 +10,7 @@ from oxide_components.errors import ConfigError
 from . import promises, way_back
 from .engine import Engine
 from .flaws import TYPES, schematic
-from .machine_config_text import main_document
+from .machine_config_text import kubelet_version, main_document
 from .order import CHANGES, unordered
 from .program import OWN, ROSTER, SERVER, Goal, filled, wanted
 from .replacing import Result, oxide_replace
@@ -298,7 +298,10 @@ class Life:
         changed = {name for name, spec in nodes.items() if self._settled.get(name) != spec}
         self._owed |= changed | (there - set(nodes)) | way_back.missing(self)
         self._owed |= nodes.keys() - ({one.name for one in world.servers.values()} & {*world.nodes})
-        return set(self._owed)
+        # A node that was away during an upgrade gets it when it is back.
+        version = f"v{wish.settings()['kubernetesVersion']}"
+        behind = (one for one in world.servers.values() if one.config)
+        return self._owed | {one.name for one in behind if kubelet_version(one.config) != version}
 
     def _check(self, run: Run, wish: Wish, concerned: set[str], started: int) -> None:
         assert not self.world.violations, "; ".join(self.world.violations)
