@@ -17,7 +17,7 @@ from oxide_components.engine.properties import later
 from oxide_components.facts import naming
 from oxide_components.hetzner.image_builder import owned_by
 from oxide_components.hetzner.images import image_for
-from oxide_components.hetzner.server import user_data
+from oxide_components.hetzner.user_data import user_data
 from oxide_components.nodes.join import JoinArgs
 from oxide_components.nodes.workers import worker_configuration
 from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps

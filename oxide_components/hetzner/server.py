@@ -13,15 +13,14 @@ import pulumi_hcloud as hcloud
 from oxide_components.engine.component import apply_all, child_options, computed, with_run_error
 from oxide_components.engine.dependencies import fact, waits_for
 from oxide_components.engine.properties import later
-from oxide_components.errors import OxideError
 from oxide_components.facts import naming
-from oxide_components.facts.hetzner_limits import USER_DATA_LIMIT, packed
 from oxide_components.facts.nodes import PlannedNode
 
 from .attachment import Lacking
 from .deletion import SUFFIX, Deletion, DeletionProps
 from .ownership import with_stack, with_uid
 from .server_types import ServerTypes, ServerTypesProps
+from .user_data import user_data
 
 _AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
 """
@@ -284,19 +283,6 @@ class ServerPool:
     def _firewalls(self) -> pulumi.Input[Sequence[int]]:
         """Hetzner takes none for a server without public addresses."""
         return computed(lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public)
-
-
-def user_data(machine_configuration: str) -> str:
-    """The config as it is, or packed where it is too long. OxideError where it is too long even then."""
-    if len(machine_configuration.encode()) <= USER_DATA_LIMIT:
-        return machine_configuration
-    text = packed(machine_configuration)
-    if len(text) <= USER_DATA_LIMIT:
-        return text
-    raise OxideError(
-        f"a machine config is {len(text)} bytes packed and Hetzner takes {USER_DATA_LIMIT}; "
-        "shorten talos.patches or a pool's configPatches"
-    )
 
 
 def _warn_if_gone(server: hcloud.Server, name: pulumi.Input[str], error: Exception) -> None:
