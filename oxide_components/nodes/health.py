@@ -14,8 +14,6 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.startup import startup_obstacle
 from oxide_components.talos.talosctl import Talosctl, ask
 
-from .waiting import wait_for
-
 COMPONENTS = frozenset({"kube-apiserver", "kube-controller-manager", "kube-scheduler"})
 """Static pods of a control plane, each named after its component and its node."""
 
@@ -72,19 +70,6 @@ class Health:
     def cause(self, machine: TalosNode) -> str:
         """Return what Talos shows of why a node has not started. Empty if it shows nothing."""
         return startup_obstacle(machine, is_control_plane=machine.name in self._control_planes)
-
-    def wait_healthy(
-        self, machine: TalosNode, urn: str | None, timeout: float, boot_id: str = ""
-    ) -> None:
-        """Wait until a node is healthy. A restarted node looks Ready at first: pass `boot_id`."""
-        name = machine.name
-        wait_for(
-            name,
-            urn,
-            timeout,
-            lambda: self.unhealthy_reason(name, boot_id),
-            cause=lambda: self.cause(machine),
-        )
 
     def sign_of_life(self, name: str, reported_at: str | None = None) -> Callable[[], str | None]:
         """

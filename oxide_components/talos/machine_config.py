@@ -27,9 +27,6 @@ Document = dict[str, Any]
 METADATA_ROUTE = {"destination": "169.254.169.254/32", "gateway": "172.31.1.1", "metric": 512}
 """Keeps Hetzner's metadata service on the public link; the private one must never capture it."""
 
-OLD_MASK_SIZE_FLAG = "node-cidr-mask-size"
-"""Flag that Oxide 0.2 gave the controller manager, which does not start with both."""
-
 MASK_SIZE_FLAG = "node-cidr-mask-size-ipv4"
 """Flag that Talos gives it since 1.14, and that a config can change."""
 
