@@ -11,17 +11,16 @@ from typing import Any
 from hcloud.servers import BoundServer
 
 from oxide_components.engine.progress import comes_true, is_interrupted, log_progress, log_warning
-from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.api import explained
-from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.drain import drain
 from oxide_components.kubernetes.objects import KubeNode
-from oxide_components.kubernetes.places import Answer, Change, placement
+from oxide_components.kubernetes.places import placement
 from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes.cluster_node import ClusterNode, back_on_failure
-from oxide_components.nodes.conditions import wait_for_conditions, warn_of_conditions
+from oxide_components.nodes.conditions import wait_for_conditions
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.observation import Observed
 from oxide_components.nodes.waiting import wait_for
@@ -450,54 +449,3 @@ class ChangingNode(ClusterNode):
     def say(self, text: str) -> None:
         """Show what is going on beside the resource."""
         log_progress(self.urn, text)
-
-
-def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
-    """In a preview, announce what happens to a node that a change has left down, if it is."""
-    run = node.run.cluster(node.cluster_name)
-    if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
-        return False
-    try:
-        found = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT).node(node.node_name)
-    except OxideError:
-        run.is_api_silent = True
-        return False
-    if found and (found.is_ready or not (is_pending or found.change)):
-        return False
-    log_warning(
-        node.urn,
-        f"{node.node_name} is down and goes first, without a drain. If its Talos API does not "
-        "answer after a reset, its server is rebuilt, unless it has local volumes",
-    )
-    return True
-
-
-def foresee_restart(node: NodeInputs) -> None:
-    """
-    In a preview, report pods that cannot move off a node that is to restart.
-
-    The run may repair or uncordon the nodes that they wait for before this node's turn. The
-    restart is refused only if it does neither: these nodes are skipped, or a user cordoned them.
-    """
-    run = node.run.cluster(node.cluster_name)
-    if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
-        return
-    try:
-        api = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT)
-        found = placement(api, [node.node_name], Change(staying=run.staying), comes_back=True)
-        warn_of_conditions(api, node)
-        if not (reason := found.not_now_reason()):
-            return
-        others = {other.name: other for other in api.list_nodes()}
-    except OxideError:
-        # The gate checks again before the node is cordoned.
-        run.is_api_silent = True
-        return
-    lasting = {*node.skip_nodes}
-    lasting |= {name for name, one in others.items() if one.is_cordoned and not one.is_marked}
-    pods = found.pods(Answer.NOT_NOW)
-    if any(pod.blocked_by.keys() <= lasting for pod in pods):
-        raise OxideError(f"{node.node_name} cannot be drained. {reason}")
-    taken_out = {name for name, one in others.items() if one.is_taken_out}
-    if any(taken_out.isdisjoint(pod.blocked_by) for pod in pods):
-        log_warning(node.urn, f"The drain of {node.node_name} will wait. {reason}")

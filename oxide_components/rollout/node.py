@@ -30,7 +30,8 @@ from oxide_components.talos.talosctl import Talosctl
 
 from . import config_change, server_type
 from .announcement import Effect, announce
-from .changing_node import ChangingNode, foresee_repair, foresee_restart
+from .changing_node import ChangingNode
+from .foresight import foresee_repair, foresee_restart
 from .inputs import ChangeInputs, NodeInputs, WantedSystem, failure, node_inputs
 from .mark import digest, mark_of
 from .repairs import in_turn, repair_others
