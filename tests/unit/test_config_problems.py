@@ -237,6 +237,7 @@ BAD = [
     Bad(pools(count=-1), "workerPools[0].count", "-1", "less than 0", "0 to 100"),
     Bad(pools(count=True), "workerPools[0].count", "true", "whole number", "0 to 100"),
     Bad(scaled(count=2), "workerPools[0].count", "2", "beside autoscale", "remove one"),
+    Bad({"placementGroups": "spread"}, "placementGroups", "spread", "true", "false"),
     Bad({"workersWithout": [3]}, "workersWithout[0]", "3", "workers is 2", "remove it"),
     Bad(
         {"workersWithout": "demo-worker-2"}, "workersWithout[0]", "demo-worker-2", "number", "1 to"
