@@ -28,7 +28,7 @@ METADATA_ROUTE = {"destination": "169.254.169.254/32", "gateway": "172.31.1.1", 
 """Keeps Hetzner's metadata service on the public link; the private one must never capture it."""
 
 MASK_SIZE_FLAG = "node-cidr-mask-size-ipv4"
-"""Flag that Talos gives it since 1.14, and that a config can change."""
+"""The flag that Talos gives the controller manager since 1.14. A config can change it."""
 
 RESOLVERS = ("185.12.64.1", "185.12.64.2")
 """Hetzner's own recursive name servers."""
