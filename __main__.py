@@ -1,4 +1,4 @@
-"""The Oxide program: one stack, one cluster. What a cluster is made of stands in oxide_components/cluster/component.py."""
+"""The Oxide program: one stack, one cluster. What a cluster is made of stands in oxide_components/components/cluster.py."""
 
 # ruff: noqa: E402
 
@@ -12,7 +12,7 @@ atexit.register(gc.freeze)
 
 import pulumi
 
-from oxide_components.cluster.program import cluster_of_stack
+from oxide_components.programs.program import cluster_of_stack
 
 # The name is the same in every stack: resources that had a stack's own name would not survive its renaming.
 cluster = cluster_of_stack("cluster")

@@ -25,10 +25,10 @@ from oxide_components.facts.versions import (
     contract_of,
 )
 from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
-from oxide_components.settings.charts import CiliumModes
 from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.schema import SETTINGS_BY_KEY
+from oxide_components.settings.schema.charts import CiliumModes
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from oxide_components.talos.machine_config import (
     ClusterFacts,
     NodeFacts,

@@ -2,12 +2,8 @@
 
 import typing
 
-from .addons.cilium import CiliumRelease as CiliumRelease
-from .addons.cilium import CiliumReleaseArgs as CiliumReleaseArgs
-from .cluster.component import Cluster as Cluster
 from .cluster.identity import ClusterIdentity as ClusterIdentity
 from .cluster.identity import ClusterIdentityArgs as ClusterIdentityArgs
-from .cluster.program import load_config as load_config
 from .cluster.typed_arguments import AddonsDict as AddonsDict
 from .cluster.typed_arguments import ApiDict as ApiDict
 from .cluster.typed_arguments import AutoscaleDict as AutoscaleDict
@@ -28,30 +24,34 @@ from .cluster.typed_arguments import TaintDict as TaintDict
 from .cluster.typed_arguments import TalosDict as TalosDict
 from .cluster.typed_arguments import WaitConditionDict as WaitConditionDict
 from .cluster.typed_arguments import WorkerPoolDict as WorkerPoolDict
-from .cluster.worker_pool import WorkerPool as WorkerPool
+from .components.api_load_balancer import ApiLoadBalancer as ApiLoadBalancer
+from .components.api_load_balancer import ApiLoadBalancerArgs as ApiLoadBalancerArgs
+from .components.api_load_balancer import LoadBalancerAccess as LoadBalancerAccess
+from .components.cilium_release import CiliumRelease as CiliumRelease
+from .components.cilium_release import CiliumReleaseArgs as CiliumReleaseArgs
+from .components.cluster import Cluster as Cluster
+from .components.control_plane import ControlPlane as ControlPlane
+from .components.control_plane import ControlPlaneArgs as ControlPlaneArgs
+from .components.firewall import Firewall as Firewall
+from .components.firewall import FirewallArgs as FirewallArgs
+from .components.network import Network as Network
+from .components.network import NetworkArgs as NetworkArgs
+from .components.talos_secrets import TalosSecrets as TalosSecrets
+from .components.talos_secrets import TalosSecretsArgs as TalosSecretsArgs
+from .components.worker_pool import WorkerPool as WorkerPool
 from .errors import ConfigError as ConfigError
 from .errors import OxideError as OxideError
-from .hetzner.firewall import Firewall as Firewall
-from .hetzner.firewall import FirewallArgs as FirewallArgs
-from .hetzner.load_balancer import ApiLoadBalancer as ApiLoadBalancer
-from .hetzner.load_balancer import ApiLoadBalancerArgs as ApiLoadBalancerArgs
-from .hetzner.load_balancer import LoadBalancerAccess as LoadBalancerAccess
-from .hetzner.network import Network as Network
-from .hetzner.network import NetworkArgs as NetworkArgs
 from .nodes.cluster_args import ClusterArgs as ClusterArgs
-from .nodes.control_plane import ControlPlane as ControlPlane
-from .nodes.control_plane import ControlPlaneArgs as ControlPlaneArgs
 from .nodes.join import JoinArgs as JoinArgs
 from .nodes.node_info import NodeInfo as NodeInfo
 from .nodes.node_info import RosterNode as RosterNode
 from .nodes.workers import TaintArgs as TaintArgs
 from .nodes.workers import WorkerPoolArgs as WorkerPoolArgs
-from .settings.charts import CiliumModes as CiliumModes
+from .programs.program import load_config as load_config
 from .settings.cilium_values import cilium_values as cilium_values
 from .settings.cluster_config import ClusterConfig as ClusterConfig
-from .settings.schema import ExtraRule as ExtraRule
-from .talos.machine_secrets import TalosSecrets as TalosSecrets
-from .talos.machine_secrets import TalosSecretsArgs as TalosSecretsArgs
+from .settings.schema.charts import CiliumModes as CiliumModes
+from .settings.schema.settings import ExtraRule as ExtraRule
 
 # Type checkers would take a computed list for an empty one.
 if not typing.TYPE_CHECKING:

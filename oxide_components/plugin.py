@@ -19,14 +19,7 @@ import grpc
 from pulumi.provider import Provider
 from pulumi.runtime.proto import provider_pb2_grpc
 
-from .addons import (
-    cloud_cleanup,
-    cloud_nodes,
-    destroy_guard,
-    gateway_api,
-    random_secrets,
-    release_drift,
-)
+from .addons import cloud_nodes, gateway_api, random_secrets, release_drift
 from .cluster import identity, running_versions
 from .engine.life_cycle import LifeCycle
 from .engine.progress import report_to
@@ -36,6 +29,7 @@ from .engine.watchdog import watch_engine
 from .hetzner import deletion, server_types, ssh_key, talos_image
 from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config, repairs
+from .teardown import cloud_cleanup, destroy_guard
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     api_gate.ApiGate,
@@ -94,13 +88,13 @@ class Components(Provider):
     @property
     def schema(self) -> str:  # type: ignore[override]
         """The package's schema as JSON."""
-        from .cluster.languages import package_schema
+        from .programs.languages import package_schema
 
         return json.dumps(package_schema(VERSION))
 
     def construct(self, name: str, resource_type: str, inputs: Any, options: Any = None) -> Any:
         """Make a component."""
-        from .cluster.languages import construct
+        from .programs.languages import construct
 
         return construct(name, resource_type, inputs, options)
 

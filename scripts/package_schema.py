@@ -10,7 +10,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from oxide_components.cluster.languages import package_schema
+from oxide_components.programs.languages import package_schema
 
 GOLDEN = Path(__file__).parents[1] / "tests" / "golden" / "schema.json"
 SCHEMA = package_schema("0.1.0")

@@ -14,8 +14,8 @@ from typing import Any
 
 import yaml
 
-from oxide_components.settings.declaration import Setting, meanings, settings_of
-from oxide_components.settings.schema import Settings
+from oxide_components.settings.schema.declaration import Setting, meanings, settings_of
+from oxide_components.settings.schema.settings import Settings
 from scripts import typed_arguments
 
 ROOT = Path(__file__).parents[1]

@@ -7,8 +7,8 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Any, Literal, cast, get_args, get_origin
 
-from oxide_components.settings.charts import Chart
-from oxide_components.settings.declaration import (
+from oxide_components.settings.schema.charts import Chart
+from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,
     Setting,
     meanings,
@@ -16,8 +16,8 @@ from oxide_components.settings.declaration import (
     unwrapped,
     without_pages,
 )
-from oxide_components.settings.kinds import ImageReference, Patch, PortRange
-from oxide_components.settings.schema import Settings
+from oxide_components.settings.schema.kinds import ImageReference, Patch, PortRange
+from oxide_components.settings.schema.settings import Settings
 
 MODULE = Path(__file__).parents[1] / "oxide_components" / "cluster" / "typed_arguments.py"
 

@@ -13,9 +13,9 @@ from typing import Any
 
 import oxide_components
 from oxide_components import exports
-from oxide_components.cluster.languages import package_schema
 from oxide_components.commands.__main__ import main as oxide
-from oxide_components.settings.schema import SETTINGS_BY_KEY
+from oxide_components.programs.languages import package_schema
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from tests.released import VERSIONS, golden
 
 _LAST_RECORDED = [one for one in VERSIONS if golden(one, "surface").exists()][-1]

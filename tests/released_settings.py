@@ -17,8 +17,8 @@ from typing import Any
 from oxide_components.errors import ConfigError
 from oxide_components.settings.catalogue import Catalogue, Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.declaration import settings_of
-from oxide_components.settings.schema import ExtraRule
+from oxide_components.settings.schema.declaration import settings_of
+from oxide_components.settings.schema.settings import ExtraRule
 from tests.released import VERSIONS, golden
 
 _OTHERS = {

@@ -19,7 +19,7 @@ from oxide_components.facts import naming
 from oxide_components.facts.versions import CLUSTER_AUTOSCALER_IMAGE
 from oxide_components.kubernetes.objects import NETWORK_NOT_READY
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.schema import WorkerPoolConfig
+from oxide_components.settings.schema.settings import WorkerPoolConfig
 
 from . import objects
 from .credentials import Credentials, fingerprint

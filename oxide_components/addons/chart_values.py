@@ -5,15 +5,14 @@ from typing import Any
 import pulumi
 
 from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
-from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_NETWORK
+from oxide_components.facts.naming import ENCRYPTION_SECRET, LABEL_CLUSTER, LABEL_NETWORK
 from oxide_components.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
-from oxide_components.settings.addons import POD_ROUTES
-from oxide_components.settings.charts import ENCRYPTED_VOLUMES, VOLUMES, CsiAddon
+from oxide_components.settings.checks.addons import POD_ROUTES
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, VOLUMES, CsiAddon
 
 from .credentials import Credentials
 from .objects import ON_CONTROL_PLANES, variables
-from .random_secrets import ENCRYPTION_SECRET
 
 
 def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> dict[str, Any]:

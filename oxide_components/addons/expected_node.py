@@ -11,9 +11,9 @@ from typing import Any, Final
 from oxide_components.engine.properties import record
 from oxide_components.facts.hetzner_limits import Architecture
 from oxide_components.facts.kubernetes_labels import argument_entries
+from oxide_components.formats.paths import as_text, find, value_at
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.paths import as_text, find, value_at
-from oxide_components.settings.schema import WorkerPoolConfig
+from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.config_diff import documents_by_name, taints_of
 
 ARCHITECTURES: Final[Mapping[Architecture, str]] = {"x86": "amd64", "arm": "arm64"}

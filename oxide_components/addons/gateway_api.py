@@ -12,13 +12,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
-from oxide_components import go_yaml
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_progress, log_warning, wait_until
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, redacted, without_credentials
 from oxide_components.facts.versions import parse
+from oxide_components.formats import go_yaml
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.definitions import DEFINITIONS, missing_reason
 

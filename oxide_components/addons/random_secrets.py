@@ -3,7 +3,6 @@
 import base64
 import secrets
 from dataclasses import replace
-from typing import Final
 
 import pulumi
 
@@ -11,13 +10,8 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-
-ENCRYPTION_SECRET: Final = "hcloud-csi-encryption"
-"""Secret in kube-system with the passphrase of encrypted volumes."""
-
-PASSPHRASE_KEY: Final = "encryption-passphrase"
-"""Key in that secret, as the driver reads it (docs/kubernetes/guides/encrypted-volumes.md of hetznercloud/csi-driver)."""
 
 _LOOK_UP = (
     f"/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name%3D{ENCRYPTION_SECRET}"

@@ -6,28 +6,29 @@ from typing import Any
 
 import pulumi
 
+from oxide_components.clients.account import Account
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import later
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
+from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.hetzner.ownership import stack_label
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.kubernetes.helm_release import helm_release
-from oxide_components.settings.account import Account
-from oxide_components.settings.charts import Chart, CloudController, CsiAddon
+from oxide_components.settings.checks.upgrade_steps import volumes_deadline
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.upgrade_steps import volumes_deadline
+from oxide_components.settings.schema.charts import Chart, CloudController, CsiAddon
+from oxide_components.teardown.cloud_cleanup import CloudCleanup, CloudCleanupProps, ClusterNetwork
+from oxide_components.teardown.destroy_guard import DestroyGuard, DestroyGuardProps
 
 from .certificate_approver import certificate_approver
 from .chart_values import cloud_controller_values, csi_values, metrics_server_values
-from .cloud_cleanup import CloudCleanup, CloudCleanupProps, ClusterNetwork
 from .cloud_nodes import CloudNodes, CloudNodesProps
 from .credentials import Credentials, hcloud_credentials
-from .destroy_guard import DestroyGuard, DestroyGuardProps
 from .etcd_backup import etcd_backup
 from .objects import fixed_secret, id_text, named, options_after
-from .random_secrets import ENCRYPTION_SECRET, PASSPHRASE_KEY, Passphrase, PassphraseProps
+from .random_secrets import Passphrase, PassphraseProps
 from .release_drift import ReleaseDrift, ReleaseDriftProps
 
 

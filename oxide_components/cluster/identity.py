@@ -29,8 +29,8 @@ from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.image_builder import remove_snapshots
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.ssh_key import remove_ssh_key
-from oxide_components.settings.upgrade_steps import deadline, newer_versions
-from oxide_components.settings.version_skew import UNTESTED, skew_problems
+from oxide_components.settings.checks.upgrade_steps import deadline, newer_versions
+from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
 from oxide_components.talos.config_validation import (
     ValidatedProps,
     config_refusals,

@@ -5,12 +5,12 @@ import sys
 from collections.abc import Sequence
 from contextlib import suppress
 
+from oxide_components.clients.hetzner_client import ERRORS, way_out
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
-from oxide_components.settings.hetzner_client import ERRORS, way_out
 
 from .access import NO_ACCESS, access, secrets
-from .recover import recover
+from .recovery.recover import recover
 from .stack import PulumiCli
 
 

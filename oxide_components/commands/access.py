@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from oxide_components import go_yaml
 from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import OxideError
 from oxide_components.facts.certificates import RENEWAL, expiry_notice, has_expired
+from oxide_components.formats import go_yaml
 from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
 

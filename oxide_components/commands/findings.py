@@ -14,7 +14,7 @@ from oxide_components.facts.certificates import (
     has_expired,
 )
 from oxide_components.facts.naming import ETCD_BACKUP
-from oxide_components.settings.upgrade_steps import deadline
+from oxide_components.settings.checks.upgrade_steps import deadline
 
 from .finding import Finding, Severity
 from .findings_hetzner import server_findings, stock_findings

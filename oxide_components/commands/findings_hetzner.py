@@ -4,11 +4,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from math import inf
 
+from oxide_components.clients.hetzner_client import way_out
 from oxide_components.errors import listed
 from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
 from oxide_components.settings.catalogue import Catalogue
-from oxide_components.settings.hetzner_client import way_out
 from oxide_components.talos.etcd import Quorum
 
 from .accounts import token_fix, token_source

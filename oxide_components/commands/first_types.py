@@ -7,16 +7,16 @@ from collections.abc import Container, Iterator, Sequence
 from getpass import getpass
 from math import inf
 
+from oxide_components.clients.hetzner_client import ERRORS
 from oxide_components.errors import OxideError, set_command
 from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.settings.catalogue import Catalogue, Hetzner
+from oxide_components.settings.checks.rules import with_defaults
 from oxide_components.settings.groups import Group, groups
-from oxide_components.settings.hetzner_client import ERRORS
-from oxide_components.settings.reader import Reader
-from oxide_components.settings.rules import with_defaults
-from oxide_components.settings.schema import Settings
-from oxide_components.settings.unread import UnreadError
+from oxide_components.settings.parsing.reader import Reader
+from oxide_components.settings.schema.settings import Settings
+from oxide_components.settings.schema.unread import UnreadError
 
 from .stack import PulumiCli, PulumiError
 

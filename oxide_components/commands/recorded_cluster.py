@@ -13,7 +13,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, WantedNode
 from oxide_components.hetzner.api import SERVER
-from oxide_components.settings.wait_conditions import WaitCondition
+from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .accounts import Accounts, stack_account
 from .stack import PulumiCli, exported, identities_of, outputs_of, resources_of

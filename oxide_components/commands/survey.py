@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from hcloud import Client
 
+from oxide_components.clients.hetzner_client import ERRORS
 from oxide_components.cluster.admin_address import stranger_address
 from oxide_components.errors import OxideError, listed
 from oxide_components.hetzner import api as hetzner_api
@@ -21,7 +22,6 @@ from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.observation import Observed
 from oxide_components.settings.catalogue import Catalogue
-from oxide_components.settings.hetzner_client import ERRORS
 from oxide_components.talos import etcd
 
 from .deadlines import TimedApi, TimedTalosctl

@@ -7,7 +7,7 @@ from typing import Any, ParamSpec, TypeVar
 import pulumi
 
 from oxide_components.errors import OxideError
-from oxide_components.settings.secret_patches import talos_reason
+from oxide_components.formats.secret_patches import talos_reason
 
 _LONGEST = 400
 

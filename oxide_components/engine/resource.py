@@ -9,7 +9,7 @@ import pulumi
 from pulumi.resource import DependencyResource
 from pulumi.runtime import settings as runtime
 
-from oxide_components.settings.account import Account, account_of, hcloud_provider
+from oxide_components.clients.account import Account, account_of, hcloud_provider
 
 from .dependencies import fact
 from .life_cycle import LifeCycle, P

@@ -3,8 +3,8 @@
 import threading
 from dataclasses import dataclass, field
 
+from oxide_components.clients.account import Account
 from oxide_components.facts.nodes import PlannedNode, WantedNode
-from oxide_components.settings.account import Account
 
 
 @dataclass

@@ -74,6 +74,12 @@ FACTS: Final = "OXIDE_FACTS"
 NOT_A_LOAD_BALANCER_TARGET = "node.kubernetes.io/exclude-from-external-load-balancers"
 """Kubernetes node label that keeps a node out of the load balancers of Services."""
 
+ENCRYPTION_SECRET: Final = "hcloud-csi-encryption"
+"""Secret in kube-system with the passphrase of encrypted volumes."""
+
+PASSPHRASE_KEY: Final = "encryption-passphrase"
+"""Key in that secret, as the driver reads it (docs/kubernetes/guides/encrypted-volumes.md of hetznercloud/csi-driver)."""
+
 
 def is_dns_label(name: str) -> bool:
     """Whether a name is an RFC 1123 label: lower-case letters, digits and inner hyphens, at most 63 characters."""

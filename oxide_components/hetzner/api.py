@@ -6,10 +6,10 @@ from typing import Any, Final, Literal
 
 from hcloud import APIException, Client
 
+from oxide_components.clients.account import Account
+from oxide_components.clients.hetzner_client import ERRORS, hetzner_client
 from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
-from oxide_components.settings.account import Account
-from oxide_components.settings.hetzner_client import ERRORS, hetzner_client
 
 PATIENCE = 120.0
 """Seconds that a request may take with its repetitions, where the caller does not say."""

@@ -12,6 +12,7 @@ from typing import Any
 
 from hcloud.servers import BoundServer
 
+from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import Properties, is_known, record
@@ -19,7 +20,6 @@ from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
-from oxide_components.settings.hetzner_client import by_id
 
 from .api import LOOK, Kind, explained, noun, unless_gone
 from .ownership import belongs, is_bare

@@ -12,8 +12,8 @@ from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, CreateServerResponse, ServerCreatePublicNetwork
 from hcloud.ssh_keys import BoundSSHKey
 
+from oxide_components.clients.hetzner_client import ERRORS, is_refusal
 from oxide_components.engine.progress import is_interrupted, wait_until
-from oxide_components.settings.hetzner_client import ERRORS, is_refusal
 
 from .api import CLEANING
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from oxide_components.errors import OxideError, listed
-from oxide_components.settings.charts import ENCRYPTED_VOLUMES
+from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
 
 from .api import LOOK_UP_TIMEOUT, KubernetesApi
 

@@ -9,8 +9,8 @@ from typing import Any
 from urllib.parse import urlencode
 
 from oxide_components.errors import listed
-from oxide_components.facts.json_path import values_at
-from oxide_components.settings.wait_conditions import WaitCondition
+from oxide_components.formats.json_path import values_at
+from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .api import ApiUnavailableError, KubernetesApi
 

@@ -13,7 +13,7 @@ import pulumi_kubernetes as kubernetes
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.orphans import end_orphans
 from oxide_components.errors import OxideError, without_credentials
-from oxide_components.settings.helm_values import weaknesses
+from oxide_components.settings.checks.helm_values import weaknesses
 
 from .api import LOOK_UP_TIMEOUT, KubernetesApi
 from .helm_history import NAMESPACE, HelmHistory

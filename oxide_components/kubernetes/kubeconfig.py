@@ -9,9 +9,9 @@ import base64
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from oxide_components import go_yaml
 from oxide_components.errors import OxideError
 from oxide_components.facts.ports import KUBERNETES_API_PORT
+from oxide_components.formats import go_yaml
 
 # The parser's own message would quote the text, which holds a key.
 _UNREADABLE = "kubeconfig: not a kubeconfig with an embedded client key"

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any, Final
 
-from oxide_components import go_yaml
 from oxide_components.errors import OxideError
+from oxide_components.formats import go_yaml
 
 from .api import KubernetesApi
 from .helm_history import NAMESPACE, HelmHistory, owned_by

@@ -13,7 +13,7 @@ from oxide_components.kubernetes.drain import drain, pod_name
 from oxide_components.kubernetes.objects import BY_OXIDE, KubeNode
 from oxide_components.kubernetes.places import Placement
 from oxide_components.kubernetes.scheduling import Pod
-from oxide_components.settings.wait_conditions import WaitCondition
+from oxide_components.settings.schema.wait_conditions import WaitCondition
 from oxide_components.talos.cluster_access import ClusterAccess
 
 DRAIN_TIMEOUT = 600

@@ -13,7 +13,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.hetzner.project import Project
-from oxide_components.settings.node_profiles import NodeProfile, named_patches
+from oxide_components.settings.checks.node_profiles import NodeProfile, named_patches
 from oxide_components.talos.config_validation import (
     ValidatedProps,
     config_refusals,

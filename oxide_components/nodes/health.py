@@ -4,8 +4,8 @@ from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
 from itertools import pairwise
 
-from oxide_components import go_yaml
 from oxide_components.facts.nodes import Endpoint
+from oxide_components.formats import go_yaml
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason, ready_condition

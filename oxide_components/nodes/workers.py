@@ -13,7 +13,7 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.images import image_for
 from oxide_components.hetzner.server import ServerPool
-from oxide_components.settings.schema import WorkerPoolConfig
+from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.machine_config import NodeFacts
 
 from .cluster_args import declare_node, machine_configuration

@@ -10,6 +10,7 @@ from typing import Any
 
 from hcloud.servers import BoundServer
 
+from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.progress import comes_true, is_interrupted, log_progress, log_warning
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
@@ -24,7 +25,6 @@ from oxide_components.nodes.conditions import wait_for_conditions
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.observation import Observed
 from oxide_components.nodes.waiting import wait_for
-from oxide_components.settings.hetzner_client import by_id
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError

@@ -9,8 +9,8 @@ from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes.observation import Observed
-from oxide_components.settings.machine_config_patches import ineffective
-from oxide_components.settings.profile_checks import finished_config_problems
+from oxide_components.settings.checks.machine_config_patches import ineffective
+from oxide_components.settings.checks.profile_checks import finished_config_problems
 from oxide_components.talos.config_diff import (
     changed_keys,
     documents_by_name,

@@ -17,7 +17,7 @@ from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.talos_manifests import coredns_reset_warning
 from oxide_components.nodes.health import COMPONENTS
-from oxide_components.settings.upgrade_steps import (
+from oxide_components.settings.checks.upgrade_steps import (
     kubernetes_step_problem,
     order_problem,
     talosctl_problem,

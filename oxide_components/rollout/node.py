@@ -7,6 +7,7 @@ from functools import partial
 
 import pulumi
 
+from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.progress import log_warning
@@ -23,8 +24,7 @@ from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.nodes import departures
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.nodes.observation import Observed
-from oxide_components.settings.hetzner_client import by_id
-from oxide_components.settings.upgrade_steps import talos_step_problem
+from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 

@@ -10,6 +10,7 @@ from hcloud.actions import ActionFailedException, ActionTimeoutException
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer
 
+from oxide_components.clients.hetzner_client import ERRORS, is_refusal
 from oxide_components.engine.progress import (
     comes_true,
     is_interrupted,
@@ -24,7 +25,6 @@ from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import explained
 from oxide_components.hetzner.firmware import firmware_warning
 from oxide_components.nodes.cluster_node import back_on_failure
-from oxide_components.settings.hetzner_client import ERRORS, is_refusal
 
 from .changing_node import STEP_TIMEOUT, ChangingNode
 from .inputs import NodeInputs

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import OxideError
+from oxide_components.formats.user_files import private_keys
 from oxide_components.settings.etcd_snapshots import (
     ENCRYPTED,
     IN_STORAGE,
@@ -17,8 +18,7 @@ from oxide_components.settings.etcd_snapshots import (
     bucket_of,
     snapshot_problem,
 )
-from oxide_components.settings.schema import BackupSettings
-from oxide_components.settings.user_files import private_keys
+from oxide_components.settings.schema.settings import BackupSettings
 
 from . import object_storage
 from .etcd_snapshot import make_directory

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Sequence
 
 from oxide_components.engine.progress import stop_if_interrupted, wait_until
+from oxide_components.formats.paths import value_at
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.scheduling import Pod, Taint, tolerations_of
-from oxide_components.settings.paths import value_at
 from oxide_components.talos.config_diff import documents_by_name, taints_of
 
 _PATIENCE = 60.0

@@ -14,7 +14,7 @@ from oxide_components.errors import OxideError, set_command
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.versions import etcd_of
 from oxide_components.nodes.waiting import wait_for
-from oxide_components.settings.upgrade_steps import talos_with_etcd, talosctl_problem
+from oxide_components.settings.checks.upgrade_steps import talos_with_etcd, talosctl_problem
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import is_lost
 from oxide_components.talos.talosctl import TalosError

@@ -15,7 +15,7 @@ from oxide_components.hetzner.api import explained
 from oxide_components.kubernetes.places import placement
 from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.rebuild import rebuild
-from oxide_components.settings.upgrade_steps import talos_step_problem
+from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 from oxide_components.talos.config_diff import summary, with_versions_of
 from oxide_components.talos.node_api import is_lost
 from oxide_components.talos.talosctl import TalosError

@@ -10,15 +10,15 @@ from typing import Any
 
 from hcloud import Client
 
+from oxide_components.clients.account import Account
+from oxide_components.clients.billing import Billing, look_up_billing
+from oxide_components.clients.hetzner_client import by_id, hetzner_client
 from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, SERVICE_LABEL
 from oxide_components.facts.naming import FACTS, LABEL_CLUSTER, LABEL_POOL, node_name
 
-from .account import Account
-from .billing import Billing, look_up_billing
 from .groups import groups, server_names
-from .hetzner_client import by_id, hetzner_client
-from .schema import Settings
-from .unread import known
+from .schema.settings import Settings
+from .schema.unread import known
 
 TIMEOUT = 10.0
 """Seconds that the whole look may take."""

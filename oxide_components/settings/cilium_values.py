@@ -7,7 +7,7 @@ from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
 from oxide_components.facts.versions import DEFAULT_CILIUM_VERSION, Minor, parse
 
-from .charts import CiliumModes, Encryption, Hubble
+from .schema.charts import CiliumModes, Encryption, Hubble
 
 IPSEC_SECRET: Final = "cilium-ipsec-keys"
 """Secret in kube-system with the IPsec keys, under the key `keys`: the chart's default names."""

@@ -5,6 +5,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from oxide_components.clients.account import Account, account_of
+from oxide_components.clients.hetzner_client import ERRORS, way_out
 from oxide_components.errors import (
     SECRET_TEXT,
     WARNING,
@@ -18,19 +20,17 @@ from oxide_components.facts.firewall_rules import CURRENT, normalise
 from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.private_names import require
 
-from .account import Account, account_of
 from .catalogue import Hetzner
-from .charts import OFFICIAL
+from .checks.rules import problems, with_defaults
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
-from .declaration import SECRET, from_program
 from .groups import server_names
-from .hetzner_client import ERRORS, way_out
-from .misplaced_keys import Misplaced, misplaced_keys
-from .reader import Reader
-from .rules import problems, with_defaults
-from .schema import SETTINGS_BY_KEY, Settings
-from .stack_file import StackFile
-from .unread import UNREAD, known
+from .parsing.misplaced_keys import Misplaced, misplaced_keys
+from .parsing.reader import Reader
+from .parsing.stack_file import StackFile
+from .schema.charts import OFFICIAL
+from .schema.declaration import SECRET, from_program
+from .schema.settings import SETTINGS_BY_KEY, Settings
+from .schema.unread import UNREAD, known
 
 if TYPE_CHECKING:
     import pulumi

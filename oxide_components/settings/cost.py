@@ -6,10 +6,11 @@ from dataclasses import dataclass
 from math import isnan, nan
 from typing import Any, NamedTuple
 
-from .billing import BilledServer, Billing
+from oxide_components.clients.billing import BilledServer, Billing
+
 from .catalogue import Catalogue
 from .groups import Group, groups
-from .schema import Settings
+from .schema.settings import Settings
 
 
 class Span(NamedTuple):

@@ -8,8 +8,9 @@ from struct import Struct
 from typing import BinaryIO, Final, TypedDict
 from urllib.parse import unquote, urlsplit
 
-from .schema import SnapshotBucket
-from .user_files import whole_path
+from oxide_components.formats.user_files import whole_path
+
+from .schema.settings import SnapshotBucket
 
 IN_STORAGE: Final = "s3://"
 """Begins the address of a snapshot in an object storage."""

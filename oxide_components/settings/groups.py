@@ -9,7 +9,7 @@ from oxide_components.errors import WARNING, Problem, show
 from oxide_components.facts import hetzner_limits, naming
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 
-from .schema import Settings, WorkerPoolConfig
+from .schema.settings import Settings, WorkerPoolConfig
 
 
 class Group(NamedTuple):

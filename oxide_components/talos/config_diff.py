@@ -9,10 +9,10 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
-from oxide_components import go_yaml
 from oxide_components.errors import OxideError
 from oxide_components.facts.kubernetes_labels import argument_taints
-from oxide_components.settings.paths import value_at
+from oxide_components.formats import go_yaml
+from oxide_components.formats.paths import value_at
 
 IMMEDIATE_MACHINE_KEYS: Final = (
     "ca",

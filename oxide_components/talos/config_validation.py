@@ -15,15 +15,15 @@ from dataclasses import asdict, replace
 from functools import cache
 from typing import Any, Final, TypeVar
 
-from oxide_components import go_yaml
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import Properties, Secret, is_known, load, record
 from oxide_components.errors import WARNING, Level, Problem, listed, without_values
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION
-from oxide_components.settings.node_profiles import NodeProfile, Patch
-from oxide_components.settings.profile_checks import profile_problems
-from oxide_components.settings.secret_patches import fixed_reason, lines_of
+from oxide_components.formats import go_yaml
+from oxide_components.formats.secret_patches import fixed_reason, lines_of
+from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
+from oxide_components.settings.checks.profile_checks import profile_problems
 
 from .talosctl import Talosctl, TalosError, client_problem
 from .throwaway_secrets import throwaway_secrets

@@ -11,15 +11,15 @@ from typing import Any, NotRequired
 
 import pulumi
 
-from oxide_components import go_yaml
 from oxide_components.engine.properties import later
 from oxide_components.facts.addressing import Ranges
 from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.facts.image_factory import installer_image
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET, POOL_NODE_LABEL, api_hostname
 from oxide_components.facts.ports import KUBEPRISM_PORT, KUBERNETES_API_PORT
-from oxide_components.settings.node_profiles import NodeProfile, Patch
-from oxide_components.settings.schema import Settings
+from oxide_components.formats import go_yaml
+from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
+from oxide_components.settings.schema.settings import Settings
 
 Document = dict[str, Any]
 

@@ -4,10 +4,10 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from oxide_components import go_yaml
 from oxide_components.engine.progress import stop_if_interrupted
 from oxide_components.errors import without_values
 from oxide_components.facts.nodes import Endpoint
+from oxide_components.formats import go_yaml
 
 from .talosctl import Talosctl, TalosError
 

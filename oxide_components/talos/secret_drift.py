@@ -4,10 +4,10 @@ import shlex
 from collections.abc import Mapping
 from typing import Any
 
-from oxide_components import go_yaml
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
-from oxide_components.settings.machine_config_patches import SECRET_PATHS
-from oxide_components.settings.paths import value_at
+from oxide_components.formats import go_yaml
+from oxide_components.formats.paths import value_at
+from oxide_components.settings.checks.machine_config_patches import SECRET_PATHS
 
 from .config_diff import documents_by_name
 

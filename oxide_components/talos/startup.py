@@ -4,8 +4,8 @@ import re
 from contextlib import suppress
 from typing import Final
 
-from oxide_components import go_yaml
 from oxide_components.errors import without_values
+from oxide_components.formats import go_yaml
 
 from .node_api import TalosNode
 from .talosctl import TalosError

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from oxide_components.settings.combined_patches import DIRECTORY_VOLUMES
-from oxide_components.settings.paths import value_at
+from oxide_components.formats.paths import value_at
+from oxide_components.settings.checks.combined_patches import DIRECTORY_VOLUMES
 
 from .config_diff import documents_by_name
 

@@ -15,7 +15,7 @@ from typing import Any
 import pulumi
 from pulumi.runtime import mocks, rpc, test
 
-from oxide_components import go_yaml
+from oxide_components.formats import go_yaml
 from oxide_components.settings.cilium_values import merge
 
 CERTIFICATE = {"cert": "Y2VydA==", "key": "c2VjcmV0LWtleQ=="}

@@ -15,7 +15,7 @@ from oxide_components import (
     OxideError,
     WorkerPool,
 )
-from oxide_components.hetzner.firewall import finished_rules
+from oxide_components.components.firewall import finished_rules
 
 from .recording import prepare, record
 

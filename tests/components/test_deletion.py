@@ -8,12 +8,12 @@ from hcloud import Client
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.account import Account
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.hetzner import deletion
 from oxide_components.hetzner.deletion import DeletionLifeCycle
 from oxide_components.rollout import node
-from oxide_components.settings.account import Account
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 

@@ -11,6 +11,7 @@ from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.account import Account
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -22,7 +23,6 @@ from oxide_components.nodes.bootstrap import BootstrapLifeCycle
 from oxide_components.nodes.bootstrap_refusals import BootstrapNode, BootstrapProps
 from oxide_components.rollout import server_type
 from oxide_components.rollout.inputs import NodeInputs
-from oxide_components.settings.account import Account
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 

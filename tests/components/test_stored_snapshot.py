@@ -9,7 +9,7 @@ import pytest
 
 from oxide_components.errors import OxideError
 from oxide_components.rollout.stored_snapshot import snapshot_file
-from oxide_components.settings.schema import BackupSettings, SnapshotBucket
+from oxide_components.settings.schema.settings import BackupSettings, SnapshotBucket
 from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage, object_storage
 
 _DATA = bytes(16) + bytes.fromhex("edda0ced") + bytes(492)

@@ -4,7 +4,7 @@ import pulumi
 import pytest
 
 from oxide_components import JoinArgs, WorkerPool, WorkerPoolArgs
-from oxide_components.settings.schema import Settings
+from oxide_components.settings.schema.settings import Settings
 
 from .recording import Recorder, record
 

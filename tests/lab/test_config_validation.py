@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from lab import paths
-from oxide_components.cluster import arguments
 from oxide_components.cluster.identity import ClusterIdentity
+from oxide_components.components import arguments
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.talos import config_validation, talosctl
 from tests.components.engine import Engine, FailedError
@@ -68,7 +68,8 @@ class Stack:
         with pytest.MonkeyPatch.context() as patch:
             # As for a running cluster, whose settings only warn of what it may have already.
             patch.setattr(
-                "oxide_components.settings.report.Report.problems", lambda *_, **__: ([], [])
+                "oxide_components.settings.parsing.report.Report.problems",
+                lambda *_, **__: ([], []),
             )
             return dict(arguments.identity(ClusterConfig.parse(values, secret_keys=secret_keys)))
 

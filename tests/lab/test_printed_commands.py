@@ -14,8 +14,8 @@ import pytest
 from lab import paths
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.misplaced_keys import misplaced_keys
-from oxide_components.settings.stack_file import StackFile
+from oxide_components.settings.parsing.misplaced_keys import misplaced_keys
+from oxide_components.settings.parsing.stack_file import StackFile
 from tests.unit.stack_values import pool, raw
 from tests.unit.test_config_problems import BAD
 

@@ -12,10 +12,10 @@ from typing import Any
 from pulumi.runtime.proto import engine_pb2
 
 import oxide_components
-from oxide_components import go_yaml
-from oxide_components.commands import recover
+from oxide_components.commands.recovery import recover
 from oxide_components.engine import lock, progress
 from oxide_components.errors import OxideError
+from oxide_components.formats import go_yaml
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner import image_builder
 from oxide_components.kubernetes.api import KubernetesApi

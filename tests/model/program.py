@@ -18,7 +18,7 @@ import pulumi
 from pulumi.output import UNKNOWN
 from pulumi.runtime import mocks
 
-from oxide_components.cluster.component import Cluster
+from oxide_components.components.cluster import Cluster
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.hetzner import server
 from oxide_components.nodes import workers

@@ -9,7 +9,7 @@ from typing import Any
 
 from pulumi.runtime.rpc import UNKNOWN
 
-from oxide_components.commands.recover import recover
+from oxide_components.commands.recovery.recover import recover
 from oxide_components.hetzner.deletion import SUFFIX, Deletion
 
 from .program import Goal, filled, with_unknowns

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.commands import recover
+from oxide_components.commands.recovery import recover
 from oxide_components.hetzner import deletions, server
 from oxide_components.nodes import etcd_membership, removal, roster
 from oxide_components.nodes.cluster_node import ClusterNode

@@ -13,9 +13,9 @@ import pytest
 from pulumi.runtime import settings as runtime
 from pulumi.runtime.stack import run_pulumi_func
 
-from oxide_components.cluster.component import Cluster
-from oxide_components.cluster.languages import package_schema
+from oxide_components.components.cluster import Cluster
 from oxide_components.engine.resource import with_own_provider
+from oxide_components.programs.languages import package_schema
 from tests.components.recording import Recorder, prepare, record, resolve
 from tests.unit.stack_values import raw
 

@@ -13,8 +13,8 @@ from oxide_components.addons.chart_values import (
 )
 from oxide_components.addons.credentials import Credentials
 from oxide_components.facts.ports import KUBEPRISM_HOST, KUBEPRISM_PORT
+from oxide_components.settings.checks.helm_values import weaknesses
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.helm_values import weaknesses
 
 CREDENTIALS = Credentials(cast(Any, "hcloud"), cast(Any, "abc"))
 """What is known of them once the Secret exists."""

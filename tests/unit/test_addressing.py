@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from oxide_components.facts.addressing import AddressPlan
-from oxide_components.settings.ranges import range_problems, range_warnings
+from oxide_components.settings.checks.ranges import range_problems, range_warnings
 
 
 def plan(**ranges: Any) -> AddressPlan:

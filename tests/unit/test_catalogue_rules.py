@@ -21,7 +21,7 @@ from oxide_components.settings.catalogue import (
     Hetzner,
 )
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.schema import NetworkSettings, Settings, TalosSettings
+from oxide_components.settings.schema.settings import NetworkSettings, Settings, TalosSettings
 
 from .stack_values import pool, raw
 

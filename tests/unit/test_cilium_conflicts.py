@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import ConfigError
+from oxide_components.settings.checks.helm_values import own_cilium_values, weaknesses
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.helm_values import own_cilium_values, weaknesses
 
 from .stack_values import raw
 

@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from oxide_components.facts import ports
-from oxide_components.settings.charts import CiliumModes
+from oxide_components.settings.checks.helm_values import contradictions, weaknesses
 from oxide_components.settings.cilium_values import cilium_values, merge
-from oxide_components.settings.helm_values import contradictions, weaknesses
+from oxide_components.settings.schema.charts import CiliumModes
 
 
 def values(**keys: Any) -> dict[str, Any]:

@@ -13,11 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from oxide_components.errors import ConfigError
-from oxide_components.settings.addons import POD_ROUTES
+from oxide_components.settings.checks.addons import POD_ROUTES
+from oxide_components.settings.checks.ranges import range_problems
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
-from oxide_components.settings.ranges import range_problems
-from oxide_components.settings.schema import SETTINGS_BY_KEY, MetadataAccess, Taint
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, MetadataAccess, Taint
 
 from .stack_values import pool, raw
 

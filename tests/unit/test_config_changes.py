@@ -11,8 +11,8 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from oxide_components import go_yaml
 from oxide_components.errors import OxideError
+from oxide_components.formats import go_yaml
 from oxide_components.talos.config_diff import (
     IMMEDIATE_MACHINE_KEYS,
     changed_keys,

@@ -14,7 +14,7 @@ from oxide_components.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_TALOS_VERSION,
 )
-from oxide_components.settings.addons import POD_ROUTES
+from oxide_components.settings.checks.addons import POD_ROUTES
 from oxide_components.settings.cluster_config import ClusterConfig
 
 from .stack_values import pool, raw

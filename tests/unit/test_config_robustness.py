@@ -13,10 +13,10 @@ from hypothesis import strategies as st
 
 from oxide_components.errors import ConfigError, inside
 from oxide_components.facts.naming import server_name
+from oxide_components.settings.checks.machine_config_patches import OWNED_PATHS, SECRET_PATHS
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.declaration import settings_of
-from oxide_components.settings.machine_config_patches import OWNED_PATHS, SECRET_PATHS
-from oxide_components.settings.schema import (
+from oxide_components.settings.schema.declaration import settings_of
+from oxide_components.settings.schema.settings import (
     SETTINGS_BY_KEY,
     CiliumSettings,
     FirewallSettings,

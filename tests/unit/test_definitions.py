@@ -8,7 +8,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from oxide_components.addons.cilium import CiliumRelease, CiliumReleaseArgs
+from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes import definitions
 from oxide_components.kubernetes.api import ApiUnavailableError

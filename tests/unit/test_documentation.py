@@ -19,10 +19,10 @@ from oxide_components.facts.versions import (
     MINIMUM_TALOS,
     TALOS_KUBERNETES,
 )
-from oxide_components.settings.charts import Chart
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.declaration import SECRET, settings_of
-from oxide_components.settings.schema import SETTINGS_BY_KEY, Addons, Settings
+from oxide_components.settings.schema.charts import Chart
+from oxide_components.settings.schema.declaration import SECRET, settings_of
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Addons, Settings
 from scripts import settings_reference
 
 from .stack_values import raw

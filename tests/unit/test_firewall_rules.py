@@ -12,7 +12,7 @@ from oxide_components.facts.firewall_rules import (
     normalise,
     rules_for,
 )
-from oxide_components.settings.firewall import too_many
+from oxide_components.settings.checks.firewall import too_many
 
 ADMINS = ["203.0.113.7/32", "2001:db8::/64"]
 

@@ -6,7 +6,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from oxide_components.addons.cilium import CiliumRelease, CiliumReleaseArgs
+from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes import helm_release
 from oxide_components.kubernetes.helm_release import _refuse_new_weaknesses

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from oxide_components.settings.machine_config_patches import OWNED_PATHS
+from oxide_components.settings.checks.machine_config_patches import OWNED_PATHS
 from oxide_components.talos.machine_config import (
     ClusterFacts,
     NodeFacts,

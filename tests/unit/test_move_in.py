@@ -5,11 +5,11 @@ from typing import Any, cast
 
 import pytest
 
-from oxide_components import go_yaml
 from oxide_components.commands import move_in
 from oxide_components.commands.move_in import Difference, differences, problems
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import DEFAULT_TALOS_VERSION
+from oxide_components.formats import go_yaml
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
 

@@ -3,8 +3,8 @@
 import json
 
 from oxide_components.nodes.workers import WorkerPoolArgs
-from oxide_components.settings.declaration import key_of
-from oxide_components.settings.schema import SETTINGS_BY_KEY
+from oxide_components.settings.schema.declaration import key_of
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from scripts.package_schema import GOLDEN, SCHEMA, without_texts
 
 

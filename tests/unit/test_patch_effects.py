@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.settings.machine_config_patches import ineffective
+from oxide_components.settings.checks.machine_config_patches import ineffective
 
 
 @pytest.mark.parametrize(

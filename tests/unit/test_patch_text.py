@@ -4,9 +4,12 @@ import json
 
 import pytest
 
-from oxide_components import go_yaml
-from oxide_components.settings.machine_config_patches import ineffective_patch, patch_problems
-from oxide_components.settings.patch_text import patch_text
+from oxide_components.formats import go_yaml
+from oxide_components.formats.patch_text import patch_text
+from oxide_components.settings.checks.machine_config_patches import (
+    ineffective_patch,
+    patch_problems,
+)
 
 PATCH = 'machine:\n  sysctls:\n    a: "1"\n  certSANs:\n    - b.example.com\n    - c.example.com\n'
 MEANT = go_yaml.load_all(PATCH)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from oxide_components.commands.leftovers import remove_leftovers
+from oxide_components.commands.recovery.leftovers import remove_leftovers
 from oxide_components.engine.private_files import private_file, remove_abandoned, scratch_directory
 from oxide_components.talos.talosctl import Talosctl
 

@@ -12,9 +12,18 @@ import pytest
 from hcloud import APIException
 from pulumi.runtime.rpc import UNKNOWN
 
-from oxide_components.commands import recover, stack
+from oxide_components.commands import stack
 from oxide_components.commands.accounts import Accounts
-from oxide_components.commands.recover import (
+from oxide_components.commands.recovery import recover
+from oxide_components.commands.recovery.lost_objects import View
+from oxide_components.commands.recovery.pending_creates import (
+    MADE_AGAIN,
+    PARTS,
+    PendingCreate,
+    existing_ids,
+    pending_resources,
+)
+from oxide_components.commands.recovery.recover import (
     taken_over,
     unrecorded_warnings,
     wait_for_api,
@@ -26,14 +35,6 @@ from oxide_components.facts import naming
 from oxide_components.facts.naming import LABEL_UID
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER
-from oxide_components.hetzner.lost_objects import View
-from oxide_components.hetzner.pending_creates import (
-    MADE_AGAIN,
-    PARTS,
-    PendingCreate,
-    existing_ids,
-    pending_resources,
-)
 
 
 class _Listing:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.commands import recover
+from oxide_components.commands.recovery import recover
 from oxide_components.hetzner import api
 
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import ConfigError
+from oxide_components.formats.split_keys import split_keys
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.split_keys import split_keys
 
 from .stack_values import raw
 
@@ -80,8 +80,8 @@ def test_the_host_of_a_registry_is_a_key_too() -> None:
 
 def test_a_cluster_that_runs_with_a_split_helm_value_is_warned() -> None:
     """Charts write such a value as a text of their own, and nothing fails."""
-    from oxide_components.settings.addons import addon_problems
-    from oxide_components.settings.reader import Reader
+    from oxide_components.settings.checks.addons import addon_problems
+    from oxide_components.settings.parsing.reader import Reader
 
     reader = Reader()
     values = raw({"cilium.values": {"podLabels": {"example": {"com/x": "y"}}}})

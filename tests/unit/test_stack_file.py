@@ -8,8 +8,8 @@ from pathlib import Path
 import pulumi
 import pytest
 
-from oxide_components import go_yaml
 from oxide_components.errors import ConfigError
+from oxide_components.formats import go_yaml
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.unit.test_catalogue_rules import OFFERS

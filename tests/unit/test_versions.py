@@ -31,7 +31,7 @@ from oxide_components.facts.versions import (
     parse_contract,
     parse_talos,
 )
-from oxide_components.settings.upgrade_steps import (
+from oxide_components.settings.checks.upgrade_steps import (
     deadline,
     is_accepted,
     kubernetes_step_problem,
@@ -43,7 +43,7 @@ from oxide_components.settings.upgrade_steps import (
     talosctl_problem,
     volumes_deadline,
 )
-from oxide_components.settings.version_skew import skew_problems
+from oxide_components.settings.checks.version_skew import skew_problems
 
 RECORDED: dict[str, Any] = json.loads(
     (Path(__file__).parents[1] / "golden" / "talos-compatibility.json").read_text()

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import ConfigError
-from oxide_components.facts.json_path import normalised, values_at
+from oxide_components.formats.json_path import normalised, values_at
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.conditions import unmet_conditions
 from oxide_components.settings.cluster_config import ClusterConfig

@@ -1,0 +1,1 @@
+"""Access to the Hetzner API: the account, the HTTP client and prices."""

@@ -1,0 +1,1 @@
+"""The command `oxide recover`, which repairs the state after an interrupted run."""

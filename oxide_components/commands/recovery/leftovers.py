@@ -1,0 +1,55 @@
+"""Credentials and etcd snapshots that a killed run has left on this machine."""
+
+import json
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from oxide_components.commands.stack import resources_of
+from oxide_components.engine.private_files import remove_abandoned
+from oxide_components.errors import listed
+from oxide_components.settings.schema.settings import BackupSettings
+
+
+def remove_leftovers(deployment: Mapping[str, Any], *, quietly: bool = False) -> None:
+    """Delete the temporary files of earlier runs. `deployment` has its secrets in plain text."""
+    inputs = (one.get("inputs") or {} for one in resources_of(deployment))
+    named = (one.get("etcd_snapshot_directory") for one in inputs)
+    parents = {tempfile.gettempdir(), ".", BackupSettings().directory}
+    parents |= {one for one in named if isinstance(one, str) and one}
+    removed = [one for parent in sorted(parents) for one in remove_abandoned(parent)]
+    removed += _remove_credentials(json.dumps(deployment))
+    if removed and not quietly:
+        print(f"deleted what earlier runs left: {listed([*map(str, removed)])}", flush=True)
+
+
+def _remove_credentials(state: str) -> list[Path]:
+    """Delete those of this stack's clusters. Others may be in use, because they have no lock."""
+    temporary, removed = Path(tempfile.gettempdir()), []
+    # Pulumi's Kubernetes provider leaves one in each run.
+    for file in temporary.glob("kubeconfig*"):
+        with suppress(OSError):
+            if re.fullmatch("kubeconfig[0-9]{6,}", file.name) and _belongs_to(state, file):
+                file.unlink()
+                removed.append(file)
+    # Releases up to 0.3.0 left these when they were killed.
+    for file in temporary.glob(f"oxide-{'[a-z0-9_]' * 8}/talosconfig"):
+        with suppress(OSError):
+            names = os.listdir(file.parent)
+            is_ours = all(re.fullmatch("talosconfig|tmp.{8}", name) for name in names)
+            if is_ours and _belongs_to(state, file):
+                shutil.rmtree(file.parent)
+                removed.append(file.parent)
+    return removed
+
+
+def _belongs_to(state: str, file: Path) -> bool:
+    """Whether a talosconfig or kubeconfig has a CA certificate that is in the state."""
+    text = file.read_text(errors="replace")
+    authority = re.search(r"\b(?:ca|certificate-authority-data): ([\w+/=]{8,})", text)
+    return authority is not None and authority[1] in state

@@ -1,0 +1,162 @@
+"""Finds the objects of a cluster at Hetzner that its stack's state has lost, or never knew."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Any, Final
+
+from hcloud import Client
+
+from oxide_components.facts import naming
+from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_UID
+from oxide_components.hetzner import api
+from oxide_components.hetzner.api import KINDS, LOAD_BALANCER, PRIMARY_IP, SERVER
+from oxide_components.hetzner.ownership import by_node
+from oxide_components.hetzner.project import public_address
+
+from .pending_creates import PARTS, Key, PendingCreate, existing_ids, matched, whole_of
+
+_NODE: Final = "oxide:index:Node"
+
+
+class View:
+    """What the resources of an exported state and the Hetzner project of its stack's token know of each other."""
+
+    def __init__(self, resources: Sequence[Mapping[str, Any]], client: Client) -> None:
+        self._client = client
+        self._nodes = [one.get("inputs") or {} for one in resources if one["type"] == _NODE]
+        self._server_ids = _recorded_servers(resources, self._nodes)
+        self._recorded = {
+            (resource["type"], str(resource["id"]))
+            for resource in resources
+            if resource["type"] in KINDS and resource.get("id")
+        }
+        # They name their servers, also when those have fallen out of the state.
+        own = [one for one in resources if one["type"].startswith("oxide:index:")]
+        servers = {(SERVER, id_) for id_ in _texts(own, "server_id") if id_.isdigit()}
+        self._expected = self._recorded | servers
+        clouds = [one.get("inputs") for one in resources if one["type"] in KINDS]
+        self._names = sorted({*_texts(own, "cluster_name"), *_texts(clouds, LABEL_CLUSTER)})
+
+    @cached_property
+    def is_elsewhere(self) -> bool:
+        """Whether the project has none of all the objects that the state tells of: it is another cluster's, or nobody's."""
+        # Nearly always the first list ends the search. People may have taken labels away, so those do not count.
+        return bool(self._expected) and self._expected.isdisjoint(key for key, _ in self._listed())
+
+    @cached_property
+    def servers_of_nodes(self) -> dict[str, Any]:
+        """The cluster's servers by the names of their nodes."""
+        return by_node(self._client.servers.get_all(), dict.fromkeys(self._names), self._server_ids)
+
+    @cached_property
+    def _labelled(self) -> dict[Key, Any]:
+        """All objects with the cluster's label, but for those of its autoscaler and the makers of its images: no state has them."""
+        more = f"!{naming.NODE_GROUP_LABEL},!{naming.LABEL_IMAGE}"
+        selectors = (f"{LABEL_CLUSTER}={name},{more}" for name in self._names)
+        return {key: found for selector in selectors for key, found in self._listed(selector)}
+
+    def _listed(self, selector: str | None = None) -> Iterator[tuple[Key, Any]]:
+        for type_token, kind in KINDS.items():
+            for found in api.listing(self._client, kind).get_all(label_selector=selector):
+                yield (type_token, str(found.id)), found
+
+    @property
+    def unrecorded(self) -> dict[Key, Any]:
+        """Objects with the cluster's label that are in no resource of the state. Another program's pool may own them."""
+        return {key: found for key, found in self._labelled.items() if key not in self._recorded}
+
+    def lost(self, planned: Sequence[PendingCreate]) -> dict[str, str]:
+        """
+        Ids by URN of the objects that a run would create, that are there already, and that are this cluster's.
+
+        An object has to carry the cluster's uid; one without, which an earlier release has made, has to hang together with what the
+        state tells of. Another cluster may have the same name.
+        """
+        ours = self._connected()
+
+        def is_own(one: PendingCreate, key: Key) -> bool:
+            uid, theirs = one.labels.get(LABEL_UID), self.unrecorded[key].labels.get(LABEL_UID)
+            return bool(theirs == uid if theirs and uid else key in ours)
+
+        parts = [one for one in planned if one.type in PARTS and whole_of(one) in ours]
+        in_use = {
+            one.urn: str(found.primary_ipv4.id)
+            for one in planned
+            if one.type == PRIMARY_IP and (found := self.public_net_for(one.inputs))
+        }
+        wholes = [one for one in planned if one.type not in PARTS and one.urn not in in_use]
+        return {
+            **existing_ids(parts, self._client),
+            **matched(wholes, self.unrecorded, is_own),
+            **in_use,
+        }
+
+    def public_net_for(self, inputs: Mapping[str, Any]) -> Any | None:
+        """The public address, whoever has given it, of the control plane that is meant to have the primary IP with these inputs."""
+        server = self._recorded_server(naming.node_name("", inputs.get("labels") or {}))
+        return server.public_net if server and server.public_net.primary_ipv4 else None
+
+    def moved_addresses(self) -> dict[str, str]:
+        """Public addresses of control planes that the state has, with those that their servers have at Hetzner now."""
+        moved = {}
+        for node in self._nodes:
+            server = self._recorded_server(node.get("node_name", ""))
+            is_public = node.get("public_address") != node.get("private_address")
+            if node.get("role") == naming.ROLE_CONTROL_PLANE and is_public and server:
+                moved[str(node["public_address"])] = public_address(server)
+        return {before: now for before, now in moved.items() if now not in ("", before)}
+
+    def _recorded_server(self, node: str) -> Any | None:
+        """The server of a node, if it is the one on record. Labels could be those of a cluster of the same name."""
+        server = self.servers_of_nodes.get(node)
+        return server if server and str(server.id) == self._server_ids.get(node) else None
+
+    def _connected(self) -> set[Key]:
+        """What the state tells of, with all that hangs on it or that it hangs on, as far as it has the cluster's label."""
+        groups = [{key, *_needs(*key, found)} for key, found in self._labelled.items()]
+        ours = self._expected & self._labelled.keys()
+        while True:
+            known = ours & self._labelled.keys()
+            if not (more := {key for group in groups if group & known for key in group} - ours):
+                return ours
+            ours |= more
+
+
+def _recorded_servers(
+    resources: Sequence[Mapping[str, Any]], nodes: Sequence[Mapping[str, Any]]
+) -> dict[str, str]:
+    """Ids of servers by the names of their nodes, as the state has them."""
+    ids = {one.get("urn"): str(one["id"]) for one in resources if one["type"] == SERVER}
+    return {
+        # A run that was cut off may have replaced the server that the node was on.
+        str(node["node_name"]): ids.get(node.get("server_urn", ""), str(node.get("server_id")))
+        for node in nodes
+        if node.get("node_name")
+    }
+
+
+def _texts(value: Any, name: str) -> Iterator[str]:
+    """All texts that stand under this name, however deep."""
+    if isinstance(value, Mapping):
+        if isinstance(found := value.get(name), str):
+            yield found
+        value = list(value.values())
+    if isinstance(value, list):
+        for inner in value:
+            yield from _texts(inner, name)
+
+
+def _needs(type_token: str, _id: str, found: Any) -> Iterator[Key]:
+    """What a server or a load balancer was made with."""
+    if type_token not in (SERVER, LOAD_BALANCER):
+        return
+    for private in found.private_net or ():
+        yield api.NETWORK, str(private.network.id)
+    if type_token == LOAD_BALANCER:
+        return
+    if found.placement_group:
+        yield api.PLACEMENT_GROUP, str(found.placement_group.id)
+    if found.public_net.primary_ipv4:
+        yield PRIMARY_IP, str(found.public_net.primary_ipv4.id)
+    for applied in found.public_net.firewalls or ():
+        yield api.FIREWALL, str(applied.firewall.id)

@@ -1,0 +1,174 @@
+"""Finds at Hetzner what a killed engine had begun to create, whatever kind of object it is."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+from hcloud import Client
+
+from oxide_components.clients.hetzner_client import by_id
+from oxide_components.facts import naming
+from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_INDEX, LABEL_UID
+from oxide_components.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, SERVER, listing
+
+Key = tuple[str, str]
+"""Pulumi type and id of an object at Hetzner."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class PendingCreate:
+    """A creation that the engine had begun and did not see the end of."""
+
+    urn: str
+    type: str
+    inputs: Mapping[str, Any]
+
+    @classmethod
+    def of(cls, resource: Mapping[str, Any]) -> Self:
+        """The creation of a resource, as the state records it."""
+        return cls(urn=resource["urn"], type=resource["type"], inputs=resource.get("inputs") or {})
+
+    @property
+    def labels(self) -> Mapping[str, str]:
+        return self.inputs.get("labels") or {}
+
+
+_ROLE: Final = (
+    LABEL_CLUSTER,
+    naming.LABEL_ROLE,
+    naming.LABEL_POOL,
+    LABEL_INDEX,
+    naming.LABEL_GENERATION,
+)
+"""Labels that tell which of a cluster's objects one is."""
+
+MADE_AGAIN: Final = frozenset({"hcloud:index/rdns:Rdns"})
+"""Types whose creation can be repeated: it sets a value that is always there."""
+
+
+def pending_resources(deployment: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the resources of an exported stack whose creation is pending."""
+    operations = deployment.get("deployment", {}).get("pending_operations") or []
+    return [one["resource"] for one in operations if one.get("type") == "creating"]
+
+
+def existing_ids(
+    pending: Sequence[PendingCreate], client: Client, recorded: Collection[Key] = ()
+) -> dict[str, str]:
+    """
+    Ids, as the provider writes them, of the objects that pending creations made, by URN. The others made none.
+
+    Of objects with names only those count that have the label with which they were to be made: the cluster's uid, or its name where an
+    earlier release began. Objects of others, and those that are `recorded` in the state, are never adopted. Parts of an object belong to
+    whom the object does.
+    """
+    parts = {one.urn: _part_id(one, client) for one in pending if one.type in PARTS}
+    wholes, found = [], dict[Key, Any]()
+    for one in pending:
+        label = LABEL_UID if one.labels.get(LABEL_UID) else LABEL_CLUSTER
+        if one.type in KINDS and (value := one.labels.get(label)):
+            wholes.append(one)
+            there = listing(client, KINDS[one.type]).get_all(label_selector=f"{label}={value}")
+            found |= {(one.type, str(it.id)): it for it in there}
+    for key in recorded:
+        found.pop(key, None)
+    return {urn: id_ for urn, id_ in parts.items() if id_} | matched(wholes, found)
+
+
+def matched(
+    planned: Sequence[PendingCreate],
+    found: Mapping[Key, Any],
+    is_own: Callable[[PendingCreate, Key], bool] = lambda *_: True,
+) -> dict[str, str]:
+    """
+    Which object belongs to which creation: ids by URN.
+
+    People can rename an object, or give it the name of another one. So the labels have to agree, and a name decides only among those
+    that are alike, such as a pool's placement groups.
+    """
+    left, result = dict(found), dict[str, str]()
+    for fits in (_is_named, _is_alike):
+        for one in planned:
+            keys = (
+                key
+                for key, it in left.items()
+                if key[0] == one.type and fits(one, it) and is_own(one, key)
+            )
+            if one.urn not in result and (key := next(keys, None)):
+                result[one.urn] = key[1]
+                del left[key]
+    return result
+
+
+def _is_named(one: PendingCreate, found: Any) -> bool:
+    """Whether an object has the planned name, and no label that speaks against it. Some may have been taken away."""
+    wanted, labels = one.labels, found.labels or {}
+    return found.name == one.inputs.get("name") and all(
+        labels.get(key) in (None, wanted.get(key)) for key in _ROLE
+    )
+
+
+def _is_alike(one: PendingCreate, found: Any) -> bool:
+    wanted, labels = one.labels, found.labels or {}
+    # Without its index, a server could be any of its pool.
+    return (one.type != SERVER or LABEL_INDEX in wanted) and all(
+        labels.get(key) == wanted.get(key) for key in _ROLE
+    )
+
+
+def _part_id(part: PendingCreate, client: Client) -> str | None:
+    type_token, id_ = whole_of(part)
+    whole = by_id(listing(client, KINDS[type_token]), id_)
+    return PARTS[part.type](whole, part.inputs) if whole else None
+
+
+def whole_of(part: PendingCreate) -> Key:
+    """Pulumi type and id of the object that a part belongs to."""
+    is_balancers = "/loadBalancer" in part.type
+    kind, name = (LOAD_BALANCER, "loadBalancerId") if is_balancers else (NETWORK, "networkId")
+    return kind, str(int(part.inputs[name]))
+
+
+def _subnet(network: Any, inputs: Mapping[str, Any]) -> str | None:
+    ranges = [subnet.ip_range for subnet in network.subnets or []]
+    return f"{network.id}-{inputs['ipRange']}" if inputs.get("ipRange") in ranges else None
+
+
+def _route(network: Any, inputs: Mapping[str, Any]) -> str | None:
+    wanted = (inputs["destination"], inputs["gateway"])
+    routes = [(route.destination, route.gateway) for route in network.routes or []]
+    return f"{network.id}-{inputs['destination']}" if wanted in routes else None
+
+
+def _load_balancer_network(balancer: Any, inputs: Mapping[str, Any]) -> str | None:
+    network_id = int(str(inputs.get("networkId") or inputs["subnetId"]).split("-")[0])
+    if network_id not in [net.network.id for net in balancer.private_net or [] if net.network]:
+        return None
+    # The provider switches the public interface after it has attached, and could not do so later without attaching anew.
+    wanted = inputs.get("enablePublicInterface", True)
+    if balancer.public_net and balancer.public_net.enabled != wanted:
+        switch = balancer.enable_public_interface if wanted else balancer.disable_public_interface
+        switch().wait_until_finished()
+    return f"{balancer.id}-{network_id}"
+
+
+def _load_balancer_service(balancer: Any, inputs: Mapping[str, Any]) -> str | None:
+    port = int(inputs["listenPort"])
+    ports = [service.listen_port for service in balancer.services or []]
+    return f"{balancer.id}__{port}" if port in ports else None
+
+
+def _load_balancer_target(balancer: Any, inputs: Mapping[str, Any]) -> str | None:
+    server_id = int(inputs["serverId"])
+    servers = [target.server.id for target in balancer.targets or [] if target.server]
+    return f"lb-srv-tgt-{server_id}-{balancer.id}" if server_id in servers else None
+
+
+PARTS: Final[Mapping[str, Callable[[Any, Mapping[str, Any]], str | None]]] = {
+    "hcloud:index/networkSubnet:NetworkSubnet": _subnet,
+    "hcloud:index/networkRoute:NetworkRoute": _route,
+    "hcloud:index/loadBalancerNetwork:LoadBalancerNetwork": _load_balancer_network,
+    "hcloud:index/loadBalancerService:LoadBalancerService": _load_balancer_service,
+    "hcloud:index/loadBalancerTarget:LoadBalancerTarget": _load_balancer_target,
+}
+"""Pulumi type -> id of the part of another object, None where that has no such part. The ids are those that terraform-provider-hcloud writes."""

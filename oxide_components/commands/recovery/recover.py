@@ -1,0 +1,329 @@
+"""
+Finishes what a killed `pulumi up` left behind, and finds again what the state has lost: `oxide recover`.
+
+A killed engine leaves a lock and pending creations in the state. The objects behind those may exist at Hetzner; a
+plain `up` would create them again and fail on their names. The same happens after a refresh that did not see them, and after
+`pulumi state delete`. This command releases the lock, takes the objects that exist into the state, forgets the others, and runs
+`pulumi refresh` and `pulumi up`. Provider plugins that outlived their engine are ended first.
+"""
+
+import contextlib
+import json
+import re
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+from hcloud import APIException
+from pulumi.runtime.rpc import UNKNOWN
+
+from oxide_components.clients.account import Account
+from oxide_components.commands.accounts import Accounts, token_fix, token_source
+from oxide_components.commands.stack import PulumiCli, PulumiError, apis_of, exported, resources_of
+from oxide_components.engine.orphans import end_orphans
+from oxide_components.engine.progress import comes_true
+from oxide_components.engine.properties import load
+from oxide_components.engine.run import Run
+from oxide_components.errors import OxideError
+from oxide_components.facts.naming import KUBERNETES_OBJECTS
+from oxide_components.hetzner import api
+from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
+from oxide_components.hetzner.deletion import Deletion
+from oxide_components.hetzner.server_types import (
+    ServerTypes,
+    ServerTypesLifeCycle,
+    ServerTypesProps,
+)
+from oxide_components.kubernetes.api import KubernetesApi
+
+from .leftovers import remove_leftovers
+from .lost_objects import View
+from .pending_creates import MADE_AGAIN, PendingCreate, existing_ids, pending_resources
+
+RESTART_TIMEOUT = 600.0
+"""Seconds that a control plane may take to restart, with the pull of its images on a slow day."""
+
+API_PATIENCE = 20.0
+"""Seconds to wait for the Kubernetes API if the state shows no interrupted operation."""
+
+_HCLOUD_PREFIX = "hcloud:index/"
+
+_NEVER_RETURNED = frozenset({"userData", "sshKeys"})
+"""Inputs that Hetzner never shows again. Kept, they would look like a change that replaces the server."""
+
+_IPV4 = re.compile(r"\d+(?:\.\d+){3}")
+
+_SECRET = "[secret]"
+"""What a preview prints in place of a secret."""
+
+
+def unrecorded_warnings(view: View) -> list[str]:
+    """Objects with this cluster's label that the state does not know. They are named and left alone: another stack may own them."""
+    return [
+        f"{label} {found.name} (id {id_}) carries this cluster's label but is not in the stack's state. It may be of a pool of another "
+        f"program{', and a node that `kubectl get nodes` lists' if type_token == SERVER else ''}; if nothing needs it: "
+        f"hcloud {label} delete {id_}"
+        for (type_token, id_), found in view.unrecorded.items()
+        if (label := noun(KINDS[type_token]))
+    ]
+
+
+def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
+    """Release the lock, settle what was begun or lost, run `pulumi up`. Returns an exit code."""
+    if not confirmed and not _agreed(pulumi.stack_name()):
+        return 1
+    _refuse_other_projects(pulumi)
+    for orphan in end_orphans():
+        print(f"ended {orphan}: its pulumi is gone", flush=True)
+    # Fails where no lock is left, which is as good.
+    with contextlib.suppress(OxideError):
+        pulumi.read("cancel", "--yes")
+    # In plain text, because tokens and the kubeconfig are read from it; an import encrypts it again.
+    deployment = exported(pulumi, "--show-secrets")
+    remove_leftovers(deployment)
+    accounts = Accounts(pulumi, deployment)
+    is_renewed = accounts.renew_tokens()
+    begun, current = dict[str, str](), deployment
+    for account in accounts.of_clusters:
+        begun |= _begun(deployment, accounts, account)
+        current = _with_addresses(current, accounts, account)
+    if is_renewed or begun or current != deployment:
+        deployment = taken_over(current, begun)
+        pulumi.write(json.dumps(deployment), "stack", "import")
+    _find_lost(pulumi, accounts, deployment)
+    left_out = [] if wait_for_api(deployment) else ["--exclude", KUBERNETES_OBJECTS]
+    yes = ["--yes"] if confirmed else []
+    unseen = ["--skip-preview"] if confirmed else []
+    code = pulumi.show("refresh", *yes, *unseen, "--clear-pending-creates", *left_out)
+    # Its preview refuses what must not begin, such as new control planes for an etcd that has lost its quorum.
+    code = code or pulumi.show("up", *yes)
+    # These runs have left kubeconfig files, too.
+    remove_leftovers(deployment, quietly=True)
+    if code == 0:
+        deployment = exported(pulumi, "--show-secrets")
+        accounts = Accounts(pulumi, deployment)
+        for account in accounts.of_clusters:
+            for line in unrecorded_warnings(accounts.view(account, deployment)):
+                print(f"warning: {line}", file=sys.stderr)
+    return code
+
+
+def _refuse_other_projects(pulumi: PulumiCli) -> None:
+    """Reject a token of a different project: a refresh would remove the cluster from the state."""
+    deployment = exported(pulumi, "--show-secrets")
+    accounts = Accounts(pulumi, deployment)
+    for account in accounts.by_provider:
+        if accounts.view(account, deployment).is_elsewhere:
+            raise OxideError(
+                f"Hetzner knows none of the objects in the stack's state, so {token_source(account)} probably belongs to a different project. "
+                f"Nothing was changed. Set {token_fix(account)} and run this command again. If the token is correct, all objects "
+                "have been deleted: `pulumi refresh` removes them from the state"
+            )
+
+
+def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) -> dict[str, str]:
+    """Return the ids, by URN, of the objects that a killed engine had begun to create."""
+    recorded = [(one["type"], str(one.get("id"))) for one in resources_of(deployment)]
+    resources = accounts.resources_in(account, pending_resources(deployment))
+    for resource in resources:
+        if resource["type"] == ServerTypes.type_token:
+            # Its trial servers are in no state, and the settings may no longer have its pool.
+            props = load(ServerTypesProps, {**resource["inputs"], "run": Run(account=account)})
+            ServerTypesLifeCycle().delete(props)
+    pending = [PendingCreate.of(one) for one in resources]
+    found = existing_ids(pending, api.client(account), recorded)
+    for one in pending:
+        id_ = found.get(one.urn)
+        again = "can be made again" if one.type in MADE_AGAIN else "does not exist"
+        _tell(one.urn, f"exists as {id_}: taken over" if id_ else f"{again}: forgotten")
+    return found
+
+
+def _with_addresses(
+    deployment: Mapping[str, Any], accounts: Accounts, account: Account
+) -> dict[str, Any]:
+    """The deployment with the public addresses that control planes have got at Hetzner. The given one stays as it was."""
+    text = json.dumps(deployment)
+    view = accounts.view(account, deployment)
+    if moved := view.moved_addresses():
+        # The recorded credentials name them too, and a refresh goes by those.
+        text = _IPV4.sub(lambda one: moved.get(one[0], one[0]), text)
+    current: dict[str, Any] = json.loads(text)
+    for resource in resources_of(current):
+        if (
+            resource["type"] == PRIMARY_IP
+            and resource.get("id")
+            and accounts.of(resource) == account
+        ):
+            before, found = str(resource["id"]), view.public_net_for(resource["inputs"])
+            if found and str(found.primary_ipv4.id) != before:
+                _tell(resource["urn"], f"is {found.ipv4.ip} at Hetzner now: taken over")
+                with contextlib.suppress(APIException):
+                    # It may be gone. If not, the new one needs its name, and the end of this command tells of it.
+                    left = api.client(account).primary_ips.get_by_id(int(before))
+                    left.update(name=f"{left.name}-{before}")
+                resource.update(_with_id(resource, str(found.primary_ipv4.id)))
+    return current
+
+
+def _find_lost(pulumi: PulumiCli, accounts: Accounts, deployment: Mapping[str, Any]) -> None:
+    """Take over what the program wants and Hetzner has, and the state does not know any more."""
+    is_over = False
+    while not is_over:
+        unmade, is_all = _unmade(pulumi)
+        wanted = [one for one in unmade if _is_clear(one)]
+        if not wanted:
+            return
+        found, warnings = dict[str, str](), list[str]()
+        for account in accounts.of_clusters:
+            planned = [PendingCreate.of(one) for one in accounts.resources_in(account, wanted)]
+            view = accounts.view(account, deployment)
+            found |= view.lost(planned)
+            warnings += _taken_names(view, planned)
+        if not found:
+            for line in warnings:
+                print(f"warning: {line}", file=sys.stderr)
+            return
+        for urn, id_ in found.items():
+            _tell(urn, f"exists as {id_}: taken over")
+        deployment = with_lost(deployment, wanted, found)
+        pulumi.write(json.dumps(deployment), "stack", "import")
+        # Parts of an object, and servers, can be told once the state knows what they belong to.
+        is_over = is_all and len(found) == len(unmade)
+
+
+def _taken_names(view: View, planned: Sequence[PendingCreate]) -> list[str]:
+    """What a run would fail on with `uniqueness_error`."""
+    wanted = {(one.type, one.inputs.get("name")) for one in planned}
+    return [
+        f"{label} {found.name} (id {id_}) has a name that this program wants, and nothing shows that it belongs to this cluster. If "
+        f"another cluster owns it, give yours another clusterName; if nothing owns it: hcloud {label} delete {id_}"
+        for (type_token, id_), found in view.unrecorded.items()
+        if (type_token, found.name) in wanted and (label := noun(KINDS[type_token]))
+    ]
+
+
+def _tell(urn: str, fate: str) -> None:
+    print(f"{urn.rsplit('::', 1)[-1]} {fate}", flush=True)
+
+
+def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
+    """What a run would make at Hetzner, as the state would record it, and whether the program has said all of it."""
+    is_all = True
+    try:
+        # Oxide's own resources would refuse some of it, such as new control planes for a cluster that has data.
+        targets = ["--target", f"**{_HCLOUD_PREFIX}**", "--target", f"**{Deletion.type_token}::*"]
+        text = pulumi.read("preview", "--json", *targets)
+    except PulumiError as error:
+        text, is_all = error.output, False
+    try:
+        steps = json.loads(text)["steps"]
+    except (ValueError, KeyError):
+        # Nothing is to be made, or the program has failed before; then the run that follows says why.
+        return [], is_all
+    created = [_recordable(step["newState"]) for step in steps if step["op"] == "create"]
+    return [one for one in created if one["type"].startswith(_HCLOUD_PREFIX)], is_all
+
+
+def _is_clear(resource: Mapping[str, Any]) -> bool:
+    """Whether a preview knows all of it: some of it may be known only once other things are made."""
+    inputs = json.dumps(resource["inputs"])
+    return UNKNOWN not in inputs and _SECRET not in inputs
+
+
+def _recordable(resource: Mapping[str, Any]) -> dict[str, Any]:
+    """A planned resource without the inputs that may be unknown, because they do not count any more or are read from Hetzner."""
+    inputs = {k: v for k, v in (resource.get("inputs") or {}).items() if k not in _NEVER_RETURNED}
+    if resource["type"] == SERVER and inputs.get("image") in (None, UNKNOWN):
+        # Only inputs that are recorded follow what a refresh finds, and without an image the server would be replaced.
+        inputs["image"] = "0"
+    if labels := inputs.get("labels"):
+        inputs["labels"] = {
+            key: value for key, value in labels.items() if value not in (None, UNKNOWN)
+        }
+    return {**resource, "inputs": inputs}
+
+
+def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[str, Any]:
+    """The deployment with these pending creations, ids by URN, finished: they become resources, which a refresh completes."""
+    inner = deployment["deployment"]
+    made, pending = {}, []
+    for operation in inner.get("pending_operations") or []:
+        resource = operation["resource"]
+        if operation.get("type") == "creating" and resource["urn"] in found:
+            made[resource["urn"]] = _with_id(resource, found[resource["urn"]])
+        else:
+            pending.append(operation)
+    # One that was being replaced is recorded until its successor is, and what depends on it stands behind it.
+    resources = [
+        made.pop(one["urn"], one) if one.get("pendingReplacement") else one
+        for one in resources_of(deployment)
+    ]
+    inner = {**inner, "resources": [*resources, *made.values()], "pending_operations": pending}
+    return {**deployment, "deployment": inner}
+
+
+def _with_id(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:
+    """A resource with the id of its object. The provider looks for the id among the outputs too."""
+    inputs = {k: v for k, v in resource["inputs"].items() if k not in _NEVER_RETURNED}
+    return {**resource, "id": id_, "inputs": inputs, "outputs": {**inputs, "id": id_}}
+
+
+def with_lost(
+    deployment: Mapping[str, Any], wanted: Iterable[Mapping[str, Any]], found: Mapping[str, str]
+) -> dict[str, Any]:
+    """The deployment with these resources of a preview, as far as they were found; `found` are ids by URN."""
+    resources = list(resources_of(deployment))
+    known = {resource["urn"] for resource in resources}
+    for resource in wanted:
+        if resource["urn"] in found:
+            # The next run records all of it again. Until then it may not name what the state does not have.
+            parent = {"parent": resource["parent"]} if resource.get("parent") in known else {}
+            depends = [urn for urn in resource.get("dependencies") or () if urn in known]
+            kept = {key: resource[key] for key in ("urn", "custom", "type", "provider", "inputs")}
+            made = _with_id({**kept, **parent, "dependencies": depends}, found[resource["urn"]])
+            resources.append(made)
+            known.add(resource["urn"])
+    return {**deployment, "deployment": {**deployment["deployment"], "resources": resources}}
+
+
+def wait_for_api(deployment: Mapping[str, Any]) -> bool:
+    """
+    Wait for the API of each cluster, and return whether the objects in it can be refreshed.
+
+    A provider knows one control plane, and fails to read its objects if that one is down.
+    """
+    was_killed = bool(deployment.get("deployment", {}).get("pending_operations"))
+    seconds = RESTART_TIMEOUT if was_killed else API_PATIENCE
+    reasons = [why for _, one in apis_of(deployment) for why in _wait_for_one(one, seconds)]
+    if reasons:
+        print(
+            "Helm releases and Kubernetes objects stay in the state as they are, without a "
+            f"refresh: the Kubernetes API is not ready at {'; '.join(reasons)}",
+            flush=True,
+        )
+    return not reasons
+
+
+def _wait_for_one(kubernetes: KubernetesApi, seconds: float) -> list[str]:
+    """Wait until one control plane serves, and return why the others do not."""
+    reasons: list[str] = []
+
+    def serves() -> bool:
+        found = ((one, kubernetes.not_ready_reason(one)) for one in kubernetes.servers)
+        reasons[:] = [f"{server}: {why}" for server, why in found if why]
+        return len(reasons) < len(kubernetes.servers)
+
+    if not serves():
+        print(f"waiting up to {seconds:.0f} s for the Kubernetes API at {reasons[0]}", flush=True)
+        comes_true(serves, seconds, interval=2)
+    return reasons
+
+
+def _agreed(stack: str) -> bool:
+    print(
+        f"This breaks the lock of the stack {stack}. Make sure that nobody runs `pulumi` on it right now, then type yes: ",
+        end="",
+        flush=True,
+    )
+    return sys.stdin.readline().strip().lower() == "yes"

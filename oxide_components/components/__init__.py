@@ -1,0 +1,1 @@
+"""The components that programs import, one in each module."""

@@ -1,0 +1,231 @@
+"""What the components of a cluster are told: its configuration in their words."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import pulumi
+
+from oxide_components.addons.gateway_api import download_source
+from oxide_components.addons.wiring import guarded_addons
+from oxide_components.cluster.identity import ClusterIdentity, ClusterIdentityArgs
+from oxide_components.engine.component import with_run_error
+from oxide_components.engine.properties import dump, later
+from oxide_components.facts import naming
+from oxide_components.hetzner.images import image_for
+from oxide_components.kubernetes.helm_history import NAMESPACE
+from oxide_components.nodes.cluster_args import ClusterArgs
+from oxide_components.nodes.join import JoinArgs
+from oxide_components.nodes.workers import PlannedPool, worker_facts
+from oxide_components.rollout.inputs import ChangeInputs, WantedSystem
+from oxide_components.rollout.stored_snapshot import snapshot_file
+from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
+from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, node_profiles
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.etcd_snapshots import bucket_of
+from oxide_components.talos.config_validation import packed_profiles
+from oxide_components.talos.machine_config import (
+    NodeFacts,
+    etcd_backup_patch,
+    facts_of,
+    with_own_patch,
+)
+
+from .control_plane import ControlPlane, ControlPlaneArgs
+from .foundation import Foundation
+
+
+def identity(config: ClusterConfig) -> ClusterIdentityArgs:
+    """What cannot change, and the versions that the configuration chooses."""
+    download = download_source(config.cilium.gateway_api_manifest)
+    return {
+        **config.address_plan.texts,
+        "cluster_name": config.cluster_name,
+        "network_cidr": str(config.network.cidr),
+        "network_zone": config.network_zone,
+        "routing_mode": config.cilium.routing_mode,
+        "access": "public" if config.network.public_control_planes else "private",
+        "worker_access": "public" if config.network.public_workers else "private",
+        "network_id": config.network.id or 0,
+        "talos_version": config.talos_version,
+        "kubernetes_version": config.kubernetes_version,
+        "cilium_version": config.cilium.version,
+        "untested_versions": config.rollout.untested_versions,
+        "detect_admin_cidrs": config.admin_cidrs is None,
+        "allows_current": config.allows_current,
+        "secrets_file": config.backup.secrets_file,
+        "fixed_addresses": _fixed_addresses(config),
+        "gateway_api": config.stored("cilium", download) if config.cilium.gateway_api else "",
+        "node_profiles": packed_profiles(_profiles(config)),
+    }
+
+
+def _profiles(config: ClusterConfig) -> list[NodeProfile]:
+    """The node profiles with Oxide's own patches, as the first node of each pool gets them."""
+    cluster, network = facts_of(config, ""), config.network
+    control_planes, *workers = node_profiles(config)
+    own = [Patch(text=text) for text in _backup_patches(config)]
+    control_planes = replace(control_planes, patches=[*own, *control_planes.patches])
+    name = naming.server_name(config.cluster_name, control_planes.pool, 1)
+    node = NodeFacts(name=name, pool=control_planes.pool, public=network.public_control_planes)
+    profiles = [with_own_patch(control_planes, cluster, node)]
+    pools = {pool.name: pool for pool in config.pools}
+    for profile in workers:
+        name = naming.server_name(config.cluster_name, profile.pool, 1)
+        node = worker_facts(
+            pools[profile.pool], name if profile.has_servers else "", network.public_workers
+        )
+        profiles.append(with_own_patch(profile, cluster, node))
+    return profiles
+
+
+def _backup_patches(config: ClusterConfig) -> list[str]:
+    return [etcd_backup_patch(NAMESPACE)] if config.backup.schedule else []
+
+
+def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
+    """Address by the name of each control plane and of the API's load balancer."""
+    cluster, plan = config.cluster_name, config.address_plan
+    addresses = enumerate(plan.control_plane_addresses(config.control_planes), start=1)
+    found = {
+        naming.server_name(cluster, naming.CONTROL_PLANE_POOL, index): str(address)
+        for index, address in addresses
+    }
+    if config.api.load_balancer != NO_LOAD_BALANCER:
+        found[naming.api_load_balancer_name(cluster)] = str(plan.load_balancer_address)
+    return found
+
+
+def facts(base: Foundation) -> ClusterArgs:
+    """What the machine configs of all nodes have in common."""
+    config, identity = base.config, base.identity
+    return ClusterArgs(
+        **facts_of(config, identity.talos_version),
+        kubernetes_version=identity.kubernetes_version,
+        config_contract=identity.contract,
+        machine_secrets=base.secrets.machine_secrets,
+        uid=identity.uid,
+        ssh_key_id=base.ssh_key.key_id,
+        placement_groups=config.placement_groups,
+        # Those of a role and of a pool follow, see `patches_of`.
+        config_patches=config.talos.patches.all,
+    )
+
+
+def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]]:
+    """The user's patches with the machine type that gets them, for each kind of node that has any."""
+    own = {("controlplane", config.patches_of())}
+    own |= {("worker", config.patches_of(pool)) for pool in config.pools}
+    found = {(machine_type, (*config.talos.patches.all, *texts)) for machine_type, texts in own}
+    return {(machine_type, texts) for machine_type, texts in found if texts}
+
+
+def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
+    """What workers need to join."""
+    return JoinArgs(
+        # To mypy, these facts might have more keys than they declare.
+        **facts,  # type: ignore[typeddict-item]
+        location=base.config.location,
+        subnet_id=base.network.worker_subnet_id,
+        firewall_ids=[firewall.worker_id for firewall in base.firewalls],
+        images=base.images,
+        public=base.config.network.public_workers,
+        ipv6=base.config.network.ipv6,
+    )
+
+
+def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> JoinArgs:
+    """The same for pools beside the cluster's own, with what they need to change and remove their nodes."""
+    config, patches = base.config, base.config.talos.patches
+    return {
+        **join,
+        "config_patches": pulumi.Output.secret([*patches.all, *patches.workers]),
+        "identity": base.identity.urn,
+        "control_planes": dump(rollout.control_planes),
+        "kubeconfig": rollout.kubeconfig,
+        "talosconfig": rollout.talosconfig,
+        "pools": [pool.name for pool in config.pools],
+        "drain_timeout": config.rollout.drain_timeout,
+        "wait_for": dump(config.rollout.wait_for),
+        "node_timeout": config.rollout.node_timeout,
+        "held": held(config),
+    }
+
+
+def control_plane(
+    base: Foundation, facts: ClusterArgs, pools: Sequence[PlannedPool]
+) -> ControlPlaneArgs:
+    """The control planes, and all workers that are wanted: the roster lets the others leave."""
+    config = base.config
+    return ControlPlaneArgs(
+        cluster=facts,
+        server_type=config.control_plane_server_type,
+        fallback_server_types=config.control_plane_fallback_types,
+        location=config.location,
+        locations=config.control_plane_locations,
+        image_id=image_for(base.images, config.control_plane_server_type),
+        subnet_id=base.network.control_subnet_id,
+        firewall_ids=[firewall.control_plane_id for firewall in base.firewalls],
+        public=config.network.public_control_planes,
+        ipv6=config.network.ipv6,
+        rdns=config.network.rdns,
+        load_balancer=base.balancer.access if base.balancer else None,
+        client_configuration=base.secrets.client_configuration,
+        config_patches=[*_backup_patches(config), *config.patches_of()],
+        workers=[worker for pool in pools for worker in pool.nodes],
+        autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
+        drain_timeout=config.rollout.drain_timeout,
+        wait_for=dump(config.rollout.wait_for),
+        restore_from=with_run_error(snapshot_file)(config.backup),
+        moved_from=config.backup.moved_from,
+        addons=guarded_addons(config),
+    )
+
+
+def worker_pools(config: ClusterConfig, join: JoinArgs) -> list[PlannedPool]:
+    """The cluster's own pools that have fixed nodes."""
+    rdns = config.network.rdns if config.network.public_workers else None
+    return [
+        PlannedPool(join=join, pool=pool.but(config_patches=config.patches_of(pool)), rdns=rdns)
+        for pool in config.pools
+        if pool.size
+    ]
+
+
+def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
+    """Setting for which a node or a pool, or without a name Kubernetes, waits with another version. Empty for none."""
+    if config.rollout.pause:
+        return "rollout.pause"
+    waits = config.rollout.canary and set(names).isdisjoint(config.rollout.canary)
+    return "rollout.canary" if waits else ""
+
+
+def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
+    """How changes reach existing nodes."""
+    config = base.config
+    return ChangeInputs(
+        cluster_name=config.cluster_name,
+        control_planes=control_plane.endpoints,
+        kubeconfig=later(control_plane.provider_kubeconfig),
+        talosconfig=later(control_plane.talosconfig),
+        drain_timeout=config.rollout.drain_timeout,
+        wait_for=config.rollout.wait_for,
+        max_unavailable=config.rollout.max_unavailable,
+        node_timeout=config.rollout.node_timeout,
+        skip_nodes=config.rollout.skip_nodes,
+        load_balancer=base.balancer.load_balancer_name if base.balancer else "",
+        etcd_snapshot_directory=config.backup.directory,
+        etcd_snapshot_bucket=bucket_of(config.backup.bucket, config.cluster_name),
+    )
+
+
+def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSystem:
+    """The system that all nodes are meant to run."""
+    return WantedSystem(
+        talos_version=later(identity.talos_version),
+        schematic_id=config.talos.schematic_id,
+        kubernetes_version=later(identity.kubernetes_version),
+        cilium_version=later(identity.cilium_version),
+        talos_is_chosen=bool(config.talos_version),
+        kubernetes_is_chosen=bool(config.kubernetes_version),
+        held=lambda node: held(config, *((node["name"], node["pool"]) if node else ())),
+    )

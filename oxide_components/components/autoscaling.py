@@ -1,0 +1,104 @@
+"""The autoscaled pools of a cluster: the autoscaler that creates their nodes, and the resources that replace old ones."""
+
+from collections.abc import Sequence
+from functools import partial
+from math import inf
+from typing import cast
+
+import pulumi
+
+from oxide_components.addons.autoscaler import NodeGroup, autoscaler
+from oxide_components.addons.credentials import Credentials, fingerprint
+from oxide_components.addons.expected_node import ExpectedNode, expected_node
+from oxide_components.addons.objects import options_after
+from oxide_components.engine.component import with_run_error
+from oxide_components.engine.dependencies import fact, waits_for
+from oxide_components.engine.properties import later
+from oxide_components.facts import naming
+from oxide_components.hetzner.image_builder import owned_by
+from oxide_components.hetzner.images import image_for
+from oxide_components.hetzner.user_data import user_data
+from oxide_components.nodes.join import JoinArgs
+from oxide_components.nodes.workers import worker_configuration
+from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
+from oxide_components.rollout.inputs import ChangeInputs
+from oxide_components.settings.schema.settings import WorkerPoolConfig
+
+from .arguments import held
+from .foundation import Foundation
+
+
+def autoscaled_pools(
+    base: Foundation,
+    join: JoinArgs,
+    rollout: ChangeInputs,
+    credentials: Credentials | None,
+    in_cluster: pulumi.ResourceOptions,
+    after: Sequence[pulumi.Resource],
+) -> list[pulumi.Resource]:
+    """
+    Declare the autoscaler, if a pool needs it, and the nodes that it creates. Returns what finishes all nodes.
+
+    `after` finishes the fixed nodes: no kubelet may be newer than the API servers.
+    """
+    config, scope = base.config, base.scope
+    # The settings refuse autoscaled pools without the controller that has the credentials.
+    if not config.autoscaled_pools or credentials is None:
+        return list(after)
+    groups = [_node_group(base, pool, join) for pool in config.autoscaled_pools]
+    has_firewall = base.firewalls and config.network.public_workers
+    running = autoscaler(
+        scope.name("autoscaler"),
+        config,
+        groups,
+        firewall_id=base.firewalls[0].worker_id if has_firewall else None,
+        ssh_key_id=fact(base.ssh_key.key_id),
+        credentials=credentials,
+        opts=options_after(in_cluster, waits_for(after)),
+    )
+    pools = [
+        AutoscaledPool(
+            scope.name(f"{group.pool.name}-nodes"),
+            AutoscaledPoolProps(
+                **vars(rollout),
+                pool=group.pool.name,
+                config=later(group.config),
+                held=held(config, group.pool.name),
+                option=group.option,
+                fallback_options=group.fallback_options,
+                expected=cast(ExpectedNode, group.expected),
+            ),
+            # A whole destroy clears them away after the control planes: see CloudCleanup.
+            scope.options(depends_on=[running], deleted_with=base.identity),
+        )
+        for group in groups
+    ]
+    return [*pools, *after]
+
+
+def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> NodeGroup:
+    """What the autoscaler is told of a pool."""
+    config = base.config
+    group = naming.node_group(config.cluster_name, pool.name)
+    as_node = pool.but(
+        labels={**pool.labels, naming.NODE_GROUP_LABEL: group},
+        config_patches=config.patches_of(pool),
+    )
+    machine_config = fact(worker_configuration(join, as_node, "", base.scope.parent))
+    made_as = f"{pool.server_type} {pool.location} {pool.generation}"
+    # A new snapshot replaces the old one long before the autoscaler learns of it, and pods need nodes meanwhile.
+    own_image = "" if config.talos.image else owned_by(config.cluster_name, pool.architecture)
+    image = pulumi.Output.from_input(image_for(base.images, pool.server_type))
+    least = config.memory.get(pool.server_type, 0)
+    return NodeGroup(
+        cluster=config.cluster_name,
+        pool=pool,
+        fallback_types=[one for one in pool.fallback_types if config.memory.get(one, inf) >= least],
+        image=fact(image.apply(lambda id_: own_image or id_)),
+        user_data=machine_config.apply(with_run_error(user_data)),
+        expected=machine_config.apply(with_run_error(partial(expected_node, config, pool))),
+        # A config holds so long random texts that its hash can be shown.
+        config=pulumi.Output.unsecret(
+            machine_config.apply(lambda text: fingerprint(f"{made_as} {text}"))
+        ),
+    )

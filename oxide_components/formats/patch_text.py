@@ -1,0 +1,182 @@
+"""The text of a machine config patch: as Talos reads it, however an editor, a web page or Windows has left it."""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Final
+
+import yaml
+
+from . import go_yaml
+
+_BLANKS: Final = "\u00a0\u1680\u2000-\u200b\u202f\u205f\u3000\ufeff"
+"""Blanks of web pages and text processors, as a part of a pattern. To YAML they are letters."""
+
+_QUOTES: Final = "\u2018-\u201f\u00ab\u00bb"
+"""Typographic quotes, as a part of a pattern. To YAML they are letters, too."""
+
+_AROUND_VALUES: Final = re.compile(
+    rf"^[ \t{_BLANKS}]*(?:-[ \t{_BLANKS}]+)*(?:[\w./-]+:(?=[ \t{_BLANKS}]))?[ \t{_BLANKS}]*|[{_BLANKS}]+$",
+    re.M,
+)
+"""What stands in a line before its value and behind it: only there blanks are part of the structure."""
+
+_BLOCK: Final = re.compile(r"[|>][-+0-9]*[ \t]*(?:#.*)?$", re.M)
+"""Begins a text of several lines, whose blanks are its own."""
+
+_PART: Final = re.compile(rf"(?:-|[\w./-]+:)[{_BLANKS}]")
+"""Begins a value that was meant to be an entry."""
+
+_SLASH: Final = re.compile(r"(?<!\\)(?:\\\\)*\\/")
+
+_FIXED_PROBLEM: Final = re.compile(
+    r"(?:(?:did|could) not find )?expected (?:',' or '[]}]'|'[-:]'|<[a-z ]+>|key|node content)"
+    r"|(?:mapping (?:keys|values)|block sequence entries) are not allowed"
+    r"|found (?:unknown escape character|unexpected end of stream)"
+    r"|found character that cannot start any token"
+)
+"""Messages of the parser that contain nothing of the text."""
+
+_CAUSES: Final = (
+    ("[\0\ufffd]", "was saved in another encoding", "save it as UTF-8"),
+    (rf"^[ {_BLANKS}]*\t", "begins with a tab", "indent with spaces"),
+    (f"[{_BLANKS}]", "has a blank that is no plain one, as web pages do", "type it anew"),
+    (f"[{_QUOTES}]", "has typographic quotes", "write plain ones"),
+)
+"""Patterns of what Talos stumbles over, with what to say about their line, and the fix."""
+
+
+def patch_text(patch: object) -> str | None:
+    """A patch as the YAML text that Talos gets; None if it is neither text nor a mapping."""
+    if isinstance(patch, Mapping):
+        return go_yaml.dump(patch)
+    if not isinstance(patch, str):
+        return None
+    text = patch.removeprefix("\ufeff")
+    return next((one for one in _readings(text) if flaw(one) is None), text)
+
+
+def flaw(text: str) -> tuple[str, str, str] | None:
+    """The line of a text that Talos refuses, or reads as part of another, with the reason and the fix; None if there is none."""
+    try:
+        documents = go_yaml.compose_all(text)
+        go_yaml.load_all(text)
+    except go_yaml.LimitError as error:
+        return "the text", str(error), "use fewer aliases or levels"
+    except go_yaml.YAMLError as error:
+        mark = getattr(error, "problem_mark", None)
+        last = max(len(text.rstrip().splitlines()), 1)
+        if mark is None:
+            return _cause(text, 0, last) or ("the text", "is not YAML", "correct it")
+        line = min(mark.line + 1, last)
+        # What stands at the end of a line often shows in the next one.
+        return _cause(text, line - 2, line) or (f"line {line}", *_parser_reason(error))
+    return next((one for node in go_yaml.nodes(documents) for one in _flaws(text, node)), None)
+
+
+def _parser_reason(error: Exception) -> tuple[str, str]:
+    """Reason and fix of a parser's error. They never quote the text, which may be a secret."""
+    problem = f"{getattr(error, 'context', None) or ''} {getattr(error, 'problem', None) or ''}"
+    if twice := re.search("the key (.*) is there twice", problem, re.DOTALL):
+        key = f"the key {twice[1]}" if twice[1] in ("machine", "cluster") else "this line's key"
+        return f"is not YAML: {key} is there twice", "merge the two entries"
+    if re.search(r"\b(tag|alias|anchor)\b", problem):
+        return "is not YAML: a value begins with !, * or &", "put the value in quotes"
+    known = _FIXED_PROBLEM.search(problem)
+    return f"is not YAML: {known[0] if known else 'cannot be read'}", "correct it"
+
+
+def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
+    """The same for one part of a text that is YAML."""
+    start = node.start_mark
+    line = f"line {start.line + 1}"
+    if isinstance(node, yaml.MappingNode):
+        for key, _ in node.value:
+            if re.search(f"[{_BLANKS}\ufffd]", str(key.value)):
+                yield _cause(text, key.start_mark.line, key.start_mark.line + 1)
+    elif node.tag == go_yaml.TIMESTAMP:
+        yield line, "has a date, and Talos takes texts", "put it in quotes"
+    elif isinstance(node, yaml.ScalarNode):
+        before = text[start.index - start.column : start.index]
+        if node.style == '"' and _SLASH.search(text[start.index : node.end_mark.index]):
+            yield line, "has a backslash before a slash, which YAML does not know", "remove it"
+        if not node.style and _PART.match(node.value) and not before.strip(" -"):
+            yield _cause(text, start.line, start.line + 1)
+
+
+def doubts(text: str) -> Iterator[tuple[str, str, str]]:
+    """What Talos reads in a text without a flaw, and nobody means: the line, the reason and the fix."""
+    for node in go_yaml.nodes(go_yaml.compose_all(text)):
+        if isinstance(node, yaml.MappingNode):
+            yield from _mapping_doubts(text, node)
+        if not isinstance(node, yaml.ScalarNode) or node.value.isascii():
+            continue
+        line = f"line {node.start_mark.line + 1}"
+        if not node.style and re.fullmatch(f"[{_QUOTES}].*[{_QUOTES}]", node.value):
+            yield line, "has typographic quotes, which YAML takes for letters", "write plain ones"
+        elif not node.style and re.search(f"^[{_BLANKS}]|[{_BLANKS}]$", node.value):
+            yield line, "has a blank that is no plain one, as web pages do", "remove it"
+        elif "\ufffd" in node.value or _is_garbled(node.value):
+            yield line, "has letters that were lost in another encoding", "save it as UTF-8"
+
+
+def _mapping_doubts(text: str, node: yaml.MappingNode) -> Iterator[tuple[str, str, str]]:
+    if len(node.value) > go_yaml.MAX_KEYS:
+        reason = f"begins a mapping with more than {go_yaml.MAX_KEYS} keys"
+        yield f"line {node.start_mark.line + 1}", reason, "use fewer"
+    for key, value in node.value[1:] if node.flow_style else ():
+        if not text[key.end_mark.index : value.end_mark.index].lstrip().startswith(":"):
+            reason = "has a comma in a value without quotes, which ends the value there"
+            yield f"line {key.start_mark.line + 1}", reason, "put the value in quotes"
+
+
+def _is_garbled(text: str) -> bool:
+    """Whether a text is UTF-8 that was read as the code page of Windows."""
+    try:
+        return text.encode("cp1252").decode() != text
+    except UnicodeError:
+        return False
+
+
+def _cause(text: str, first: int, end: int) -> tuple[str, str, str] | None:
+    """The line among some in which Talos stumbles over a letter, with what `flaw` says about it."""
+    lines = re.split("\r\n|[\r\n\x85\u2028\u2029]", text)
+    for number in range(max(first, 0), min(end, len(lines))):
+        for pattern, reason, fix in _CAUSES:
+            if re.search(pattern, lines[number]):
+                return f"line {number + 1}", reason, fix
+    return None
+
+
+def _readings(text: str) -> Iterator[str]:
+    """The text as it is, and then written well, where there is one way to read it."""
+    yield text
+    with suppress(ValueError, RecursionError):
+        # JSON has escapes that YAML has not.
+        if isinstance(found := json.loads(text), dict):
+            yield go_yaml.dump(found)
+    text = re.sub("\r\n?", "\n", text.replace("\0", "").lstrip("\ufffd\ufeff"))
+    text = re.sub(r"^\s*```.*\n|\n\s*```\s*$", "", text)
+    yield _dates_quoted(text)
+    # How many blanks a tab stands for beside others is anybody's guess, and those inside a block are meant.
+    indents = re.findall(r"^([^\S\n]+)\S", text, re.M)
+    mixed = any("\t" in one for one in indents) and any(one.strip("\t") for one in indents)
+    if not mixed and not _BLOCK.search(text):
+        yield _dates_quoted(_AROUND_VALUES.sub(_with_plain_blanks, text))
+
+
+def _with_plain_blanks(found: re.Match[str]) -> str:
+    return re.sub(f"[{_BLANKS}]", " ", found[0].replace("\t", "  "))
+
+
+def _dates_quoted(text: str) -> str:
+    """The text with plain dates as the texts that they are meant to be."""
+    try:
+        documents = go_yaml.compose_all(text)
+    except go_yaml.YAMLError:
+        return text
+    dates = (node for node in go_yaml.nodes(documents) if node.tag == go_yaml.TIMESTAMP)
+    for start in sorted((date.start_mark.index for date in dates), reverse=True):
+        text = text[:start] + re.sub(r"^[\w:.+-]+(?: [\d:.]+)?", r"'\g<0>'", text[start:])
+    return text

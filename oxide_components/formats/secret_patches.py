@@ -1,0 +1,107 @@
+"""Messages about secret patches: they name the entry, the line and a fixed reason, and no text."""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final, Self
+
+from oxide_components.errors import SECRET_TEXT, Problem, redacted, unknown_keys, without_values
+
+from . import go_yaml
+
+_POSITION: Final = re.compile(r"line [0-9]+|the text|the key")
+_CHECKED_PATH: Final = re.compile(r" (?:machine|cluster)(?:\.[\w-]+)+")
+"""The path that a check looks at. Keys that the user has chosen follow it in brackets."""
+
+_TALOS_REASONS: Final = {
+    "unknown keys found": "has an unknown key, or a comma in a value without quotes",
+    "cannot (?:unmarshal|construct)": "has a value of the wrong type",
+    'parse "': "has an invalid URL",
+    "not registered": "has an unknown kind or apiVersion",
+    "(?:duplicate|conflicting) document": "has a document that duplicates another one",
+    "delete": "deletes something that cannot be deleted, or does not exist",
+    "": "has an invalid value",
+}
+"""Patterns of Talos' messages, and the reason that is shown in their place."""
+
+
+class SecretPatch(str):
+    """The text of a patch that is stored encrypted."""
+
+    entry: str
+    """The setting that holds it, such as `talos.patches.all[0]`."""
+    has_lines: bool
+    """False if it was given as a mapping: the user has never seen this text."""
+
+    @classmethod
+    def at(cls, entry: str, text: str, *, has_lines: bool) -> Self:
+        patch = cls(text)
+        patch.entry, patch.has_lines = entry, has_lines
+        return patch
+
+    def without_text(self, problem: Problem) -> Problem:
+        """A problem of this patch, with a line number in place of the patch's keys and values."""
+        path = problem.setting.removeprefix(self.entry)
+        checked = found[0] if (found := _CHECKED_PATH.match(path)) else ""
+        value = problem.value
+        if not _POSITION.fullmatch(value):
+            value = SECRET_TEXT
+        if not value.startswith("line") and (line := self._line_of(path)):
+            value = f"{value} in line {line}"
+        values = go_yaml.values(self)
+        reason, fix = (
+            redacted(re.sub(r'"[^"]*"', SECRET_TEXT, text), values)
+            for text in (problem.reason, problem.fix)
+        )
+        return Problem(self.entry + checked, value, reason, fix, level=problem.level)
+
+    def _line_of(self, path: str) -> int | None:
+        """The line of the longest path of keys that a problem's path begins with."""
+        words = re.findall(r"\w+", path)
+        lines: dict[int, int] = {}
+        for keys, node, is_key in go_yaml.scalars(self if self.has_lines else ""):
+            own = re.findall(r"\w+", " ".join(keys) if is_key else node.value)
+            if own and own == words[: len(own)]:
+                lines.setdefault(len(own), node.start_mark.line + 1)
+        return lines[max(lines)] if lines else None
+
+
+def talos_reason(message: str, patches: Sequence[str]) -> str:
+    """What can be shown of Talos' message about a machine config with these patches."""
+    places = list(_places(message, patches)) or [(patch, 0) for patch in patches]
+    secret = [
+        f"{patch.entry} line {line}" if line and patch.has_lines else patch.entry
+        for patch, line in places
+        if isinstance(patch, SecretPatch)
+    ]
+    if not secret:
+        return without_values(message, go_yaml.values(*patches))
+    entries = " or ".join(list(dict.fromkeys(secret))[:5])
+    return f"{entries} (a secret, not shown) {fixed_reason(message)}"
+
+
+def fixed_reason(message: str) -> str:
+    """The kind of error that Talos reports, in words that contain nothing of the config."""
+    return next(text for pattern, text in _TALOS_REASONS.items() if re.search(pattern, message))
+
+
+def lines_of(message: str, patch: str) -> str:
+    """The lines of a patch that Talos' message quotes, such as `line 3`. Empty if it quotes none."""
+    lines = list(dict.fromkeys(str(line) for _, line in _places(message, [patch])))
+    return f"line {' or '.join(lines[:5])}" if lines else ""
+
+
+def _places(message: str, patches: Sequence[str]) -> Iterator[tuple[str, int]]:
+    """The patches and lines that match what Talos' message quotes."""
+    unknown = {path for path, _ in unknown_keys(message)}
+    quoted = re.search(r"""["`]([^"`\\]+?)(?:\.\.\.)?["`\\]""", message)
+    number = re.search(r"line ([0-9]+): ", message)
+    for patch in patches if unknown or quoted or number else ():
+        for path, node, is_key in go_yaml.scalars(patch):
+            line = node.start_mark.line + 1
+            if unknown:
+                matches = is_key and path in unknown
+            else:
+                has_text = not quoted or quoted[1] in node.value
+                matches = has_text and (not number or line == int(number[1]))
+            if matches:
+                yield patch, line

@@ -1,0 +1,73 @@
+"""General rules for the texts that people type, and their words for switches and locations."""
+
+import re
+import unicodedata
+from collections.abc import Iterable
+from typing import Final
+
+from oxide_components.facts.hetzner_limits import ZONES
+
+MAX_PORT: Final = 65535
+EVERY_PORT: Final = "any"
+"""Port of a firewall rule that is about all of them."""
+
+SWITCHES: Final = {
+    **dict.fromkeys(("true", "yes", "on", "y", "t", "1", "enabled", "enable"), True),
+    **dict.fromkeys(("false", "no", "off", "n", "f", "0", "disabled", "disable"), False),
+}
+
+_CITIES: Final = {
+    **dict.fromkeys(("nuremberg", "nürnberg", "nuernberg", "nbg"), "nbg1"),
+    **dict.fromkeys(("falkenstein", "fsn"), "fsn1"),
+    **dict.fromkeys(("helsinki", "hel"), "hel1"),
+    "ashburn": "ash",
+    "hillsboro": "hil",
+    "singapore": "sin",
+}
+_BESIDE_CITIES: Final = r"dc\d*|park|1|va|virginia|or|oregon|eu|us|usa|ap|central|east|west|southeast|de|germany|fi|finland|sg|hetzner"
+"""What Hetzner and people write beside the name of a location. A different number than 1 would make it a different one."""
+
+_INVISIBLE: Final = dict.fromkeys(
+    [0, 0xAD, *range(0x200B, 0x2010), *range(0x202A, 0x202F), 0x2060, 0xFEFF]
+)
+_QUOTES: Final = "\"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb"
+_PLAIN: Final = re.compile("[^\u00b2\u00b3\u00b9\u2070-\u209c]+")
+"""Letters that mean the same in another width. A small raised or lowered one is a footnote or a power."""
+
+
+def visible(text: str) -> str:
+    """A text without what nobody sees: outer blanks of all kinds, and characters without a shape."""
+    return text.translate(_INVISIBLE).strip()
+
+
+def tidy(text: str) -> str:
+    """A text of a known form without what cannot be part of it: quotes or brackets around it, and wide or narrow letters."""
+    text = visible(_PLAIN.sub(lambda found: unicodedata.normalize("NFKC", found[0]), text))
+    text = re.sub(r"^\[([^],]*)\]$", r"\1", text)
+    while len(text) > 1 and text[0] in _QUOTES and text[-1] in _QUOTES:
+        text = text[1:-1].strip()
+    return text
+
+
+def chosen(text: str, choices: Iterable[str]) -> str | None:
+    """The choice that a text means, however it is written; None for none. No is the one that switches off."""
+    found = {bare(choice).removesuffix("s"): choice for choice in choices}
+    off = (found.get("off") or found.get("none")) if SWITCHES.get(text.lower()) is False else None
+    return found.get(bare(text).removesuffix("s")) or off
+
+
+def bare(text: str) -> str:
+    """A name without letter case and separators."""
+    return re.sub(r"[\W_]", "", text.lower())
+
+
+def location(text: str) -> str | None:
+    """A location by its name or that of its city, as Hetzner's console and `hcloud` show them; None for what can be none."""
+    words = re.findall(r"[^\W_]+", text.lower())
+    found = {_CITIES.get(word, word) for word in words if word in _CITIES or word in ZONES}
+    others = [w for w in words if w not in _CITIES and w not in ZONES]
+    if len(found) == 1 and all(re.fullmatch(_BESIDE_CITIES, one) for one in others):
+        return found.pop()
+    # Hetzner may have more of them than this release knows.
+    match = re.fullmatch(r"([a-z]{3})[\s-]?([0-9]?)(-dc[0-9]+)?", text.lower())
+    return match and match[1] + match[2]

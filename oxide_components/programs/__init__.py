@@ -1,0 +1,1 @@
+"""Entry points that declare components: from stack settings, and from other languages."""

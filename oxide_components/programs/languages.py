@@ -1,0 +1,162 @@
+"""`Cluster` and `WorkerPool` for programs in other languages: their schema, and how the plugin makes them."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import MISSING, is_dataclass
+from typing import Any, Final, Literal, cast, get_args, get_origin
+
+import pulumi
+from pulumi.provider import ConstructResult
+
+from oxide_components.clients.account import account_of
+from oxide_components.components.cluster import Cluster
+from oxide_components.components.worker_pool import WorkerPool
+from oxide_components.engine.servicer import ComponentInputs
+from oxide_components.facts import naming
+from oxide_components.nodes.workers import WorkerPoolArgs
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.schema.declaration import (
+    BOOL_OR_MAPPING,
+    Setting,
+    key_of,
+    meanings,
+    settings_of,
+    unwrapped,
+    without_pages,
+)
+from oxide_components.settings.schema.kinds import ImageReference, PortRange
+from oxide_components.settings.schema.settings import Patch, Settings, WorkerPoolConfig
+
+_ANY: Final = {"$ref": "pulumi.json#/Any"}
+_TEXT: Final = {"type": "string"}
+_SECRET: Final = {"type": "string", "secret": True}
+
+_NUMBERS_TOO: Final = [get_args(kind)[1:] for kind in (ImageReference, PortRange)]
+"""Notes of texts that people write as numbers."""
+
+_CLUSTER_OUTPUTS: Final[Mapping[str, Any]] = {
+    "endpoint": _TEXT,
+    "kubeconfig": _SECRET,
+    "talosconfig": _SECRET,
+    "join": {**_ANY, "secret": True, "description": "What a WorkerPool needs to join."},
+    "nodes": {"type": "array", "items": {"type": "object", "additionalProperties": _TEXT}},
+    "adminCidrs": {"type": "array", "items": _TEXT},
+    "versions": {"type": "object", "additionalProperties": _TEXT},
+}
+_POOL_OUTPUTS: Final = {"serverIds": {"type": "array", "items": _TEXT}}
+
+
+def construct(
+    name: str, type_token: str, given: ComponentInputs, opts: pulumi.ResourceOptions | None
+) -> ConstructResult:
+    """Create a component with the code, types and names that a Python program gets."""
+    plain_args = _whole(given.plain)
+    if type_token == naming.TYPE_WORKER_POOL:
+        args = {re.sub("([A-Z])", r"_\1", key).lower(): one for key, one in plain_args.items()}
+        # The pool's resources have to go before those of the cluster.
+        join = pulumi.Output.from_input(given["join"]).apply(lambda _: given.plain["join"])
+        args["join"] = pulumi.Output.secret(join)
+        pool = WorkerPool(name, cast(WorkerPoolArgs, args), opts)
+        return ConstructResult(pool.urn, {"serverIds": pool.server_ids})
+    cluster = Cluster(
+        name, ClusterConfig.of(name, plain_args, given.secret_keys, account_of(opts)), opts
+    )
+    shown = cluster.outputs
+    return ConstructResult(cluster.urn, {name: shown[name] for name in _CLUSTER_OUTPUTS})
+
+
+def package_schema(version: str) -> dict[str, Any]:
+    """The schema from which Pulumi makes SDKs and checks programs."""
+    types: dict[str, Any] = {}
+    pool = {**_properties(WorkerPoolConfig, types), "join": _ANY, "rdns": _TEXT}
+    pool_inputs = {
+        key_of(name): {**pool[key_of(name)], "description": text}
+        for name, text in meanings(WorkerPoolArgs).items()
+    }
+    cluster = _component(Cluster, _properties(Settings, types), _CLUSTER_OUTPUTS)
+    workers = _component(WorkerPool, pool_inputs, _POOL_OUTPUTS, "join", "count")
+    return {
+        "name": "oxide",
+        "displayName": "Oxide",
+        "description": "Talos Linux Kubernetes clusters on Hetzner Cloud",
+        "version": version,
+        "types": types,
+        "resources": {naming.TYPE_CLUSTER: cluster, naming.TYPE_WORKER_POOL: workers},
+    }
+
+
+def _component(
+    component: type, inputs: Mapping[str, Any], outputs: Mapping[str, Any], *required: str
+) -> dict[str, Any]:
+    return {
+        "isComponent": True,
+        "description": (component.__doc__ or "").strip().partition("\n")[0],
+        "inputProperties": inputs,
+        "requiredInputs": list(required),
+        "properties": outputs,
+        "required": list(outputs),
+    }
+
+
+def _properties(kind: Any, types: dict[str, Any]) -> dict[str, Any]:
+    """Settings as properties; the types of structures go into `types`."""
+    texts = meanings(kind)
+    return {
+        setting.key: {
+            **_type(setting.type, types, setting),
+            "description": without_pages(texts[setting.name]) + _default(setting),
+        }
+        for setting in settings_of(kind)
+    }
+
+
+def _default(setting: Setting) -> str:
+    """The default as a sentence. As one of the schema's own, SDKs would send it as if the program had set it."""
+    value = setting.default
+    if value in (MISSING, None, "", ()) or isinstance(value, Mapping) or is_dataclass(value):
+        return ""
+    shown = list(value) if isinstance(value, tuple) else value
+    return f" Default: `{str(shown).lower() if isinstance(value, bool) else shown}`."
+
+
+def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> dict[str, Any]:
+    if hint == Patch:
+        # Text or a mapping.
+        return dict(_ANY)
+    kind, _, notes = unwrapped(hint)
+    inner = get_args(kind)
+    if is_dataclass(kind):
+        found = {"$ref": f"#/types/{_declared(kind, types)}"}
+        switch = BOOL_OR_MAPPING in (*notes, *(setting.notes if setting else ()))
+        return {"oneOf": [{"type": "boolean"}, found]} if switch else found
+    if setting and setting.notes in _NUMBERS_TOO:
+        return {"oneOf": [_TEXT, {"type": "integer"}]}
+    if get_origin(kind) is Literal and setting:
+        # Relaxed: programs may still give any text.
+        name = f"{setting.key[0].upper()}{setting.key[1:]}"
+        types[f"oxide:index:{name}"] = {**_TEXT, "enum": [{"value": one} for one in inner]}
+        return {"oneOf": [_TEXT, {"$ref": f"#/types/oxide:index:{name}"}]}
+    if get_origin(kind) is tuple:
+        return {"type": "array", "items": _type(inner[0], types)}
+    if get_origin(kind) is Mapping:
+        values = _ANY if inner[1] is Any else _type(inner[1], types)
+        return {"type": "object", "additionalProperties": values}
+    return {"type": {bool: "boolean", int: "integer"}.get(kind, "string")}
+
+
+def _declared(kind: Any, types: dict[str, Any]) -> str:
+    token = f"oxide:index:{kind.__name__}"
+    if token not in types:
+        required = [setting.key for setting in settings_of(kind) if setting.default is MISSING]
+        properties = _properties(kind, types)
+        types[token] = {"type": "object", "properties": properties, "required": required}
+    return token
+
+
+def _whole(value: Any) -> Any:
+    """A value with whole numbers as such: on their way they become floats."""
+    if isinstance(value, dict):
+        return {key: _whole(entry) for key, entry in value.items()}
+    if isinstance(value, list):
+        return [_whole(entry) for entry in value]
+    return int(value) if isinstance(value, float) and value.is_integer() else value

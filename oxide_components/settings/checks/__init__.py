@@ -1,0 +1,1 @@
+"""Validation of parsed settings, one module for each subject."""

@@ -1,0 +1,161 @@
+"""Cilium and the other add-ons in a stack's configuration: their charts, and what they need of each other."""
+
+import os
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, show
+from oxide_components.formats.paths import as_text, find, value_at
+from oxide_components.formats.split_keys import split_keys
+from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
+from oxide_components.settings.schema.declaration import settings_of
+from oxide_components.settings.schema.settings import Addons, Settings
+from oxide_components.settings.schema.unread import check
+
+from .helm_values import contradictions, user_weaknesses
+from .machine_config_patches import documents
+
+POD_ROUTES: Final = "HCLOUD_NETWORK_ROUTES_ENABLED"
+"""Variable of the cloud controller: whether it keeps a route for every node's pods."""
+
+_REPOSITORY: Final = re.compile(r"https?://[^\s/]+\S*")
+_PINNED_URL: Final = re.compile(r"https?://[^\s/#]+[^\s#]*#sha256=[0-9a-f]{64}")
+_CONTROLLER: Final = ("addons.cloudController", "true")
+_SCHEDULING: Final = "cluster.allowSchedulingOnControlPlanes"
+_ADD_NODES: Final = f"set workers to 1 or more, or leave a pool without NoSchedule and NoExecute, or patch {_SCHEDULING}"
+
+
+def addon_problems(settings: Settings) -> Iterator[Problem]:
+    """Charts that cannot be found, and values that undo what Oxide does."""
+    yield from _cilium_problems(settings)
+    for addon in settings_of(Addons):
+        if isinstance(chart := settings.addons.given(addon.name), Chart):
+            yield from _source_problems(f"addons.{addon.key}", chart)
+            yield from _value_problems(f"addons.{addon.key}.values", chart)
+
+
+@check
+def _cilium_problems(settings: Settings) -> Iterator[Problem]:
+    cilium = settings.cilium
+    yield from _source_problems("cilium", cilium)
+    yield from _value_problems("cilium.values", cilium)
+    yield from _manifest_problems(cilium.gateway_api_manifest or "")
+    for found in contradictions(cilium.values, cilium):
+        yield replace(found, setting=f"cilium.values.{found.setting}")
+
+
+@check
+def _value_problems(path: str, chart: Chart) -> Iterator[Problem]:
+    for found in split_keys(path, chart.values):
+        yield replace(found, level=ONLY_NEW)
+    for found in user_weaknesses(type(chart).chart, chart.values):
+        yield replace(found, setting=f"{path}.{found.setting}", level=ONLY_NEW)
+
+
+@check
+def _source_problems(path: str, chart: Chart) -> Iterator[Problem]:
+    """What is wrong with a chart and a repository that name no source, or two; `path` is that of both."""
+    name, repository = chart.chart, chart.repository
+    if "://" in name and not name.startswith("oci://"):
+        fix = f"use a chart name with {path}.repository, a path such as ./charts/{type(chart).chart}, or oci://..."
+        yield Problem(f"{path}.chart", show(name), "is not a chart reference", fix)
+    elif "/" in name and repository:
+        reason = f"is set although {path}.chart names the chart's source already"
+        fix = f"remove {path}.repository, or set {path}.chart to the chart's name"
+        yield Problem(f"{path}.repository", show(repository), reason, fix)
+    elif repository and not _REPOSITORY.fullmatch(repository):
+        reason = "is not the address of a Helm repository"
+        fix = f"use one like {chart.official}, or put an oci:// reference into {path}.chart"
+        yield Problem(f"{path}.repository", show(repository), reason, fix)
+
+
+def _manifest_problems(source: str) -> Iterator[Problem]:
+    key = "cilium.gatewayApiManifest"
+    if "://" in source:
+        if not _PINNED_URL.fullmatch(source):
+            fix = "write https://HOST/FILE.yaml#sha256=CHECKSUM, or the path of a file"
+            yield Problem(key, show(source), "does not say what it has to hold", fix)
+    elif source and not os.path.isfile(source):
+        fix = "give the path of a file with the definitions, or remove the key to use the official ones"
+        yield Problem(key, show(source), "is no file", fix)
+
+
+def storage_class_problems(settings: Settings) -> Iterator[Problem]:
+    csi = settings.addons.csi
+    if csi and csi.default_storage_class == ENCRYPTED_VOLUMES and not csi.encrypted_storage_class:
+        key, switch = "addons.csi.defaultStorageClass", "addons.csi.encryptedStorageClass"
+        reason, fix = "is not a class of this add-on", f"use another, or set {switch} to true"
+        yield Problem(key, ENCRYPTED_VOLUMES, reason, fix, (switch, "true"))
+
+
+def node_address_problems(settings: Settings) -> Iterator[Problem]:
+    """Node IPAM where nodes have no ExternalIP, whose addresses it gives to services."""
+    network = settings.network
+    # Talos excludes control planes from load balancers, unless they are the only nodes.
+    public = network.public_workers if settings.worker_count else network.public_control_planes
+    key, harm = "cilium.nodeIpam", "would give services private addresses"
+    if settings.cilium.node_ipam and not public:
+        reason = f"{harm}, because network.publicNodes is {network.public_nodes} and no node has an ExternalIP"
+        fix = "remove it and use services of type LoadBalancer (addons.cloudController), or set network.publicNodes to all in a new cluster"
+        yield Problem(key, "true", reason, fix)
+    elif settings.cilium.node_ipam and settings.addons.cloud_controller is None:
+        reason = f"{harm}, because only the cloud controller sets a node's ExternalIP"
+        fix = "set addons.cloudController to true, or remove it"
+        yield Problem(key, "true", reason, fix, _CONTROLLER)
+
+
+def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
+    """What only the cloud controller can provide, where it does not."""
+    controller, mode = settings.addons.cloud_controller, settings.cilium.routing_mode
+    wanted = mode == "native"
+    if controller is not None:
+        at, value = find(controller.values, f"env.{POD_ROUTES}.value") or ("", wanted)
+        if as_text(value) != as_text(wanted):
+            why = f"which {'needs' if wanted else 'has no use for'} a route per node"
+            if value is None:
+                why = "because null means the chart's own default"
+            reason = f"contradicts cilium.routingMode {mode}, {why}"
+            fix = "remove it; cilium.routingMode decides"
+            yield Problem(f"addons.cloudController.values.{at}", show(value), reason, fix)
+    elif wanted:
+        reason = "needs a route per node in the Hetzner network, which the cloud controller makes"
+        fix = "set addons.cloudController to true, or use tunnel"
+        yield Problem("cilium.routingMode", mode, reason, fix, _CONTROLLER)
+
+
+def _are_open(settings: Settings, *, default: bool) -> bool:
+    """Whether control planes take ordinary pods, of which the last patch decides that says something."""
+    patches = (*settings.talos.patches.all, *settings.talos.patches.control_planes)
+    said = [value_at(one, _SCHEDULING) for patch in patches for one in documents(patch)]
+    return next((value for value in reversed(said) if isinstance(value, bool)), default)
+
+
+def scheduling_problems(settings: Settings) -> Iterator[Problem]:
+    """Releases whose pods would find no node, because Helm waits for them, and what other pods find."""
+    pools = [pool for pool in settings.pools if pool.size]
+    if any(pool.takes_any_pod for pool in pools) or _are_open(settings, default=not pools):
+        return
+    if pools:
+        names = ",".join(pool.name for pool in pools)
+        why = "control planes take ordinary pods only where there are no workers"
+        reason = f"have taints that keep pods without tolerations off every worker, and {why}"
+        yield Problem("workerPools", show(names), reason, _ADD_NODES, level=WARNING)
+    elif settings.most_workers:
+        return
+    else:
+        why = f"a patch sets {_SCHEDULING} to false"
+        reason = f"leaves no node for ordinary pods, because {why}"
+        yield Problem("workers", "0", reason, _ADD_NODES, level=WARNING)
+    reason = f"would wait for pods that no node takes: {'all workers have taints, and ' if pools else ''}{why}"
+    hubble, server = settings.cilium.hubble, settings.addons.metrics_server
+    parts = [f"hubble.{part}.tolerations" for part in ("relay", "ui") if hubble in (part, "ui")]
+    # Pools of other programs may have joined since.
+    level: Level = "refused" if pools else ONLY_NEW
+    if bare := [path for path in parts if not value_at(settings.cilium.values, path)]:
+        fix = f"{_ADD_NODES}, or set it to metrics, or give {' and '.join(bare)} in cilium.values"
+        yield Problem("cilium.hubble", hubble, reason, fix, level=level)
+    if server and not server.values.get("tolerations"):
+        fix = f"{_ADD_NODES}, or remove it, or give tolerations in addons.metricsServer.values"
+        yield Problem("addons.metricsServer", "true", reason, fix, level=level)

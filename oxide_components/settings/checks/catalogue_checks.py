@@ -1,0 +1,275 @@
+"""Checks of a stack against what Hetzner offers and what exists there."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from ipaddress import IPv4Network
+from math import inf
+from string import digits
+
+from oxide_components.errors import WARNING, Level, Problem, listed
+from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, alternatives
+from oxide_components.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
+from oxide_components.settings.groups import Group, groups
+from oxide_components.settings.schema.settings import Settings
+from oxide_components.settings.schema.unread import UnreadError, check
+
+_ELSEWHERE = "choose a free part of the network"
+_NAMED = 6
+"""Server types of each sort that a message names."""
+
+
+def catalogue_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
+    """What Hetzner does not have. Servers that exist are never in question: only new ones need an offer."""
+    yield from _offer_problems(settings, catalogue)
+    yield from _load_balancer_problems(settings, catalogue)
+    yield from _network_problems(settings, catalogue)
+    yield from _image_problems(settings, catalogue)
+    yield from _ipv6_problems(settings, catalogue)
+
+
+def _new_groups(settings: Settings, catalogue: Catalogue) -> Iterator[Group]:
+    return (one for one in groups(settings) if one.pool.autoscale or one.names - catalogue.servers)
+
+
+@check
+def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
+    """Each problem once, with all the settings that have it."""
+    alike: dict[object, dict[str, Group]] = {}
+    for group in _new_groups(settings, catalogue):
+        with suppress(UnreadError):
+            pool, path = group.pool, _type_path(group, settings)
+            offer = pool.server_type, pool.location, group.fallback_path
+            alike.setdefault(offer, {}).setdefault(path, group)
+            yield from _size_problems(path, group, catalogue)
+    for sharing in alike.values():
+        (path, first), *others = sharing.items()
+        with suppress(UnreadError):
+            for problem in _problems_of_offer(first, catalogue):
+                also = f" (also in {listed([name for name, _ in others])})" if others else ""
+                yield replace(problem, setting=path, value=problem.value + also)
+
+
+def _type_path(group: Group, settings: Settings) -> str:
+    """The setting that names a group's server type. A pool can inherit it."""
+    entries = (one for one in settings.worker_pools if one.name == group.pool.name)
+    is_inherited = any(not one.server_type for one in entries)
+    return "workerServerType" if is_inherited else group.type_path
+
+
+def _size_problems(path: str, group: Group, catalogue: Catalogue) -> Iterator[Problem]:
+    server_type, is_control_plane = group.pool.server_type, group.pool.name == CONTROL_PLANE_POOL
+    if catalogue.is_large_enough(server_type, is_control_plane=is_control_plane):
+        return
+    role, least = (
+        ("control plane", MIN_CONTROL_PLANE) if is_control_plane else ("worker", MIN_WORKER)
+    )
+    size = _size(catalogue.cores[server_type], catalogue.memory[server_type])
+    is_usable = catalogue.is_large_enough(server_type, is_control_plane=False)
+    level: Level = WARNING if is_usable else "refused"
+    reason = f"has {size}, and a {role} needs {_size(*least)}"
+    yield Problem(path, server_type, reason, _instead(group, catalogue)[0], level=level)
+
+
+def _size(cores: int, memory: float) -> str:
+    return f"{cores} core{'s' * (cores > 1)} and {memory:g} GB"
+
+
+@check
+def _load_balancer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
+    kind = settings.api.load_balancer_type
+    if catalogue.load_balancer_types and kind not in catalogue.load_balancer_types:
+        fix = f"use one of {', '.join(sorted(catalogue.load_balancer_types))}"
+        yield Problem("api.loadBalancerType", kind, "does not exist at Hetzner", fix)
+
+
+@check
+def _ipv6_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
+    bare = _public_servers(settings) & catalogue.without_ipv6
+    if bare and settings.network.rdns and settings.network.ipv6:
+        reason = f"gives {', '.join(sorted(bare))} no IPv6 network, which only new servers get, and network.rdns has to name one"
+        fix = "set it to false as long as they are there, or take network.rdns away"
+        yield Problem("network.ipv6", "true", reason, fix)
+
+
+def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
+    """The fix that names other server types, and its end that names other locations where there are some."""
+    server_type, location, now = group.pool.server_type, group.pool.location, datetime.now(UTC)
+    free = {
+        name: {where for where, last in ends.items() if not last or last > now}
+        - {where for sold_out, where in catalogue.sold_out if sold_out == name}
+        for name, ends in catalogue.server_types.items()
+    }
+    zone = catalogue.locations.get(location)
+    # What a location has that Hetzner does not know is anybody's guess.
+    others = [one for one in free if one != server_type and (not zone or location in free[one])]
+    is_control_plane = group.pool.name == CONTROL_PLANE_POOL
+    others = [x for x in others if catalogue.is_large_enough(x, is_control_plane=is_control_plane)]
+    if is_control_plane and group.names & catalogue.servers:
+        others = list(alternatives(server_type, others))
+    named = ", ".join(_likely(others, server_type, location, catalogue))
+    near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
+    places = f"{' or '.join(sorted(near))}, where it is free" if near else ""
+    if not named:
+        return f"use {places}" if places and not group.names & catalogue.servers else "", ""
+    # A changed type would restart the nodes that there are.
+    if group.names & catalogue.servers or (group.pool.autoscale and catalogue.servers):
+        use = "put new nodes into a pool with another type"
+        if is_control_plane:
+            use = "take another type, which restarts the control planes one after another"
+        return f"{use}: {named}", ""
+    elsewhere = f", or {places}" if places else ""
+    return f"use {f'one that {location} has:' if zone else 'another, such as'} {named}", elsewhere
+
+
+def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
+    server_type, location = group.pool.server_type, group.pool.location
+    offers = catalogue.server_types.get(server_type, {})
+    end = offers.get(location)
+    use, elsewhere = _instead(group, catalogue)
+    use, other_fix = use or "use a different type or location", f"{use}{elsewhere}"
+    problem = partial(Problem, group.type_path, server_type)
+    if not offers:
+        yield problem("does not exist at Hetzner", use)
+    elif location not in catalogue.locations:
+        return
+    elif location not in offers:
+        yield problem(f"is not to be had in {location}", use)
+    elif end and end <= datetime.now(UTC):
+        yield problem(f"can no longer be ordered in {location} since {end:%Y-%m-%d}", use)
+    elif (server_type, location) in catalogue.sold_out:
+        yield _sold_out_warning(group, catalogue, other_fix)
+    elif end:
+        reason = f"can be ordered in {location} until {end:%Y-%m-%d} only"
+        yield problem(reason, f"for later nodes, {use}", level=WARNING)
+
+
+def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Problem:
+    """Hetzner's flag is only an indicator, so it refuses nothing."""
+    server_type, location = group.pool.server_type, group.pool.location
+    reason = f"is listed as sold out in {location}"
+    usable = [one for one in group.pool.fallback_types if catalogue.can_stand_in(one, server_type)]
+    if free := [one for one in usable if catalogue.is_available(one, location)]:
+        reason += f", so new servers get {free[0]} if Hetzner has it"
+        fix = f"to wait for {server_type} instead, remove {group.fallback_path}"
+        return Problem(group.type_path, server_type, reason, fix, level=WARNING)
+    reason += ", so Hetzner may refuse new servers"
+    offered = [
+        one
+        for one in alternatives(server_type, catalogue.server_types)
+        if catalogue.can_stand_in(one, server_type) and catalogue.is_available(one, location)
+    ]
+    if not offered:
+        fix = f"wait, or {other_fix}" if other_fix else "wait"
+        return Problem(group.type_path, server_type, reason, fix, level=WARNING)
+    best = min(offered, key=lambda one: (catalogue.prices.get((one, location), inf), one))
+    fix = f"wait, or let them fall back to {best}"
+    price, usual = (catalogue.prices.get((one, location)) for one in (best, server_type))
+    if price and usual:
+        fix += f" ({price:.2f} a month instead of {usual:.2f})"
+    entry = f"{group.fallback_path}[{len(group.pool.fallback_server_types or ())}]"
+    return Problem(group.type_path, server_type, reason, fix, (entry, best), level=WARNING)
+
+
+def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalogue) -> list[str]:
+    """Server types that somebody may take instead: first those of the same kind, then the cheapest."""
+    cheap = sorted(names, key=lambda one: (catalogue.prices.get((one, location), inf), one))
+    alike = [name for name in cheap if name.rstrip(digits) == wanted.rstrip(digits)][:_NAMED]
+    return [*alike, *(name for name in cheap if name not in alike)][: 2 * _NAMED]
+
+
+@check
+def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
+    image, image_id = catalogue.image, settings.talos.image_id
+    # Servers that exist outlive their image.
+    wanted = {group.pool.architecture for group in _new_groups(settings, catalogue)}
+    if image_id is None or not wanted:
+        return
+    if image is None:
+        reason = "is no image of this Hetzner project"
+        fix = "give the id that `hcloud image list --type snapshot` shows"
+    elif image.status != "available":
+        reason = f"is {image.status}, and servers boot from nothing but what is available"
+        fix = "wait until it is available, or use another image"
+    elif wanted - {image.architecture}:
+        reason = f"is an image for {image.architecture}, and new servers need {', '.join(sorted(wanted))}"
+        fix = "give an image of that architecture, or remove it, and Oxide makes one"
+    else:
+        return
+    yield Problem("talos.image", str(image_id), reason, fix)
+
+
+@check
+def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
+    """An existing network that has no room for the cluster's ranges, and what only the user can tell."""
+    network, own, number = catalogue.network, settings.network, settings.network.id
+    if number is None:
+        return
+    if network is None:
+        fix = "give the id that `hcloud network list` shows"
+        yield Problem("network.id", str(number), "is no network of this Hetzner project", fix)
+        return
+    if network.range != own.cidr:
+        reason, right = f"is not the range of network {number}, {network.range}", str(network.range)
+        correction = ("network.cidr", right)
+        yield Problem("network.cidr", str(own.cidr), reason, f"set it to {right}", correction)
+    yield from _subnet_problems(settings, network, has_servers=bool(catalogue.servers))
+    zone = catalogue.locations.get(settings.location)
+    for other in sorted({*network.subnets.values()} - {zone}) if zone else ():
+        reason = f"has subnets in zone {other} and the cluster is in {zone}"
+        yield Problem("network.id", str(number), reason, "use a network of the cluster's zone")
+    has_gateway = own.nat_gateway or IPv4Network("0.0.0.0/0") in network.routes
+    if settings.private_nodes and not has_gateway:
+        reason = f"leaves nodes without a way to the internet: network {number} has no route for 0.0.0.0/0"
+        fix = "add the route, or set network.natGateway"
+        yield Problem("network.publicNodes", own.public_nodes, reason, fix)
+    if settings.cilium.routing_mode == "native":
+        yield from _route_problems(settings, network)
+
+
+def _subnet_problems(
+    settings: Settings, network: ExistingNetwork, *, has_servers: bool
+) -> Iterator[Problem]:
+    """Subnets that are taken. Hetzner would refuse them too, but only after the identity has fixed their ranges."""
+    name = f"network {settings.network.id}"
+    for key, cidr in settings.address_plan.subnets.items():
+        occupants = sorted({one for at, one in network.occupants.items() if at in cidr})
+        for subnet in network.subnets:
+            if subnet != cidr and subnet.overlaps(cidr):
+                reason = f"overlaps subnet {subnet} of {name}"
+                yield Problem(key, str(cidr), reason, _ELSEWHERE)
+            elif subnet == cidr and occupants:
+                names = ", ".join(occupants[:5])
+                reason = f"is a subnet of {name} where others live: {names}"
+                yield Problem(key, str(cidr), reason, _ELSEWHERE)
+            elif subnet == cidr and not has_servers:
+                reason = f"is a subnet of {name} already, and Hetzner takes no second one"
+                fix = f"if an earlier run of this stack made it, all is well; else {_ELSEWHERE}, or delete it"
+                yield Problem(key, str(cidr), reason, fix, level=WARNING)
+
+
+def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Problem]:
+    """What stands in the way of pods and services, which native routing brings into the network."""
+    name = f"network {settings.network.id}"
+    others = [one for one in network.subnets if one not in settings.address_plan.subnets.values()]
+    # Once there were nodes, the cloud controller has made routes to their pods, which outlive the servers.
+    routes = {} if network.begun else network.routes
+    for key, cidr in settings.address_plan.cluster_ranges.items():
+        taken = [f"overlaps subnet {one} of {name}" for one in others if one.overlaps(cidr)]
+        taken += [
+            f"holds the route of {name} to {destination} through {gateway}"
+            for destination, gateway in routes.items()
+            if key == "podCidr" and destination.subnet_of(cidr)
+        ]
+        for reason in taken:
+            # The ranges of a running cluster are fixed: refused, it could not be changed any more.
+            level: Level = WARNING if network.begun else "refused"
+            fix = "let whoever made it move it" if network.begun else _ELSEWHERE
+            yield Problem(key, str(cidr), reason, fix, level=level)
+
+
+def _public_servers(settings: Settings) -> frozenset[str]:
+    return frozenset().union(*(group.names for group in groups(settings) if group.is_public))

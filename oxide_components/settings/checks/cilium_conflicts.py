@@ -1,0 +1,175 @@
+"""
+Combinations of Helm values with which Cilium's agent exits at startup.
+
+The chart renders all of them, and Helm does not wait for every agent. Sources in cilium/cilium:
+pkg/kpr/initializer, daemon/cmd, pkg/egressgateway and pkg/datapath/linux/bandwidth.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from ipaddress import IPv4Network
+from typing import Any, Final
+
+from oxide_components.errors import Problem, show
+from oxide_components.formats.paths import as_text, value_at
+
+_OPTIONS: Final = {
+    "routing-mode": ("routingMode", "tunnel"),
+    "tunnel-protocol": ("tunnelProtocol", "vxlan"),
+    "tunnel-port": ("tunnelPort", ""),
+    "bpf-lb-mode": ("loadBalancer.mode", "snat"),
+    "bpf-lb-mode-annotation": ("bpf.lbModeAnnotation", "false"),
+    "bpf-lb-dsr-dispatch": ("loadBalancer.dsrDispatch", "opt"),
+    "install-no-conntrack-iptables-rules": ("installNoConntrackIptablesRules", "false"),
+    "enable-bpf-masquerade": ("bpf.masquerade", "false"),
+    "enable-ipv4-masquerade": ("enableIPv4Masquerade", "true"),
+    "enable-ip-masq-agent": ("ipMasqAgent.enabled", "false"),
+    "enable-egress-gateway": ("egressGateway.enabled", "false"),
+    "enable-host-firewall": ("hostFirewall.enabled", "false"),
+    "enable-host-legacy-routing": ("bpf.hostLegacyRouting", "false"),
+    "enable-bandwidth-manager": ("bandwidthManager.enabled", "false"),
+    "enable-bbr": ("bandwidthManager.bbr", "false"),
+    "enable-bbr-hostns-only": ("bandwidthManager.bbrHostNamespaceOnly", "false"),
+    "ipv4-native-routing-cidr": ("ipv4NativeRoutingCIDR", ""),
+    "devices": ("devices", ""),
+}
+"""Options of the agent, each with the Helm value that sets it and its default."""
+
+VXLAN_PORT: Final = 8472
+_TUNNEL_PORTS: Final = {"vxlan": VXLAN_PORT, "geneve": 6081}
+_ARGUMENT: Final = re.compile(r"--([\w-]+)(?:=(.*))?")
+_STOPS: Final = "stops Cilium's agents from starting"
+
+
+def agent_options(values: Mapping[str, Any]) -> Iterator[tuple[str, str, object]]:
+    """Path, option and value of everything that the chart passes to the agent unchanged."""
+    config, arguments, variables = map(values.get, ("extraConfig", "extraArgs", "extraEnv"))
+    for option, value in config.items() if isinstance(config, Mapping) else ():
+        yield f"extraConfig.{option}", str(option), value
+    for variable in variables if isinstance(variables, list) else ():
+        if isinstance(variable, Mapping):
+            name = str(variable.get("name")).removeprefix("CILIUM_").lower().replace("_", "-")
+            yield "extraEnv", name, variable.get("value")
+    for argument in arguments if isinstance(arguments, list) else ():
+        if found := _ARGUMENT.fullmatch(str(argument)):
+            yield "extraArgs", found[1], found[2] or ""
+
+
+class Agent:
+    """The options that the agent gets from the complete values of a release."""
+
+    def __init__(self, values: Mapping[str, Any]) -> None:
+        self._given = {name: (path, value_at(values, path)) for name, (path, _) in _OPTIONS.items()}
+        for path, option, value in agent_options(values):
+            # A flag without a value is enabled.
+            self._given[option] = path, True if (path, value) == ("extraArgs", "") else value
+        encryption = value_at(values, "encryption.enabled"), value_at(values, "encryption.type")
+        self.uses_ipsec = tuple(map(as_text, encryption)) == ("true", "ipsec")
+
+    def __getitem__(self, option: str) -> str:
+        value = self._given[option][1]
+        return _OPTIONS[option][1] if value in (None, "", []) else as_text(value)
+
+    def has(self, option: str) -> bool:
+        return self[option] == "true"
+
+    def problem(self, option: str, reason: str, fix: str = "remove it") -> Problem:
+        """A problem with the Helm value that sets an option."""
+        path, value = self._given[option]
+        return Problem(path, show(value), reason, fix)
+
+    @property
+    def tunnel_port(self) -> int:
+        """UDP port of the tunnel between nodes; 0 if there is none."""
+        # The egress gateway uses the tunnel with native routing, too.
+        if self["routing-mode"] == "native" and not self.has("enable-egress-gateway"):
+            return 0
+        if re.fullmatch("[1-9][0-9]{0,4}", self["tunnel-port"]):
+            return int(self["tunnel-port"])
+        return _TUNNEL_PORTS.get(self["tunnel-protocol"], 0)
+
+
+def startup_conflicts(values: Mapping[str, Any]) -> Iterator[Problem]:
+    """Values that stop the agent. `values` are Oxide's and the user's, merged."""
+    agent = Agent(values)
+    is_tunnel = agent["routing-mode"] != "native"
+    yield from _load_balancer_conflicts(agent, is_tunnel=is_tunnel)
+    yield from _masquerading_conflicts(agent)
+    if is_tunnel and agent.has("install-no-conntrack-iptables-rules"):
+        reason = f"{_STOPS}, because it requires native routing and cilium.routingMode is tunnel"
+        yield agent.problem("install-no-conntrack-iptables-rules", reason)
+    if agent.uses_ipsec and agent.has("enable-host-firewall"):
+        reason = f"{_STOPS}, because the host firewall does not work with IPsec"
+        fix = "remove it, or set cilium.encryption to wireguard"
+        yield agent.problem("enable-host-firewall", reason, fix)
+    uses_bbr = agent.has("enable-bandwidth-manager") and agent.has("enable-bbr")
+    is_legacy = agent.has("enable-host-legacy-routing") or (
+        agent.has("enable-ipv4-masquerade") and not agent.has("enable-bpf-masquerade")
+    )
+    if uses_bbr and is_legacy and not agent.has("enable-bbr-hostns-only"):
+        reason = (
+            f"{_STOPS}, because BBR requires BPF host routing, which IPsec, "
+            "bpf.hostLegacyRouting and masquerading with iptables disable"
+        )
+        yield agent.problem("enable-bbr", reason)
+    cidr = agent["ipv4-native-routing-cidr"]
+    is_required = not is_tunnel and agent.has("enable-ipv4-masquerade")
+    if (cidr or (is_required and not agent.has("enable-ip-masq-agent"))) and not _is_cidr(cidr):
+        yield agent.problem("ipv4-native-routing-cidr", f"is not an IPv4 CIDR, which {_STOPS}")
+
+
+def _load_balancer_conflicts(agent: Agent, *, is_tunnel: bool) -> Iterator[Problem]:
+    if agent["tunnel-protocol"] not in _TUNNEL_PORTS:
+        yield agent.problem("tunnel-protocol", _STOPS, "use vxlan or geneve")
+    if agent["bpf-lb-mode"] not in ("snat", "dsr", "hybrid"):
+        yield agent.problem("bpf-lb-mode", _STOPS, "use snat, or remove it")
+        return
+    option = "bpf-lb-mode-annotation" if agent["bpf-lb-mode"] == "snat" else "bpf-lb-mode"
+    if agent[option] not in ("dsr", "hybrid", "true"):
+        return
+    protocol, dispatch = agent["tunnel-protocol"], agent["bpf-lb-dsr-dispatch"]
+    if (is_tunnel or dispatch == "geneve") and (protocol, dispatch) != ("geneve", "geneve"):
+        reason = f"{_STOPS}, because direct server return through a tunnel requires Geneve"
+        fix = "remove it, or set both tunnelProtocol and loadBalancer.dsrDispatch to geneve"
+        yield agent.problem(option, reason, fix)
+
+
+def _masquerading_conflicts(agent: Agent) -> Iterator[Problem]:
+    features = {
+        "enable-egress-gateway": "cilium.egressGateway",
+        "enable-ip-masq-agent": "ipMasqAgent",
+    }
+    if agent.has("enable-ipv4-masquerade"):
+        features["install-no-conntrack-iptables-rules"] = "installNoConntrackIptablesRules"
+    feature = next((name for option, name in features.items() if agent.has(option)), None)
+    for option in ("enable-bpf-masquerade", "enable-ipv4-masquerade"):
+        if feature and not agent.has(option):
+            yield agent.problem(option, f"{_STOPS}, because {feature} requires BPF masquerading")
+
+
+def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterator[Problem]:
+    """Values that are usually copied from a cluster with another network. `own` are Oxide's."""
+    agent = Agent(values)
+    cidr, expected = agent["ipv4-native-routing-cidr"], own["ipv4NativeRoutingCIDR"]
+    if _is_cidr(cidr) and cidr != expected:
+        reason = (
+            f"replaces {expected}: Cilium does not masquerade traffic to this CIDR, and Hetzner "
+            "drops packets from pod addresses that it has no route for"
+        )
+        yield agent.problem("ipv4-native-routing-cidr", reason)
+    devices = set(re.findall(r"[\w.+!-]+", agent["devices"]))
+    patterns = [re.escape(device).replace(r"\+", ".*") for device in devices]
+    if devices and not all(re.fullmatch("|".join(patterns), link) for link in ("eth0", "eth1")):
+        reason = (
+            "leaves out eth0 or eth1, the interfaces of a node: services and masquerading work "
+            "only on the listed devices"
+        )
+        yield agent.problem("devices", reason, "remove it, and Cilium detects them")
+
+
+def _is_cidr(text: str) -> bool:
+    try:
+        IPv4Network(text, strict=False)
+    except ValueError:
+        return False
+    return "/" in text

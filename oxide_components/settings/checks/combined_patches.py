@@ -1,0 +1,218 @@
+"""
+Machine configs that pass `talosctl validate`, but with which a node or a component does not start.
+
+The checks read the documents of all patches of a node in order. Sources in siderolabs/talos:
+pkg/machinery/config/merge, and the controllers and services in internal/app/machined.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from posixpath import dirname
+from typing import Any, Final
+
+from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Problem, show
+from oxide_components.facts.versions import Minor
+from oxide_components.formats.paths import value_at
+
+from .machine_config_patches import documents
+from .node_profiles import Patch
+
+
+@dataclass(frozen=True)
+class Document:
+    """One document of a patch."""
+
+    patch: Patch
+    content: Mapping[str, Any]
+
+    @property
+    def kind(self) -> object:
+        """None for the main document."""
+        return self.content.get("kind")
+
+    def at(self, path: str) -> Any:
+        return value_at(self.content, path)
+
+    def entries(self, path: str) -> list[Any]:
+        """The entries of a list; none if the path holds something else."""
+        return found if isinstance(found := self.at(path), list) else []
+
+    def problem(
+        self, path: str, value: object, reason: str, fix: str, level: Level = ONLY_NEW
+    ) -> Problem:
+        """A problem with a value of this document. Only `value` may come from the patch."""
+        shown = SECRET_TEXT if self.patch.is_secret else show(value)
+        return Problem(f"{self.patch.setting} {path}".strip(), shown, reason, fix, level=level)
+
+
+_DELETE: Final = {"$patch": "delete"}
+_ADMISSION: Final = "cluster.apiServer.admissionControl"
+_EXEMPT_BY_DEFAULT: Final = {"namespaces": ("kube-system",), "usernames": (), "runtimeClasses": ()}
+
+_UNIQUE: Final = {
+    "cluster.apiServer.authorizationConfig": (("name",), "the API server does not start"),
+    "cluster.apiServer.extraVolumes": (("mountPath",), "the API server does not start"),
+    "cluster.controllerManager.extraVolumes": (("mountPath",), "its pod does not start"),
+    "cluster.scheduler.extraVolumes": (("mountPath",), "its pod does not start"),
+    "machine.kubelet.extraConfig.registerWithTaints": (("key", "effect"), "no node registers"),
+    "machine.kubelet.credentialProviderConfig.providers": (("name",), "kubelets do not start"),
+}
+"""Lists that Talos appends to: the keys that identify an entry, and the effect of a duplicate."""
+
+_DENIED_ARGUMENTS: Final = {
+    "cluster.etcd": """
+        name auto-tls peer-auto-tls data-dir listen-peer-urls listen-client-urls
+        listen-client-http-urls client-cert-auth cert-file key-file trusted-ca-file
+        peer-client-cert-auth peer-cert-file peer-key-file peer-trusted-ca-file feature-gates
+        watch-progress-notify-interval tls-min-version
+    """,
+    "cluster.apiServer": """
+        etcd-servers client-ca-file requestheader-client-ca-file proxy-client-cert-file
+        proxy-client-key-file encryption-provider-config etcd-cafile etcd-certfile etcd-keyfile
+        kubelet-client-certificate kubelet-client-key service-account-key-file
+        service-account-signing-key-file tls-cert-file tls-min-version tls-private-key-file
+        authorization-config
+    """,
+    "cluster.controllerManager": """
+        cluster-signing-cert-file cluster-signing-key-file authentication-kubeconfig
+        authorization-kubeconfig root-ca-file service-account-private-key-file
+    """,
+    "cluster.scheduler": "kubeconfig authentication-kubeconfig authorization-kubeconfig config",
+    "machine.kubelet": """
+        bootstrap-kubeconfig kubeconfig container-runtime container-runtime-endpoint config cert-dir
+    """,
+}
+"""Flags with which Talos 1.14 accepts a config and then does not start the component."""
+
+DIRECTORY_VOLUMES: Final = ("ETCD", "CRI", "KUBELET", "LOG")
+"""Directories on EPHEMERAL that a `VolumeConfig` with `provisioning` turns into partitions."""
+
+_PARTITIONS_SINCE: Final = Minor(1, 14)
+_HETZNER_VOLUME: Final = "/dev/disk/by-id/scsi-0HC_Volume_"
+_USER_VOLUME: Final = "use a UserVolumeConfig document (docs/talos.md)"
+
+
+def documents_of(patches: Iterable[Patch]) -> list[Document]:
+    return [Document(patch, content) for patch in patches for content in documents(patch.text)]
+
+
+def startup_problems(
+    config: Sequence[Document], *, is_worker: bool, talos: Minor | None
+) -> Iterator[Problem]:
+    """Problems of all documents of a node. `talos` is None where the version is unknown."""
+    main = [document for document in config if document.kind is None]
+    for path in _UNIQUE:
+        if not (is_worker and path.startswith("cluster.")):
+            yield from _duplicates(main, path)
+    for key in () if is_worker else _EXEMPT_BY_DEFAULT:
+        yield from _repeated_exemptions(main, key)
+    for document in main:
+        yield from _component_problems(document, is_worker=is_worker)
+        yield from _boot_problems(document)
+    for document in config:
+        if document.kind == "VolumeConfig" and document.at("name") in DIRECTORY_VOLUMES:
+            yield from _volume_problems(document, talos, is_worker=is_worker)
+
+
+def _deletes(document: Document, path: str) -> bool:
+    """Whether a document deletes the value at a path, or a mapping above it."""
+    parts = path.split(".")
+    return any(document.at(".".join(parts[: end + 1])) == _DELETE for end in range(len(parts)))
+
+
+def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
+    keys, effect = _UNIQUE[path]
+    seen: set[str] = set()
+    for document in main:
+        entries = [entry for entry in document.entries(path) if isinstance(entry, Mapping)]
+        # The deletion of an entry may select it by another key than ours.
+        if _deletes(document, path) or any("$patch" in entry for entry in entries):
+            seen.clear()
+        for entry in (entry for entry in entries if "$patch" not in entry):
+            name = ":".join(str(entry.get(key)) for key in keys)
+            if name in seen:
+                reason = f"is in the list already, and Talos appends to it: {effect}"
+                yield document.problem(path, name, reason, "remove the duplicate")
+            seen.add(name)
+
+
+def _repeated_exemptions(main: Sequence[Document], key: str) -> Iterator[Problem]:
+    seen, inner = set(_EXEMPT_BY_DEFAULT[key]), f"configuration.exemptions.{key}"
+    reason = (
+        "is exempt from Pod Security already, and Talos appends to the list: the API server does "
+        "not start with a duplicate"
+    )
+    for document in main:
+        plugins = [
+            Document(document.patch, plugin)
+            for plugin in document.entries(_ADMISSION)
+            if value_at(plugin, "name") == "PodSecurity"
+        ]
+        is_reset = any("$patch" in one.content or _deletes(one, inner) for one in plugins)
+        if is_reset or _deletes(document, _ADMISSION):
+            seen.clear()
+        for name in (str(name) for plugin in plugins for name in plugin.entries(inner)):
+            if name in seen:
+                path = f"{_ADMISSION}.{inner}"
+                yield document.problem(path, name, reason, "remove it from the list")
+            seen.add(name)
+
+
+def _component_problems(document: Document, *, is_worker: bool) -> Iterator[Problem]:
+    for component, flags in _DENIED_ARGUMENTS.items():
+        arguments = document.at(f"{component}.extraArgs")
+        if not isinstance(arguments, Mapping) or (is_worker and component.startswith("cluster.")):
+            continue
+        for flag in flags.split():
+            if flag in arguments and arguments[flag] != _DELETE:
+                reason = "overrides a flag that Talos reserves: Talos does not start the component"
+                path = f"{component}.extraArgs.{flag}"
+                yield document.problem(path, arguments[flag], reason, "remove it")
+    if not is_worker and isinstance(image := document.at("cluster.etcd.image"), str) and image:
+        reason = "pins etcd, and upgrades and rollbacks rely on the version that comes with Talos"
+        fix = "remove it; to pull from another registry, use machine.registries.mirrors"
+        yield document.problem("cluster.etcd.image", image, reason, fix)
+
+
+def _boot_problems(document: Document) -> Iterator[Problem]:
+    for disk in document.entries("machine.disks"):
+        device = value_at(disk, "device")
+        if not isinstance(device, str) or "$patch" in disk:
+            continue
+        if device.startswith(_HETZNER_VOLUME):
+            reason = "stops the boot of every node that does not have this volume attached"
+            yield document.problem("machine.disks", device, reason, _USER_VOLUME, WARNING)
+        else:
+            reason = "stops the boot, because a new server has only its system disk"
+            yield document.problem("machine.disks", device, reason, _USER_VOLUME)
+    for file in document.entries("machine.files"):
+        path = value_at(file, "path")
+        if isinstance(path, str) and file.get("op") == "create" and not _can_be_created(path):
+            reason = "stops the boot, because Talos creates files only below /var"
+            fix = "use a path below /var, or op: overwrite for a file that exists"
+            yield document.problem("machine.files", path, reason, fix)
+
+
+def _can_be_created(path: str) -> bool:
+    return (
+        path.lstrip("/").startswith("var/")
+        or dirname(path) == "/etc/kubernetes/manifests"
+        or path == "/etc/cri/conf.d/20-customization.part"
+    )
+
+
+def _volume_problems(
+    document: Document, talos: Minor | None, *, is_worker: bool
+) -> Iterator[Problem]:
+    name = document.at("name")
+    if "$patch" in document.content:
+        return
+    if talos and talos < _PARTITIONS_SINCE:
+        reason = f"is a volume of Talos {_PARTITIONS_SINCE}, and Talos {talos} rejects the config"
+        yield document.problem("VolumeConfig", name, reason, "remove it, or upgrade Talos first")
+    elif name == "ETCD" and document.at("provisioning") and not is_worker:
+        reason = (
+            "moves etcd's data off EPHEMERAL, the partition that is wiped before a restore and "
+            "when a control plane is removed"
+        )
+        yield document.problem("VolumeConfig", name, reason, "remove it")

@@ -1,0 +1,62 @@
+"""Checks of `fallbackServerTypes`: each listed type has to be of use to some node."""
+
+from collections.abc import Iterator, Sequence
+
+from oxide_components.errors import WARNING, Level, Problem, listed
+from oxide_components.facts.hetzner_limits import server_type_architecture
+from oxide_components.settings.catalogue import Catalogue
+from oxide_components.settings.groups import Group, groups
+from oxide_components.settings.schema.settings import Settings
+
+
+def fallback_problems(settings: Settings, catalogue: Catalogue | None) -> Iterator[Problem]:
+    """Yield the listed types that no server can get."""
+    users: dict[str, list[Group]] = {}
+    for group in groups(settings):
+        users.setdefault(group.fallback_path, []).append(group)
+    for path, sharing in users.items():
+        for index, fallback in enumerate(sharing[0].pool.fallback_server_types or ()):
+            setting, types = f"{path}[{index}]", [group.pool.server_type for group in sharing]
+            if problem := architecture_problem(setting, fallback, types):
+                yield problem
+            elif catalogue:
+                yield from _offer_problems(setting, fallback, sharing, catalogue)
+
+
+def architecture_problem(setting: str, fallback: str, types: Sequence[str]) -> Problem | None:
+    """Return the problem of a fall-back type whose architecture none of these types has."""
+    own = server_type_architecture(fallback)
+    if own in map(server_type_architecture, types):
+        return None
+    reason = f"is for {own} and cannot stand in for {types[0]}"
+    return Problem(
+        setting, fallback, reason, f"use a type for {server_type_architecture(types[0])}"
+    )
+
+
+def _offer_problems(
+    setting: str, fallback: str, sharing: Sequence[Group], catalogue: Catalogue
+) -> Iterator[Problem]:
+    users = [group for group in sharing if fallback in group.pool.fallback_types]
+    if not users:
+        # It is the server type itself.
+        return
+    small = [one for one in users if not catalogue.can_stand_in(fallback, one.pool.server_type)]
+    names = sorted(name for group in small for name in group.names)
+    kept = [name for name in names if catalogue.types_in_use.get(name) == fallback]
+    is_in_use = fallback in catalogue.types_in_use.values()
+    locations = sorted({group.pool.location for group in users})
+    if fallback not in catalogue.server_types:
+        level: Level = WARNING if is_in_use else "refused"
+        yield Problem(setting, fallback, "does not exist at Hetzner", level=level)
+    elif kept:
+        wanted = next(group.pool.server_type for group in small if kept[0] in group.names)
+        reason = f"has less memory than {wanted}, and stays on {listed(kept)} while it is listed"
+        yield Problem(setting, fallback, reason, "remove it to change their type", level=WARNING)
+    elif small == users and not is_in_use:
+        least = min((group.pool.server_type for group in small), key=catalogue.memory.__getitem__)
+        fix = f"use a type with at least {catalogue.memory[least]:g} GB"
+        yield Problem(setting, fallback, f"has less memory than {least}", fix)
+    elif not any(catalogue.is_offered(fallback, location) for location in locations):
+        reason = f"cannot be ordered in {', '.join(locations)}"
+        yield Problem(setting, fallback, reason, "list another type as well", level=WARNING)

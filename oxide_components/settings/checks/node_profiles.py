@@ -1,0 +1,101 @@
+"""
+Node profiles: the patches and firewall rules that all control planes, or all workers of a pool, share.
+
+Some mistakes only show when these are combined. The state records the profiles, so that a check
+can reject a new mistake in a running cluster and tolerate one that the cluster already has.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from oxide_components.facts.firewall_rules import Rule
+from oxide_components.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.formats.secret_patches import SecretPatch
+from oxide_components.settings.cilium_values import merge
+from oxide_components.settings.schema.settings import Role, Settings
+
+from .cilium_conflicts import Agent
+from .firewall import valid_rules
+from .helm_values import own_cilium_values
+
+
+@dataclass(frozen=True, kw_only=True)
+class Patch:
+    """One strategic merge patch."""
+
+    setting: str = ""
+    """The entry that holds it, such as `talos.patches.all[0]`. Empty for Oxide's own."""
+    text: str
+    is_secret: bool = False
+    has_lines: bool = False
+    """Whether it is a secret that was given as this text, so that messages can name its lines."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeProfile:
+    """What the nodes of one pool, or the control planes, have in common."""
+
+    pool: str
+    has_servers: bool = False
+    """Whether nodes certainly run with it. An autoscaled pool may have none."""
+    patches: Sequence[Patch] = ()
+    """In the order in which Talos applies them."""
+    control_subnet: str
+    worker_subnet: str
+    admin_cidrs: Sequence[str] = ()
+    """Empty if they are detected, or if the nodes have no public IP addresses."""
+    rules: Sequence[Rule] = ()
+    """The user's firewall rules for these nodes, each with its setting as the description."""
+    tunnel_port: int = 0
+    """UDP port of Cilium's tunnel; 0 if there is none, or if it is unknown."""
+
+    @property
+    def is_worker(self) -> bool:
+        return self.pool != CONTROL_PLANE_POOL
+
+
+def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -> list[Patch]:
+    """The entries of a list of patches. `secret` treats all of them as secrets."""
+    return [
+        Patch(
+            setting=f"{setting}[{index}]",
+            text=str(text),
+            is_secret=secret or isinstance(text, SecretPatch),
+            has_lines=isinstance(text, SecretPatch) and text.has_lines,
+        )
+        for index, text in enumerate(texts)
+    ]
+
+
+def node_profiles(settings: Settings) -> list[NodeProfile]:
+    """The profiles of the control planes and of each pool that can have nodes."""
+    lists, network = settings.talos.patches, settings.network
+    common = named_patches("talos.patches.all", lists.all)
+    tunnel_port = Agent(merge(own_cilium_values(settings), settings.cilium.values)).tunnel_port
+
+    # `current` can be any IPv4 address.
+    admins = settings.fixed_admin_cidrs + (("0.0.0.0/0",) if settings.allows_current else ())
+
+    def profile(pool: str, patches: Sequence[Patch], *, has_servers: bool) -> NodeProfile:
+        role: Role = "controlPlane" if pool == CONTROL_PLANE_POOL else "worker"
+        public = network.public_workers if role == "worker" else network.public_control_planes
+        return NodeProfile(
+            pool=pool,
+            has_servers=has_servers,
+            patches=(*common, *patches),
+            control_subnet=str(network.control_plane_subnet),
+            worker_subnet=str(network.worker_subnet),
+            admin_cidrs=admins if public else (),
+            rules=valid_rules(settings.firewall.rules, role) if public else (),
+            tunnel_port=tunnel_port,
+        )
+
+    own = named_patches("talos.patches.controlPlanes", lists.control_planes)
+    profiles = [profile(CONTROL_PLANE_POOL, own, has_servers=True)]
+    workers = named_patches("talos.patches.workers", lists.workers)
+    # The default pool comes first, and has no entry in workerPools.
+    for index, pool in enumerate(settings.pools, start=-1):
+        if pool.most:
+            own = named_patches(f"workerPools[{index}].configPatches", pool.config_patches)
+            profiles.append(profile(pool.name, [*workers, *own], has_servers=bool(pool.size)))
+    return profiles

@@ -1,0 +1,183 @@
+"""Traffic that a node needs and a firewall drops, and traffic that no firewall may allow."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from ipaddress import ip_network
+from typing import Any, Final, Self
+
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
+from oxide_components.facts.firewall_rules import Rule, covers_port, is_private, is_wide
+from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
+from oxide_components.facts.versions import Minor
+from oxide_components.formats.paths import value_at
+
+from .combined_patches import Document
+from .node_profiles import NodeProfile
+
+_NTS_SINCE: Final = Minor(1, 14)
+"""First Talos whose default time server needs Network Time Security, without a fallback."""
+
+_NTS: Final = ("tcp", 4460)
+_NTP: Final = ("udp", 123)
+_DEFAULT_ACTION: Final = "NetworkDefaultActionConfig"
+_RULE: Final = "NetworkRuleConfig"
+
+
+def hetzner_firewall_problems(
+    rules: Sequence[Rule], tunnel_port: int, config: Sequence[Document], talos: Minor | None
+) -> Iterator[Problem]:
+    """Problems of the user's firewall rules for nodes with the documents `config`."""
+    for rule in rules:
+        is_udp = (rule.direction, rule.protocol) == ("in", "udp")
+        if is_udp and covers_port(rule.port, tunnel_port) and is_wide(rule.source_ips):
+            reason = (
+                f"opens UDP port {tunnel_port}, Cilium's tunnel, to the internet; it has "
+                "no authentication, so anyone could send packets to pods"
+            )
+            fix = "leave this port out, with two port ranges if necessary"
+            yield Problem(rule.description, rule.port, reason, fix, level=ONLY_NEW)
+    if any(rule.direction == "out" for rule in rules):
+        yield from _outbound_problems(rules, config, talos)
+
+
+def _outbound_problems(
+    rules: Sequence[Rule], config: Sequence[Document], talos: Minor | None
+) -> Iterator[Problem]:
+    def dropped(*needed: tuple[str, int]) -> str:
+        return " and ".join(
+            f"{protocol} {port}"
+            for protocol, port in needed
+            if not any(
+                (rule.direction, rule.protocol) == ("out", protocol)
+                and covers_port(rule.port, port)
+                and not all(map(is_private, rule.destination_ips))
+                for rule in rules
+            )
+        )
+
+    if _uses_default_time_server(config):
+        is_older = talos is not None and talos < _NTS_SINCE
+        if ports := dropped(_NTS, _NTP):
+            # An older Talos needs the first port after its upgrade.
+            is_later = is_older and not dropped(_NTP)
+            reason = (
+                f"drops {ports}: without a time sync, a node stops at its next boot"
+                f"{f' with Talos {_NTS_SINCE}' if is_later else ''}"
+            )
+            fix = f"allow outbound {ports}, or set machine.time.servers in talos.patches.all"
+            level: Level = WARNING if is_later else ONLY_NEW
+            yield Problem("firewall.rules", "out", reason, fix, level=level)
+    if ports := dropped(("tcp", 443), ("tcp", 53), ("udp", 53)):
+        reason = f"drops {ports}, which image pulls, Hetzner's API and DNS use"
+        fix = f"allow outbound {ports}, unless nodes use a private registry and resolver"
+        yield Problem("firewall.rules", "out", reason, fix, level=WARNING)
+
+
+def _uses_default_time_server(config: Sequence[Document]) -> bool:
+    for document in config:
+        if document.kind is None:
+            if document.at("machine.time.servers") or document.at("machine.time.disabled"):
+                return False
+        elif document.kind == "TimeSyncConfig":
+            has_source = document.at("ntp.servers") or document.at("ptp.devices")
+            if has_source or document.at("enabled") is False:
+                return False
+    return True
+
+
+@dataclass(frozen=True)
+class _IngressFirewall:
+    """Talos' own firewall, which filters the private network too."""
+
+    blocks_by_default: bool
+    rules: Sequence[Mapping[str, Any]]
+
+    @classmethod
+    def of(cls, documents: Sequence[Document]) -> Self:
+        merged: dict[tuple[object, str], dict[str, Any]] = {}
+        for document in documents:
+            key = document.kind, str(document.at("name"))
+            is_deleted = "$patch" in document.content
+            merged[key] = {} if is_deleted else {**merged.get(key, {}), **document.content}
+        return cls(
+            blocks_by_default=any(one.get("ingress") == "block" for one in merged.values()),
+            rules=[one for (kind, _), one in merged.items() if kind == _RULE],
+        )
+
+    def allows(self, protocol: str, port: int, sources: Sequence[str]) -> bool:
+        """Whether some address of these CIDRs reaches the port."""
+        verdicts = [
+            any(_matches(entry, cidr) for entry in _list(rule, "ingress") for cidr in sources)
+            for rule in self.rules
+            if (value_at(rule, "portSelector.protocol") or "tcp") == protocol
+            and any(covers_port(str(one), port) for one in _list(rule, "portSelector.ports"))
+        ]
+        # With the default action accept, each rule drops what it does not list.
+        return any(verdicts) if self.blocks_by_default else all(verdicts)
+
+
+def _list(value: Any, path: str) -> list[Any]:
+    return found if isinstance(found := value_at(value, path), list) else []
+
+
+def _matches(entry: Any, cidr: str) -> bool:
+    # Talos reports an invalid CIDR.
+    with suppress(ValueError):
+        source = ip_network(cidr, strict=False)
+        if not ip_network(str(value_at(entry, "subnet")), strict=False).overlaps(source):
+            return False
+        if value_at(entry, "except"):
+            left_out = ip_network(str(entry["except"]), strict=False)
+            return not (left_out.overlaps(source) and left_out.prefixlen <= source.prefixlen)
+    return True
+
+
+def ingress_firewall_problems(
+    profile: NodeProfile, config: Sequence[Document]
+) -> Iterator[Problem]:
+    """Ports that the patches close with Talos' ingress firewall, although the cluster uses them."""
+    own = [document for document in config if document.kind in (_DEFAULT_ACTION, _RULE)]
+    if not own:
+        return
+    firewall, last = _IngressFirewall.of(own), own[-1]
+
+    def problem(reason: str, fix: str, level: Level) -> Problem:
+        return last.problem(str(last.kind), "ingress", reason, fix, level)
+
+    # A worker is reached through a control plane, and a control plane through the others, too.
+    sources = {profile.control_subnet: [profile.control_subnet]}
+    if profile.admin_cidrs and not profile.is_worker:
+        sources["adminCidrs"] = list(profile.admin_cidrs)
+    is_locked = False
+    for name, cidrs in sources.items():
+        if not firewall.allows("tcp", TALOS_API_PORT, cidrs):
+            is_locked = True
+            reason = (
+                f"blocks the Talos API (tcp {TALOS_API_PORT}) from {name}, so the config could "
+                "never be changed again"
+            )
+            yield problem(reason, f"allow the port from {name} in a NetworkRuleConfig", ONLY_NEW)
+    if not is_locked and (closed := _closed_ports(profile, firewall)):
+        reason = f"blocks traffic between nodes: {', '.join(closed)}"
+        subnets = f"{profile.control_subnet} and {profile.worker_subnet}"
+        yield problem(reason, f"allow these ports from {subnets}", WARNING)
+
+
+def _closed_ports(profile: NodeProfile, firewall: _IngressFirewall) -> list[str]:
+    control, everyone = [profile.control_subnet], [profile.control_subnet, profile.worker_subnet]
+    needed = [("tcp", 10250, "kubelet", control)]
+    if profile.tunnel_port:
+        needed.append(("udp", profile.tunnel_port, "Cilium's tunnel", everyone))
+    if not profile.is_worker:
+        needed += [
+            ("tcp", 50001, "trustd", [profile.worker_subnet]),
+            ("tcp", KUBERNETES_API_PORT, "Kubernetes API", everyone),
+            ("tcp", 2379, "etcd", control),
+            ("tcp", 2380, "etcd", control),
+        ]
+    return [
+        f"{protocol} {port} ({service})"
+        for protocol, port, service, subnets in needed
+        if not all(firewall.allows(protocol, port, [subnet]) for subnet in subnets)
+    ]

@@ -1,0 +1,43 @@
+"""Runs the checks that need all patches and firewall rules of a node together."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from oxide_components.errors import WARNING, Problem
+from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL
+from oxide_components.facts.versions import parse_talos
+from oxide_components.settings.schema.settings import Settings
+
+from .combined_patches import documents_of, startup_problems
+from .node_profiles import NodeProfile, Patch, node_profiles
+from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
+
+_WITHOUT_DEFAULTS: Final = "cluster: {apiServer: {admissionControl: {$patch: delete}}}"
+"""A whole config includes the defaults that the checks assume before the first patch."""
+
+
+def profile_problems(profile: NodeProfile, talos_version: str) -> Iterator[Problem]:
+    """Problems of one profile. `talos_version` is empty where only the state knows it."""
+    config, version = documents_of(profile.patches), parse_talos(talos_version)
+    talos = version.series if version else None
+    yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
+    yield from ingress_firewall_problems(profile, config)
+    yield from hetzner_firewall_problems(profile.rules, profile.tunnel_port, config, talos)
+
+
+def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Problem]:
+    """Problems of the whole machine config of a node, without those that only get a warning."""
+    documents = documents_of([Patch(text=_WITHOUT_DEFAULTS), Patch(text=config)])
+    problems = list(startup_problems(documents, is_worker=is_worker, talos=None))
+    for document in documents:
+        if len(subnets := document.entries("machine.kubelet.nodeIP.validSubnets")) == 2:
+            pool = DEFAULT_WORKER_POOL if is_worker else CONTROL_PLANE_POOL
+            profile = NodeProfile(pool=pool, control_subnet=subnets[0], worker_subnet=subnets[1])
+            problems += ingress_firewall_problems(profile, documents)
+    yield from (problem for problem in problems if problem.level != WARNING)
+
+
+def node_problems(settings: Settings) -> Iterator[Problem]:
+    """Problems of all profiles of a stack."""
+    for profile in node_profiles(settings):
+        yield from profile_problems(profile, settings.talos_version)

@@ -1,0 +1,110 @@
+"""All checks of a stack's settings. Each is a function in the module of its subject that yields problems."""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from oxide_components.errors import Problem
+from oxide_components.facts.image_factory import schematic_id, schematic_of
+from oxide_components.settings import groups
+from oxide_components.settings.catalogue import Catalogue
+from oxide_components.settings.etcd_snapshots import snapshot_source
+from oxide_components.settings.schema.settings import BackupSettings, Settings, TalosSettings
+from oxide_components.settings.schema.unread import check, known
+from oxide_components.settings.schema.wait_conditions import condition_problems
+
+from . import (
+    addons,
+    backup,
+    exposure,
+    firewall,
+    helm_values,
+    ranges,
+    talos,
+    version_skew,
+    worker_pools,
+)
+from .catalogue_checks import catalogue_problems
+from .fallback_types import fallback_problems
+from .profile_checks import node_problems
+
+
+def problems(
+    settings: Settings, catalogue: Catalogue | None, *, is_secret: bool
+) -> Iterator[Problem]:
+    """
+    What is wrong with the settings, and what deserves attention. A check ends where it needs a value that could not be read.
+
+    Args:
+        catalogue: What Hetzner has; None where it could not be asked.
+        is_secret: Whether the stack stores the settings of backups encrypted, or a program has them.
+    """
+    checks: list[Callable[[Settings], Iterator[Problem]]] = [
+        lambda settings: parity_problems("controlPlanes", settings.control_planes),
+        worker_pools.pool_problems,
+        partial(groups.location_problems, offered=catalogue.locations if catalogue else None),
+        groups.quorum_warning,
+        partial(fallback_problems, catalogue=catalogue),
+        ranges.address_problems,
+        version_skew.version_problems,
+        talos.extension_problems,
+        talos.image_problems,
+        firewall.admin_problems,
+        firewall.opening_problems,
+        exposure.load_balancer_problems,
+        exposure.nat_problems,
+        exposure.rdns_problems,
+        exposure.needless_setting_problems,
+        exposure.metadata_problems,
+        addons.addon_problems,
+        helm_values.cilium_agent_problems,
+        addons.storage_class_problems,
+        addons.node_address_problems,
+        addons.cloud_controller_problems,
+        talos.patch_problems,
+        node_problems,
+        addons.scheduling_problems,
+        groups.long_name_problems,
+        groups.size_problems,
+        talos.pod_problems,
+        groups.generation_problems,
+        talos.user_data_problems,
+        groups.node_name_problems,
+        lambda settings: condition_problems(
+            settings.rollout.wait_for, settings.rollout.max_unavailable
+        ),
+        backup.directory_problems,
+        partial(backup.bucket_problems, is_secret=is_secret),
+        backup.schedule_problems,
+        backup.snapshot_problems,
+        backup.file_problems,
+    ]
+    for one in checks:
+        yield from check(one)(settings)
+    if catalogue:
+        yield from catalogue_problems(settings, catalogue)
+
+
+def parity_problems(path: str, count: int) -> Iterator[Problem]:
+    """A number of control planes that is even."""
+    if count % 2 == 0:
+        reason = "is even, which tolerates no more failures than one less"
+        yield Problem(path, str(count), reason, f"use {count - 1} or {count + 1}")
+
+
+def with_defaults(settings: Settings) -> Settings:
+    """The settings as they are read, with what follows from others where the stack says nothing."""
+
+    def with_schematic() -> TalosSettings:
+        own = settings.talos
+        id_ = known(lambda: own.schematic_id or schematic_id(schematic_of(own.extensions)))
+        return own.but(schematic_id=id_)
+
+    def with_source() -> BackupSettings:
+        own = settings.backup
+        source = known(lambda: own.restore_from and snapshot_source(own.restore_from, own.bucket))
+        return own.but(restore_from=source)
+
+    locations = known(lambda: settings.control_plane_locations or (settings.location,))
+    return settings.but(
+        control_plane_locations=locations, talos=known(with_schematic), backup=known(with_source)
+    )

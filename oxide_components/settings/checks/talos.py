@@ -1,0 +1,101 @@
+"""Talos in a stack's configuration: the image of the nodes, and what all patches of a node come to."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+
+from oxide_components.errors import WARNING, Problem, show
+from oxide_components.facts import hetzner_limits
+from oxide_components.facts.addressing import KUBELET_MAX_PODS
+from oxide_components.facts.image_factory import schematic_id, schematic_of
+from oxide_components.settings.schema.settings import Settings
+from oxide_components.settings.schema.unread import UNREAD, UnreadError
+
+from .machine_config_patches import max_pods, user_patch_problems
+
+_CONTROL_PLANE: Final = 14 * 1024, 10 * 1024
+_WORKER: Final = 6 * 1024, 4 * 1024
+"""Upper estimates of the bytes of the configs that Oxide makes without any patch of the user: as they are, and packed."""
+
+
+def extension_problems(settings: Settings) -> Iterator[Problem]:
+    talos, extensions = settings.talos, list(settings.talos.extensions)
+    if extensions and talos.image:
+        reason = "is for images that Oxide makes, and talos.image names one of yours"
+        fix = "remove talos.image, or make your image with these extensions and set talos.schematicId to its schematic instead"
+        yield Problem("talos.extensions", show(extensions), reason, fix)
+    elif extensions and talos.schematic_id != schematic_id(schematic_of(extensions)):
+        reason = "makes a schematic, and talos.schematicId names another one"
+        fix = "remove talos.schematicId, or choose the extensions for that schematic at factory.talos.dev instead"
+        yield Problem("talos.extensions", show(extensions), reason, fix)
+
+
+def image_problems(settings: Settings) -> Iterator[Problem]:
+    if settings.talos.image_id is not None and len(settings.architectures) > 1:
+        reason = "is one image and the server types need both x86 and arm"
+        fix = "remove it, and Oxide makes an image per architecture, or use a label selector, which finds one for each"
+        yield Problem("talos.image", str(settings.talos.image_id), reason, fix)
+
+
+def _patches(settings: Settings) -> dict[str, Sequence[str]]:
+    """All lists of patches by their paths, as far as they can be read."""
+    own = settings.talos.patches
+    found: dict[str, Sequence[str]] = {
+        "talos.patches.all": own.given("all"),
+        "talos.patches.controlPlanes": own.given("control_planes"),
+        "talos.patches.workers": own.given("workers"),
+    }
+    with suppress(UnreadError):
+        for index, pool in enumerate(settings.worker_pools):
+            found[f"workerPools[{index}].configPatches"] = pool.given("config_patches")
+    return {path: texts for path, texts in found.items() if texts is not UNREAD}
+
+
+def patch_problems(settings: Settings) -> Iterator[Problem]:
+    cluster = str(settings.given("cluster_name"))
+    for path, texts in _patches(settings).items():
+        is_for_workers = path != "talos.patches.controlPlanes"
+        yield from user_patch_problems(path, texts, cluster, worker=is_for_workers)
+
+
+def pod_problems(settings: Settings) -> Iterator[Problem]:
+    """Patches that let a kubelet run more pods than its node has addresses for, and the same without any."""
+    mask, addresses = settings.network.node_cidr_mask_size, settings.address_plan.pods_per_node
+    said = [
+        (f"{key}[{index}] {path}", pods)
+        for key, texts in _patches(settings).items()
+        for index, text in enumerate(texts)
+        for path, pods in max_pods(text)
+    ]
+    for path, pods in said:
+        if pods > addresses:
+            reason = f"is more than the {addresses} pod addresses that a node has with network.nodeCidrMaskSize {mask}"
+            fix = f"use {addresses} or less, or a lower network.nodeCidrMaskSize in a new cluster"
+            yield Problem(path, str(pods), reason, fix)
+    is_lowered = any(path.startswith("talos.patches.all") for path, _ in said)
+    if addresses < KUBELET_MAX_PODS and not is_lowered:
+        reason = f"gives a node {addresses} pod addresses and kubelets start up to {KUBELET_MAX_PODS} pods"
+        fix = "use 25 or less, or lower maxPods with a talos.patches.all entry"
+        yield Problem("network.nodeCidrMaskSize", str(mask), reason, fix, level=WARNING)
+
+
+def user_data_problems(settings: Settings) -> Iterator[Problem]:
+    """Configs that are too long for Hetzner, both as they are and packed."""
+    own, limit = settings.talos.patches, hetzner_limits.USER_DATA_LIMIT
+    nodes = {
+        "talos.patches.controlPlanes": ("a control plane", _CONTROL_PLANE, own.control_planes),
+        "talos.patches.workers": ("a worker", _WORKER, own.workers),
+    }
+    for index, pool in enumerate(settings.worker_pools):
+        texts = (*settings.patches_of(pool), *pool.labels.values(), *pool.annotations.values())
+        node = f"a worker of pool {pool.name}"
+        nodes[f"workerPools[{index}].configPatches"] = node, _WORKER, texts
+    for path, (node, (plain, packed), texts) in nodes.items():
+        added = "".join((*own.all, *texts))
+        size = packed + len(hetzner_limits.packed(added))
+        if plain + len(added.encode()) > limit and size > limit:
+            reason = f"is what the packed config of {node} comes to with all patches, and Hetzner takes {limit}"
+            fix = "shorten the patches; large files belong into images or into the cluster"
+            yield Problem(path, f"{size} bytes", reason, fix)
+            if path == "talos.patches.workers":
+                return

@@ -1,0 +1,162 @@
+"""Worker pools in a stack's configuration."""
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any
+
+from oxide_components.errors import Problem, inside, refuse, show
+from oxide_components.facts import kubernetes_labels as syntax
+from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
+from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL, POOL_NODE_LABEL
+from oxide_components.facts.versions import AUTOSCALER_SINCE, parse
+from oxide_components.settings.parsing.reader import Reader
+from oxide_components.settings.schema.declaration import from_program
+from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
+from oxide_components.settings.schema.unread import check, known
+
+from .fallback_types import architecture_problem
+from .machine_config_patches import user_patch_problems
+
+
+def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> WorkerPoolConfig:
+    """A pool that a program gives, with the names of its settings as in a stack or in snake_case.
+
+    `join` is the cluster that it joins; what is still an output of it is not checked. Raises ConfigError with every problem at once.
+    """
+    reader = Reader(["configPatches"], from_stack=False)
+    given = from_program(f"WorkerPool {name}", args)
+    pool = reader.record("", {"name": name, **given}, WorkerPoolConfig)
+    reader.add_all(_joining_problems(pool, join))
+    # What is recorded of the pool is not known here.
+    refuse(f"WorkerPool {name}", reader.problems(may_exist=True)[0])
+    return pool.but(server_type=pool.server_type or Settings.worker_server_type)
+
+
+def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterator[Problem]:
+    yield from _pool_problems("", pool, taken=())
+    yield from _fallback_problems(pool)
+    yield from user_patch_problems("configPatches", known(lambda: pool.config_patches, ()), "")
+    if join.get("public", True) is True and join.get("firewall_ids") in (None, [], ()):
+        reason = "leaves every port of public servers open to everybody"
+        fix = "give the id of a firewall; for servers that are meant to be open, that of one which admits everybody"
+        yield Problem("join.firewallIds", "[]", reason, fix)
+    if pool.given("autoscale"):
+        fix = "give the pool a count, or put it into the cluster's workerPools"
+        yield Problem("autoscale", "a mapping", "is for the pools of a cluster itself", fix)
+
+
+@check
+def _fallback_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
+    types = [pool.server_type or Settings.worker_server_type]
+    for index, fallback in enumerate(pool.fallback_server_types or ()):
+        if problem := architecture_problem(f"fallbackServerTypes[{index}]", fallback, types):
+            yield problem
+
+
+def pool_problems(settings: Settings) -> Iterator[Problem]:
+    """What Hetzner or Kubernetes would refuse of a pool, names that are taken, and what the autoscaler needs."""
+    yield from _without_problems("workersWithout", "workers", settings.pools[0])
+    taken, scaled = {DEFAULT_WORKER_POOL}, []
+    for index, pool in enumerate(settings.worker_pools):
+        path = f"workerPools[{index}]."
+        yield from _pool_problems(path, pool, taken)
+        taken.add(pool.given("name"))
+        if pool.given("autoscale"):
+            scaled.append(f"{path}autoscale")
+    for path in scaled[:1]:
+        yield from _controller_problems(settings, path)
+        yield from _version_problems(settings, path)
+
+
+@check
+def _controller_problems(settings: Settings, path: str) -> Iterator[Problem]:
+    if settings.addons.cloud_controller is None:
+        reason = "needs the cloud controller, which takes nodes out of Kubernetes when their servers are gone"
+        yield Problem(path, "a mapping", reason, "set addons.cloudController to true")
+
+
+@check
+def _version_problems(settings: Settings, path: str) -> Iterator[Problem]:
+    version = parse(settings.kubernetes_version)
+    if version and version.series < AUTOSCALER_SINCE:
+        reason = f"is too old for the cluster autoscaler, which {path} needs"
+        fix = f"use {AUTOSCALER_SINCE} or newer, or give the pool a count"
+        yield Problem("kubernetesVersion", str(version), reason, fix)
+
+
+def _pool_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) -> Iterator[Problem]:
+    """`path` leads to the pool's settings, and `taken` are the names of other pools."""
+    yield from _name_problems(f"{path}name", pool, taken)
+    yield from _size_problems(path, pool)
+    yield from _without_problems(f"{path}without", f"{path}count", pool)
+    yield from _label_problems(path, pool)
+    yield from _taint_problems(path, pool)
+
+
+@check
+def _name_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) -> Iterator[Problem]:
+    name = pool.name
+    if not name:
+        yield Problem(path, "null", "is missing", "give the pool a name")
+    elif name == CONTROL_PLANE_POOL:
+        yield Problem(path, name, "is the name of the control planes", "use another name")
+    elif name in taken:
+        fix = "use another name"
+        if name == DEFAULT_WORKER_POOL:
+            fix += "; workers and workerServerType describe this pool"
+        yield Problem(path, name, "is already a pool of this cluster", fix)
+
+
+@check
+def _size_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
+    scale, count = pool.autoscale, pool.count
+    if scale is None and count is None:
+        fix = f"use 0 to {MAX_SERVERS_PER_NETWORK}, or set autoscale"
+        yield Problem(f"{path}count", "null", "is missing", fix)
+    elif scale and count is not None:
+        yield Problem(f"{path}count", str(count), "is set beside autoscale", "remove one of them")
+    elif scale and scale.min > scale.max:
+        reason = f"is more than autoscale.max, which is {scale.max}"
+        yield Problem(f"{path}autoscale.min", str(scale.min), reason, "raise max or lower min")
+
+
+@check
+def _without_problems(path: str, count_path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
+    for index, number in enumerate(pool.without):
+        if pool.autoscale:
+            reason = "names no node, because the nodes of an autoscaled pool have no numbers"
+            yield Problem(f"{path}[{index}]", str(number), reason, "remove it")
+        elif pool.count is not None and number > pool.count:
+            reason = f"names no node, because {count_path} is {pool.count}"
+            yield Problem(f"{path}[{index}]", str(number), reason, "correct or remove it")
+
+
+@check
+def _label_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
+    for key in pool.annotations:
+        if problem := syntax.qualified_name_problem(key):
+            setting = inside(f"{path}annotations", key)
+            yield Problem(setting, show(key), problem, "rename the annotation")
+    for key, value in pool.labels.items():
+        setting = inside(f"{path}labels", key)
+        if problem := syntax.qualified_name_problem(key):
+            yield Problem(setting, show(key), problem, "rename the label")
+        elif problem := syntax.node_label_problem(key):
+            yield Problem(setting, show(value), problem, syntax.RESERVED_FIX)
+        elif key == POOL_NODE_LABEL:
+            yield Problem(setting, show(value), "is set from the pool's name")
+
+
+@check
+def _taint_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
+    seen: set[tuple[str, str]] = set()
+    for index, taint in enumerate(pool.taints):
+        setting = f"{path}taints[{index}]"
+        if problem := syntax.qualified_name_problem(taint.key):
+            yield Problem(f"{setting}.key", show(taint.key), problem, "rename the taint")
+        if not taint.effect:
+            fix = "use NoSchedule, or another effect"
+            yield Problem(f"{setting}.effect", "null", "is missing", fix)
+        if (taint.key, taint.effect) in seen:
+            reason = "has the same key and effect as another taint"
+            yield Problem(setting, taint.key, reason, "remove one of them")
+        seen.add((taint.key, taint.effect))

@@ -1,0 +1,1 @@
+"""Conversion of raw stack values to settings. It sends no request."""

@@ -1,0 +1,71 @@
+"""Settings that the program does not get: those with a wrong prefix, and those outside `config:`."""
+
+import difflib
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from oxide_components.errors import ONLY_NEW, Problem, show
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
+
+from .reader import Reader
+from .stack_file import StackFile
+
+
+class Misplaced(NamedTuple):
+    """A setting that is ignored, with the value that it is meant to have."""
+
+    key: str
+    value: Any
+    problem: Problem
+
+
+def misplaced_keys(
+    project: str, stack: str, config: Mapping[str, Any], secrets: Collection[str], file: StackFile
+) -> Iterator[Misplaced]:
+    """`config` has the values of all namespaces by their full keys; `secrets` are such keys."""
+    names = {stack, str(config.get(f"{project}:clusterName")), "hcloud", *file.stacks}
+    for name, value in config.items():
+        prefix, _, key = name.partition(":")
+        if prefix == project:
+            continue
+        is_similar = difflib.get_close_matches(prefix.lower(), [project.lower()], cutoff=0.75)
+        group = SETTINGS_BY_KEY.get(prefix)
+        if key in SETTINGS_BY_KEY and (prefix in names or is_similar):
+            reason = f"is ignored, because settings begin with the project's name, {project}"
+            setting = SETTINGS_BY_KEY[key]
+            is_single = setting.kind not in ("array", "object")
+            is_plain = is_single and name not in secrets and Reader.accepts(setting, value)
+            problem = Problem(
+                key,
+                show(value) if is_plain else "a value",
+                reason,
+                f"rename it to {project}:{key} in {file.name}",
+                (key, str(value)) if is_plain else None,
+                ONLY_NEW,
+                remove=name,
+                namespace=prefix,
+            )
+            yield Misplaced(key, value, problem)
+        elif group and key in (member.key for member in group.members):
+            reason = f"is ignored, because {prefix} is a setting and not a prefix"
+            fix = f"move it under {project}:{prefix} in {file.name}"
+            problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
+            yield Misplaced("", None, problem)
+    yield from _outside(project, file)
+
+
+def _outside(project: str, file: StackFile) -> Iterator[Misplaced]:
+    for top, entry in file.outside.items():
+        entries = {top: entry}
+        if isinstance(entry, dict) and top.rpartition(":")[2] not in SETTINGS_BY_KEY:
+            # Such as a misspelt `config:`. Other mappings may be there for their anchors.
+            is_config = difflib.get_close_matches(top.lower(), ["config", project], cutoff=0.75)
+            entries = entry if is_config else {}
+        for name, value in entries.items():
+            prefix, _, key = str(name).rpartition(":")
+            if key in SETTINGS_BY_KEY:
+                reason = f"is ignored, because it is not under config: in {file.name}"
+                fix = f"move it there, indented, as {project}:{key}"
+                problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
+                yield Misplaced(key, value, replace(problem, is_erasable=True))

@@ -1,0 +1,219 @@
+"""General rules for what people type: `shaped` brings a value into the shape of its setting, `single` gives one value its type."""
+
+import json
+import re
+from contextlib import suppress
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any, Final, Literal, get_args, get_origin
+
+from oxide_components.formats import go_yaml
+from oxide_components.formats.spellings import SWITCHES, chosen, tidy, visible
+from oxide_components.formats.user_files import whole_path
+from oxide_components.settings.schema.declaration import (
+    ANY_TEXT,
+    ANY_TYPE,
+    NEVER_SHOWN,
+    NUMBER,
+    PATH,
+    Setting,
+)
+
+_SEPARATOR: Final = r"[\s,;]+"
+
+_WHOLE_NUMBER: Final = r"([+-]?[0-9]+(?:_[0-9]+)*)(\.(?!000$)0*)?"
+"""As Python reads it. Three zeros behind a dot are thousands to many people."""
+
+_DATE: Final = r"(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d)(?:\.\d+)? [+-]\d{4} \S+"
+"""What Pulumi makes of a date or a time that stands without quotes in a stack's file."""
+
+
+@dataclass
+class WrongError(Exception):
+    """Why a value cannot be read. The reader adds its path and the value."""
+
+    reason: str
+    fix: str
+    right: str | None = None
+    """The one value that puts it right, where there is one."""
+
+
+def structure(given: Any) -> Any:
+    """What a text holds, or the text itself where that is neither JSON, as Pulumi stores it, nor YAML, as people paste it."""
+    with suppress(RecursionError):
+        value = _parsed(given) if isinstance(given, str) else given
+        if not _is_deeper(value, go_yaml.MAX_DEPTH):
+            try:
+                # Python's own JSON also has NaN, and halves of letters.
+                text = json.dumps(value, ensure_ascii=False, allow_nan=False).encode()
+            except ValueError:
+                raise WrongError("holds an endless number or half a letter", "correct it") from None
+            if len(text) > go_yaml.MAX_SIZE:
+                raise WrongError(f"is larger than {go_yaml.MAX_SIZE_TEXT}", "write less into it")
+            return value
+    raise WrongError(f"is nested more than {go_yaml.MAX_DEPTH} levels deep", "write less into it")
+
+
+def _parsed(text: str) -> Any:
+    with suppress(ValueError):
+        return json.loads(text)
+    try:
+        # By way of JSON, which has no sets.
+        return json.loads(json.dumps(go_yaml.load(text)))
+    except go_yaml.LimitError as error:
+        raise WrongError(str(error), "write less into it") from None
+    except (go_yaml.YAMLError, ValueError, TypeError, AttributeError):
+        return text
+
+
+def _is_deeper(value: Any, levels: int) -> bool:
+    inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    return levels == 0 or any(_is_deeper(one, levels - 1) for one in inner)
+
+
+def shaped(value: Any, setting: Setting) -> Any:
+    """A value as the list, the mapping or the single value that its setting is, as far as it can mean one."""
+    if setting.kind == "array":
+        return _as_list(value, setting.entry)
+    if setting.kind == "object" and not setting.members:
+        return _as_mapping(value, setting.entry)
+    if isinstance(value, list) and len(value) == 1 and ANY_TYPE not in setting.notes:
+        value = value[0]
+    if setting.members and isinstance(value, str):
+        value = structure(value)
+    if isinstance(value, str) and hasattr(setting.type, "typed"):
+        value = setting.type.typed(value)
+    return value
+
+
+def _as_list(value: Any, entry: Setting) -> Any:
+    if isinstance(value, str):
+        value = _split(value, entry)
+    if not entry.members or isinstance(value, list):
+        return value
+    if not isinstance(value, dict):
+        return [value]
+    # A mapping is the only entry, or has the entries by their names.
+    keys = {setting.key for setting in entry.members}
+    by_name = "name" in keys and not keys & value.keys()
+    if by_name and all(isinstance(inner, dict) for inner in value.values()):
+        return [{"name": name, **inner} for name, inner in value.items()]
+    return [value] if value else []
+
+
+def _split(text: str, entry: Setting) -> Any:
+    """A list that stands in a text: as one, or as values with commas, blanks or lines between them."""
+    if ANY_TYPE in entry.notes:
+        # A patch is a text of its own.
+        return value if isinstance(value := structure(text), list) else [text]
+    has_no_text_form = entry.members and not hasattr(entry.type, "typed")
+    if has_no_text_form or re.match(r"\s*(\[|\{|- )", text):
+        return structure(text)
+    without_comments = re.sub(r"(?m)(^|\s)#.*$", "", re.sub(r"\s*/\s*", "/", tidy(text)))
+    return [one for one in re.split(_SEPARATOR, without_comments) if one]
+
+
+def _as_mapping(value: Any, entry: Setting) -> Any:
+    if isinstance(value, str):
+        value = structure(value)
+    if entry.type is not Any and isinstance(value, str | list):
+        # As kubectl takes them: a=b,c=d.
+        pairs = value if isinstance(value, list) else re.split(_SEPARATOR, value)
+        if all(isinstance(pair, str) and "=" in pair for pair in pairs):
+            return dict(pair.split("=", 1) for pair in pairs)
+    return value
+
+
+def unquoted_date(value: Any, setting: Setting) -> WrongError | None:
+    """What to say where a text is no longer the date that was typed."""
+    takes_text = setting.type is str and not {NUMBER, ANY_TYPE} & {*setting.notes}
+    return date_error(value) if takes_text else None
+
+
+def date_error(value: Any) -> WrongError | None:
+    """The same for a value of any setting."""
+    if not (isinstance(value, str) and (match := re.fullmatch(_DATE, value))):
+        return None
+    day, time = match.groups()
+    reason = "is what Pulumi makes of a date or a time without quotes"
+    return WrongError(reason, "put it in quotes", day if time == "00:00:00" else f"{day}T{time}Z")
+
+
+def single(value: Any, setting: Setting, *, is_secret: bool) -> Any:
+    """A value becomes a text, the text gets its one form, and that gets the setting's type. No guess is shown for a secret."""
+    text = value if ANY_TYPE in setting.notes else _text(value, setting)
+    if not (form := setting.form):
+        return _typed(text, setting)
+    if (formed := form.convert(text)) is not None:
+        return _typed(formed, setting)
+    right = form.suggest(text) if form.suggest and not is_secret else None
+    raise WrongError(form.reason, f"write {right}" if right else form.fix, right)
+
+
+def _text(value: Any, setting: Setting) -> str:
+    """What was typed, as far as it can be known, without what is no part of it."""
+    notes, has_form = setting.notes, setting.type is not str or setting.form is not None
+    if isinstance(value, dict | list) or value is None:
+        raise WrongError("is no single value", "give one value")
+    is_switch = isinstance(value, bool) and not has_form and ANY_TEXT not in notes
+    if is_switch or (NEVER_SHOWN in notes and not isinstance(value, str)):
+        raise WrongError("is not text", "put it in quotes")
+    is_rounded = isinstance(value, float) or (isinstance(value, int) and value >= 2**64)
+    if is_rounded and setting.type is str and NUMBER not in notes:
+        right = json.dumps(value) if isinstance(value, float) else None
+        reason = "is a number, which may have lost its last digits"
+        raise WrongError(reason, "put it in quotes", right)
+    if isinstance(value, float) and value.is_integer():
+        value = int(value)
+    text = value if isinstance(value, str) else json.dumps(value)
+    if ANY_TEXT in notes:
+        return text
+    if PATH in notes:
+        return whole_path(text)
+    return tidy(text) if has_form else visible(text)
+
+
+def _typed(text: str, setting: Setting) -> Any:
+    if setting.type is bool:
+        if text.lower() not in SWITCHES:
+            raise WrongError("is neither true nor false", "write true or false")
+        return SWITCHES[text.lower()]
+    if setting.type is int:
+        return _integer(text, setting)
+    if get_origin(setting.type) is Literal:
+        if not (choice := chosen(text, get_args(setting.type))):
+            raise WrongError("is no choice", setting.choices)
+        return choice
+    if setting.type is IPv4Network:
+        return _ipv4_range(text, f"write one like {setting.default}")
+    if setting.type is IPv4Address:
+        with suppress(ValueError):
+            return IPv4Address(text)
+        raise WrongError("is not an IPv4 address", "write one like 10.0.2.2")
+    return text
+
+
+def _integer(text: str, setting: Setting) -> int:
+    least, most = setting.bounds
+    if not (match := re.fullmatch(_WHOLE_NUMBER, text)):
+        raise WrongError("is not a whole number", setting.choices)
+    # Python reads no number of thousands of digits as a whole one.
+    if float(match[1]) < least:
+        raise WrongError(f"is less than {least}", setting.choices)
+    if float(match[1]) > most:
+        raise WrongError(f"is more than {most}", setting.choices)
+    return int(match[1])
+
+
+def _ipv4_range(text: str, fix: str) -> IPv4Network:
+    text = re.sub(r"\s*/\s*", "/", text)
+    try:
+        loose = IPv4Network(text, strict=False)
+    except ValueError:
+        reason = "is IPv6; cluster ranges are IPv4" if ":" in text else "is not an IPv4 range"
+        raise WrongError(reason, fix) from None
+    if "/" not in text:
+        raise WrongError("has no prefix length", fix)
+    if str(loose.network_address) != text.partition("/")[0]:
+        raise WrongError("has host bits set", f"write {loose}", str(loose))
+    return loose

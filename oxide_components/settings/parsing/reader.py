@@ -1,0 +1,217 @@
+"""Walks through a stack's raw values along the declared settings, and remembers every problem on the way."""
+
+import os
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import MISSING
+from typing import Any, Final, TypeVar, cast
+
+from oxide_components.errors import (
+    ONLY_NEW,
+    SECRET_TEXT,
+    WARNING,
+    Level,
+    Problem,
+    inside,
+    set_command,
+    show,
+)
+from oxide_components.formats.go_yaml import MAX_KEYS
+from oxide_components.formats.secret_patches import SecretPatch
+from oxide_components.formats.spellings import SWITCHES, tidy, visible
+from oxide_components.formats.split_keys import split_key
+from oxide_components.settings.schema import declaration as note
+from oxide_components.settings.schema.declaration import Setting, key_of, settings_of
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
+from oxide_components.settings.schema.unread import UNREAD
+
+from .changed_numbers import changed_number, changed_numbers
+from .raw_values import WrongError, shaped, single, structure, unquoted_date
+from .report import Report
+
+_Record = TypeVar("_Record")
+
+_PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
+"""Path and value of a chart's address with credentials."""
+
+
+class Reader(Report):
+    """One pass over the values. What cannot be read becomes `UNREAD`, and its problem is remembered."""
+
+    def settings(self, values: Mapping[str, Any], texts: Collection[str], stack: str) -> Settings:
+        """All settings of a stack; `texts` are keys of structures that its file has as one text."""
+        written = {key: self._written(key, raw) for key, raw in values.items()}
+        if not visible(str(written.get("clusterName") or "")):
+            written["clusterName"] = stack
+        self.written, self.texts = written, texts
+        return self.record("", written, Settings)
+
+    def _written(self, key: str, raw: Any) -> Any:
+        """What the stack's file has under a key, out of the text that Pulumi hands over."""
+        setting = SETTINGS_BY_KEY.get(key)
+        try:
+            if setting and key in self.secret_keys and note.SECRET not in setting.notes:
+                fix = "give it as a plain value"
+                if self.from_stack:
+                    fix = f'set it without --secret: `pulumi config set {key} "$(pulumi config get {key})"`'
+                reason = "is stored as a secret but shows up in names, plans and messages"
+                return self._unread(key, raw, WrongError(reason, fix))
+            if raw == "null":
+                # Pulumi says so of what is empty.
+                return None
+            return structure(raw) if setting and setting.kind in ("array", "object") else raw
+        except WrongError as error:
+            return self._unread(key, raw, error)
+
+    def record(self, path: str, values: dict[str, Any], kind: type[_Record]) -> _Record:
+        """A mapping as the dataclass that declares its keys."""
+        declared = {setting.key: setting for setting in settings_of(cast(type, kind))}
+        if not self.from_stack:
+            # Programs write them in snake_case.
+            values = {key_of(name): value for name, value in values.items()}
+        for key in [key for key in values if key not in declared]:
+            # Few stacks need it, and each run starts the program twice.
+            from .unknown_keys import refuse_unknown
+
+            if meant := refuse_unknown(self, path, key, values[key], kind):
+                values = {meant: UNREAD, **values}
+        return kind(**{one.name: self._setting(path, values, one) for one in declared.values()})
+
+    def _setting(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
+        """One key of a mapping, which may be missing, empty or a switch."""
+        path, value = inside(above, setting.key), values.get(setting.key)
+        is_switch = note.BOOL_OR_MAPPING in setting.notes
+        if value is UNREAD:
+            return UNREAD
+        if value is None:
+            if is_switch and setting.key in values and self.from_stack:
+                fix = "switch it on, or remove the key"
+                error = WrongError("has nothing below it and stays off", fix, "true")
+                self._remember(path, None, error, WARNING)
+            return self._default(path, None, setting)
+        if is_switch:
+            text = "" if isinstance(value, dict | list) else tidy(str(value)).lower()
+            if text in SWITCHES:
+                return setting.type() if SWITCHES[text] else None
+        elif setting.members and setting.optional and not value:
+            return None
+        if isinstance(value, str) and not visible(value) and note.MAY_BE_EMPTY not in setting.notes:
+            return self._default(path, value, setting)
+        return self._read(path, value, setting)
+
+    def _default(self, path: str, value: str | None, setting: Setting) -> Any:
+        """What a missing key or an empty text means."""
+        if setting.default is MISSING:
+            reason = "is missing" if value is None else "is empty"
+            return self._unread(path, value, WrongError(reason, setting.choices))
+        if value is None or setting.optional or setting.default in ("", ()):
+            return setting.default
+        fix = f"give a value, or remove the key to use {show(str(setting.default))}"
+        return self._unread(path, value, WrongError("is empty", fix))
+
+    def _read(self, path: str, value: Any, setting: Setting) -> Any:
+        """A value gets the shape of its setting, and then its parts are read in the same way."""
+        try:
+            value = shaped(value, setting)
+            if setting.kind == "array":
+                return self._list(path, value, setting.entry)
+            if setting.kind == "object":
+                return self._mapping(path, value, setting)
+            if date := unquoted_date(value, setting):
+                if setting.form:
+                    raise date
+                self._remember(path, value, date, WARNING)
+            return self._single(path, value, setting)
+        except WrongError as error:
+            is_hidden = any(note.NEVER_SHOWN in one.notes for one in (setting, *setting.members))
+            return self._unread(path, SECRET_TEXT if is_hidden else value, error)
+
+    def _single(self, path: str, value: Any, setting: Setting) -> Any:
+        if note.ANY_TYPE in setting.notes:
+            return self._patch(path, value, setting)
+        if isinstance(value, str):
+            self._check_address(path, value)
+        if problem := changed_number(path, value, setting, self.file):
+            self.add(problem)
+            if problem.level == "refused":
+                return UNREAD
+        return single(value, setting, is_secret=self.is_secret(path))
+
+    def _patch(self, path: str, value: Any, setting: Setting) -> Any:
+        patch = single(value, setting, is_secret=self.is_secret(path))
+        # A mapping that the stack file shows has secret values at most, which no message has.
+        if self.is_secret(path) and path not in self.file.mappings:
+            # A single patch may stand in place of the list.
+            entry = path if path.endswith("]") else f"{path}[0]"
+            patch = SecretPatch.at(entry, patch, has_lines=isinstance(value, str))
+            self.secret_patches.append(patch)
+        self.add_all(changed_numbers(path, value, self.file))
+        return patch
+
+    def _check_address(self, path: str, text: str) -> None:
+        if "://" in (expanded := os.path.expandvars(text)) and expanded != text:
+            self.unexpanded[path] = text
+        elif _PASSWORD.match(f"{path} {text}") and self.from_stack and not self.is_secret(path):
+            fix = (
+                f"{set_command(path, secret=True)}, and change it if the stack file has been shared"
+            )
+            if self.obstacle(path) != "":
+                fix = "store it as a secret"
+            self.add(Problem(path, show(text), "has a password in plain text", fix, level=WARNING))
+
+    def _list(self, path: str, value: Any, entry: Setting) -> Any:
+        if isinstance(value, list):
+            found = [self._read(f"{path}[{index}]", one, entry) for index, one in enumerate(value)]
+        else:
+            found = [self._read(path, value, entry)]
+        if any(one is UNREAD for one in found):
+            # The indexes of the others would be wrong in messages to come.
+            return UNREAD
+        return tuple(dict.fromkeys(found) if note.UNIQUE in entry.notes else found)
+
+    def _mapping(self, path: str, value: Any, setting: Setting) -> Any:
+        if not isinstance(value, dict):
+            keys = ", ".join(one.key for one in setting.members)
+            fix = f"give it the keys {keys}" if keys else "write NAME: VALUE pairs"
+            raise WrongError("is not a mapping", fix)
+        if setting.members:
+            return self.record(path, value, setting.type)
+        if setting.entry.type is not Any:
+            return self._entries(path, value, setting)
+        self.add_all(changed_numbers(path, value, self.file))
+        return value
+
+    def _entries(self, path: str, value: dict[str, Any], setting: Setting) -> dict[str, Any]:
+        """A mapping whose keys the user chooses, such as labels."""
+        if len(value) > MAX_KEYS:
+            reason = f"is more than the limit of {MAX_KEYS}"
+            self.add(Problem(path, f"{len(value)} keys", reason, "use fewer", level=ONLY_NEW))
+        found = {}
+        for name, inner in value.items():
+            if isinstance(inner, dict) and inner:
+                self.add(split_key(path, name, inner))
+            elif inner is None and self.is_secret(path):
+                # The key may be the rest of a secret, after a comma without quotes.
+                fix = "give it one, or put a value with a comma in quotes"
+                self.add(Problem(path, SECRET_TEXT, "has a key without a value", fix))
+            elif (read := self._read(inside(path, name), inner, setting.entry)) is not UNREAD:
+                found[name] = read
+        return found
+
+    def _unread(self, path: str, value: Any, error: WrongError) -> Any:
+        self._remember(path, value, error, "refused")
+        return UNREAD
+
+    def _remember(self, path: str, value: Any, error: WrongError, level: Level) -> None:
+        correction = (path, error.right) if error.right else None
+        self.add(Problem(path, show(value), error.reason, error.fix, correction, level))
+
+    @staticmethod
+    def accepts(setting: Setting, value: Any) -> bool:
+        """Whether a value is one of that setting, which not every text is."""
+        is_free = setting.type is str and not (setting.form and setting.form.reason)
+        if is_free or value is None or isinstance(value, dict | list):
+            return False
+        probe = Reader()
+        probe._setting("", {setting.key: value}, setting)
+        return not any(probe.problems(may_exist=False))

@@ -1,0 +1,92 @@
+"""What a stack's file says, and Pulumi does not pass on to the program."""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final, Self
+
+import yaml
+
+from oxide_components.errors import inside
+from oxide_components.formats import go_yaml
+from oxide_components.formats.paths import value_at
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
+
+_SUFFIXES: Final = ("yaml", "yml", "json")
+
+
+@dataclass(frozen=True, kw_only=True)
+class StackFile:
+    """The parts of `Pulumi.<stack>.yaml`. With `--config-file`, a run has other values."""
+
+    name: str = "the stack file"
+    texts: Collection[str] = tuple(SETTINGS_BY_KEY)
+    """Keys whose value is one text or one secret, of which no command can set a part."""
+    mappings: set[str] = field(default_factory=set)
+    """Paths of the mappings whose keys are not encrypted."""
+    numbers: dict[str, str] = field(default_factory=dict)
+    """Numbers as they are typed, by path."""
+    outside: Mapping[str, Any] = field(default_factory=dict)
+    """Entries that are not under `config:`."""
+    stacks: Collection[str] = ()
+    """Names of the stacks that have a file in the same directory."""
+
+    @classmethod
+    def read(cls, root: Path, stack: str, namespace: str) -> Self:
+        """Read the file of a stack in a project's directory. Nothing is known of an invalid one."""
+        directory = root / str(value_at(_load(root, "Pulumi")[1], "stackConfigDir") or "")
+        file, content = _load(directory, f"Pulumi.{stack}")
+        if not isinstance(content, dict):
+            return cls()
+        texts = set(SETTINGS_BY_KEY)
+        found = cls(
+            name=file.name,
+            texts=texts,
+            outside={str(key): value for key, value in content.items() if key != "config"},
+            stacks={one.stem.removeprefix("Pulumi.") for one in directory.glob("Pulumi.*.*")},
+        )
+        config = _entries(go_yaml.compose_all(file.read_bytes())[0]).get("config")
+        for name, node in _entries(config).items():
+            # Pulumi adds the project's name to a key without a prefix.
+            if (key := name.removeprefix(f"{namespace}:")) in SETTINGS_BY_KEY:
+                found._walk(key, node)
+                if key in found.mappings or isinstance(node, yaml.SequenceNode):
+                    texts.discard(key)
+        return found
+
+    def _walk(self, path: str, node: yaml.Node, *, in_text: bool = False) -> None:
+        if isinstance(node, yaml.SequenceNode):
+            for index, entry in enumerate(node.value):
+                self._walk(f"{path}[{index}]", entry, in_text=in_text)
+        elif isinstance(node, yaml.MappingNode):
+            entries = _entries(node)
+            if not in_text and [*entries] != ["secure"]:
+                self.mappings.add(path)
+            for key, entry in entries.items():
+                self._walk(inside(path, key), entry, in_text=in_text)
+        elif node.tag.endswith((":int", ":float")):
+            self.numbers[path] = node.value
+        elif ":" in node.value and not in_text:
+            # A text can stand in place of a mapping.
+            with suppress(go_yaml.YAMLError, IndexError):
+                self._walk(path, go_yaml.compose_all(node.value)[0], in_text=True)
+
+
+def _load(directory: Path, stem: str) -> tuple[Path, Any]:
+    for file in (directory / f"{stem}.{suffix}" for suffix in _SUFFIXES):
+        with suppress(OSError, go_yaml.YAMLError):
+            return file, go_yaml.load(file.read_bytes())
+    return directory, None
+
+
+def _entries(node: yaml.Node | None) -> dict[str, yaml.Node]:
+    """The entries of a mapping, including those that it merges with `<<`."""
+    entries: dict[str, yaml.Node] = {}
+    for key, value in node.value if isinstance(node, yaml.MappingNode) else ():
+        if key.tag.endswith(":merge"):
+            for merged in value.value if isinstance(value, yaml.SequenceNode) else [value]:
+                entries = _entries(merged) | entries
+        else:
+            entries[str(key.value)] = value
+    return entries

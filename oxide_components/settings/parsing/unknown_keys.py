@@ -1,0 +1,110 @@
+"""What people mean who set a key that does not exist."""
+
+import difflib
+import re
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+from oxide_components.errors import Problem, inside, remove_command, set_command, show
+from oxide_components.formats.spellings import bare
+from oxide_components.settings.schema.declaration import NEVER_SHOWN, SECRET, Setting, settings_of
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
+
+if TYPE_CHECKING:
+    from .reader import Reader
+
+_OTHER_NAMES: Final[dict[str, dict[str, str]]] = {
+    "Settings": {
+        "location": "region datacenter dc site",
+        "workers": "nodes count workercount workernodes nodecount replicas agents",
+        "controlPlanes": "masters mastercount controlplanecount controlplanenodes controllers servers",
+        "workerServerType": "servertype instancetype machinetype workertype workersize",
+        "controlPlaneServerType": "mastertype controlplanetype controlplanesize",
+        "workerPools": "pools nodepools workernodepools nodegroups",
+        "clusterName": "name cluster",
+        "kubernetesVersion": "k8sversion kubeversion kubernetes k8s",
+        "adminCidrs": "admincidr adminips allowedips allowedcidrs sourceips whitelist allowlist",
+        "serviceCidr": "servicescidr servicesubnet servicesubnets",
+        "podCidr": "podscidr podsubnet podsubnets clustercidr",
+        "apiHostname": "hostname domain apidomain apiname apiserver",
+        "network.cidr": "networkrange vpccidr",
+        "firewall.workerPorts": "ports openports ingressports",
+        "talos.image": "imageid snapshotid",
+        "addons.cloudController": "ccm hcloudccm cloudcontrollermanager",
+        "addons.csi": "csidriver hcloudcsi",
+        "backup.bucket": "s3 objectstorage etcdsnapshotbucket",
+        "rollout.canary": "upgradecanary",
+    },
+    "WorkerPoolConfig": {
+        "count": "nodes workers replicas size nodecount",
+        "serverType": "type instancetype machinetype",
+        "location": "region datacenter dc",
+        "configPatches": "patches",
+    },
+    "SnapshotBucket": {
+        "bucket": "name",
+        "accessKey": "accesskeyid",
+        "secretKey": "secretaccesskey",
+    },
+}
+"""Names that other tools and guides have for the settings of a class, in lower case."""
+
+TOKEN: Final = "hcloud:token"
+
+_SECRET: Final = re.compile("token|secret|passw|credential|privatekey|apikey|accesskey")
+
+
+def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any) -> str | None:
+    """Report a key that the mapping at `above` does not have. Returns its key that is meant, unless that is unknown or stands elsewhere."""
+    name, path = (key, inside(above, key)) if above else (key.partition("[")[0], key)
+    reason, hidden = "is set for a key that does not exist", "a value"
+    settings = dict(_walk(settings_of(kind)))
+    if (right := _meant(bare(name), settings, _OTHER_NAMES.get(kind.__name__, {}))) is None:
+        known = ", ".join(setting.key for setting in settings_of(kind))
+        fix = f"use {known}" if above else "docs/configuration.md lists all keys"
+        if "token" in bare(key) and not above:
+            fix = f"Hetzner's token is {TOKEN}"
+            if reader.from_stack:
+                again = set_command(TOKEN, secret=True)
+                fix += f": {remove_command(key, whole=True)}, then {again}"
+        if above and reader.is_secret(above):
+            # The key may be the rest of a secret, after a comma without quotes.
+            path, reason = above, "has a key that does not exist"
+        reader.add(Problem(path, hidden, reason, fix))
+        return None
+    where, setting = f"{above}.{right}" if above else right, settings[right]
+    fix = f"did you mean {where}?"
+    if where in (name, key):
+        where, fix = key, ""
+        reason = "is set for a key with a dot or a bracket in its name, because --path was missing"
+    is_valid = reader.accepts(setting, value) and key not in reader.secret_keys
+    is_single = not isinstance(value, dict | list)
+    top = re.split(r"[.\[]", where)[0]
+    # Pulumi would put a new mapping in place of a text, and with that drop the other values.
+    is_lost = top != where and top in reader.texts and reader.written.get(top)
+    if reader.from_stack and is_single and not is_lost and reader.obstacle(path) is not None:
+        may_be_secret = SECRET in SETTINGS_BY_KEY[top].notes
+        is_secret = NEVER_SHOWN in setting.notes or (key in reader.secret_keys and may_be_secret)
+        command = set_command(where, str(value) if is_valid else None, secret=is_secret)
+        fix += f" {remove_command(path, whole=not above)}, then {command}"
+    reader.add(Problem(path, show(value) if is_valid else hidden, reason, fix.strip()))
+    return None if "." in right else right
+
+
+def _meant(name: str, settings: dict[str, Setting], other_names: dict[str, str]) -> str | None:
+    """The path that a name means: a whole path counts most, then other tools' names, then a path's last part, then a similar path."""
+    keys = [setting.key for setting in settings.values()]
+    paths = {bare(one.key): path for path, one in settings.items() if keys.count(one.key) == 1}
+    for path, names in other_names.items():
+        paths |= dict.fromkeys(names.split(), path)
+    whole = {bare(path): path for path in settings}
+    paths |= whole
+    if name not in paths and not _SECRET.search(name):
+        name = next(iter(difflib.get_close_matches(name, whole, n=1, cutoff=0.75)), name)
+    return paths.get(name)
+
+
+def _walk(settings: Iterable[Setting], above: str = "") -> Iterator[tuple[str, Setting]]:
+    for setting in settings:
+        yield above + setting.key, setting
+        yield from _walk(setting.members, f"{above}{setting.key}.")

@@ -1,0 +1,1 @@
+"""Declarations of all settings: names, types, limits and defaults."""

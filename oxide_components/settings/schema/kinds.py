@@ -1,0 +1,225 @@
+"""Values with a form of their own: each reads the tidied text, and gives the one form that the rest of Oxide knows, or None."""
+
+import re
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from ipaddress import ip_address, ip_network
+from typing import Annotated, Final, Literal
+
+from oxide_components.facts import versions
+from oxide_components.facts.firewall_rules import CURRENT, Direction
+from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK, ZONES
+from oxide_components.facts.kubernetes_labels import MAX_NAME_LENGTH, TAINT_EFFECTS, is_label_value
+from oxide_components.facts.naming import is_dns_label, is_dns_name
+from oxide_components.formats.cron import cron_schedule
+from oxide_components.formats.patch_text import patch_text
+from oxide_components.formats.spellings import EVERY_PORT, MAX_PORT, chosen, location
+from oxide_components.formats.user_files import public_key
+
+from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, Between, Form
+
+_DASH: Final = r"\s*(?:[-:\u2010-\u2015\u2212]|\.\.|to)\s*"
+_DURATION: Final = r"(?:([0-9]{1,9}) ?h(?:ours?)?)? ?(?:([0-9]{1,9}) ?m(?:in(?:utes?|s)?)?)? ?(?:([0-9]{1,9}) ?s(?:ec(?:onds?|s)?)?)?"
+_SELECTOR: Final = r"[A-Za-z0-9._/-]+((==?|!=)[A-Za-z0-9._-]+)?"
+
+
+def _form(reason: str, fix: str) -> Callable[[Callable[[str], str | None]], Form]:
+    """Makes a `Form` of a function, with what a message says where that gives None."""
+    return lambda convert: Form(convert, reason, fix)
+
+
+def _matching(pattern: str, text: str) -> str | None:
+    return text if re.fullmatch(pattern, text) else None
+
+
+@_form("is not a Hetzner server type", "use one like cx33, cax21 or ccx13")
+def _server_type(text: str) -> str | None:
+    return _matching("(cx|cpx|cax|ccx)[0-9]{2}", re.sub(r"[\s_-]", "", text.lower()))
+
+
+@_form("is not a Hetzner load balancer type", "use lb11, lb21 or lb31")
+def _load_balancer_type(text: str) -> str | None:
+    return _matching("lb[1-9][0-9]", re.sub(r"[\s_-]", "", text.lower()))
+
+
+@_form(
+    "is neither an id nor a label selector", "write one like 12345678 or os=talos,version=v1.13.9"
+)
+def _image(text: str) -> str | None:
+    text = re.sub(r"\s*(,|==?|!=)\s*", r"\1", text)
+    if re.fullmatch(r"[-+.0-9]*|true|false", text):
+        return _matching(r"0*[1-9][0-9]{0,15}", text)
+    return _matching(f"{_SELECTOR}(,{_SELECTOR})*", text)
+
+
+@_form("is not <owner>/<name>", "write one like siderolabs/iscsi-tools")
+def _extension(text: str) -> str | None:
+    return _matching("[a-z0-9][a-z0-9._-]*/[a-z0-9][a-z0-9._-]*", text.lower())
+
+
+@_form("is not a DNS name", "write one like api.example.com, without scheme or port")
+def _host_name(text: str) -> str | None:
+    host = re.sub(r"^https?://([^/:]*)(:6443)?/?$", r"\1", text.lower()).removesuffix(".")
+    return host if is_dns_name(host) else None
+
+
+@_form(
+    "is neither an IP address nor a DNS name",
+    "write one like 203.0.113.7 or cp.example.com, without scheme or port",
+)
+def _host(text: str) -> str | None:
+    with suppress(ValueError):
+        return str(ip_address(text.strip("[]")))
+    # This machine may know a name without dots.
+    short = None if text.isdigit() else _dns_label(text)
+    return short or _host_name.convert(text)
+
+
+def _dns_label(text: str) -> str | None:
+    return text.lower() if is_dns_label(text.lower()) else None
+
+
+@_form("is not an IP range", "write one like 203.0.113.7/32 or 2001:db8::/64")
+def _ip_range(text: str) -> str | None:
+    """One with host bits stays as it is: whoever uses it refuses them."""
+    text = re.sub(r"\s*/\s*", "/", text)
+    with suppress(ValueError):
+        return str(ip_network(text))
+    with suppress(ValueError):
+        return text if ip_network(re.sub("%[^/]*", "", text), strict=False) else None
+    return None
+
+
+@_form(_ip_range.reason, f"{_ip_range.fix}, or {CURRENT} for your own address")
+def _admin_range(text: str) -> str | None:
+    return CURRENT if text.lower() == CURRENT else _ip_range.convert(text)
+
+
+@_form(
+    "is no port and no range of ports",
+    f'use 1 to {MAX_PORT}, such as 80 or "8000-8100", or {EVERY_PORT}',
+)
+def _port_range(text: str) -> str | None:
+    if text.lower() in (EVERY_PORT, "all", "*"):
+        return EVERY_PORT
+    if match := re.fullmatch(rf"([0-9]{{1,5}})(?:{_DASH}([0-9]{{1,5}}))?", text.lower()):
+        first, last = int(match[1]), int(match[2] or match[1])
+        if 1 <= first <= last <= MAX_PORT:
+            return str(first) if first == last else f"{first}-{last}"
+    return None
+
+
+@_form("is not a port", f"use a number from 1 to {MAX_PORT}")
+def _port_number(text: str) -> str | None:
+    return _matching("[0-9]+", _port_range.convert(text.lower().removesuffix("/tcp")) or "")
+
+
+def _seconds(text: str) -> str:
+    """A duration, such as 10m; any other text is left to the rules for numbers."""
+    match = re.fullmatch(_DURATION, text.lower())
+    if not match or not any(match.groups()):
+        return text
+    hours, minutes, rest = (int(part or 0) for part in match.groups())
+    return str(hours * 3600 + minutes * 60 + rest)
+
+
+def _direction(text: str) -> str:
+    names = {"in": ("inbound", "ingress", "incoming"), "out": ("outbound", "egress", "outgoing")}
+    return next((one for one, others in names.items() if text.lower() in others), text)
+
+
+def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form, str]:
+    """Notes of a version that has its v where the example has one; `releases` are the newest of each minor."""
+    mark = "v" * example.startswith("v")
+
+    def full(text: str) -> str | None:
+        number = re.sub(r"^v\s*", "", text.lower())
+        return f"{mark}{number}" if versions.parse(number) else None
+
+    def newest(text: str) -> str | None:
+        """What a part of a version means: the newest of the same minor, never a different minor."""
+        numbers = re.findall(r"\b0*([0-9]{1,9})\b", text.lower().removeprefix("v"))[:3]
+        right = ".".join(numbers)
+        if len(numbers) < 3:
+            # As a number it has lost the zero at its end: 1.20 is 1.2.
+            known = {str(minor): release for minor, release in releases.items()}
+            right = known.get(right) or known.get(f"{right}0") or ""
+        return f"{mark}{right}" if right else None
+
+    return Form(full, "is not a full version", f"write one like {example}", newest), NUMBER
+
+
+_CHARTS: Final = (
+    versions.HCLOUD_CSI_CHART_VERSION,
+    versions.HCLOUD_CCM_CHART_VERSION,
+    versions.METRICS_SERVER_CHART_VERSION,
+)
+_CHART_RELEASES: Final = {one.series: str(one) for one in map(versions.parse, _CHARTS) if one}
+_NAME: Final = Form(
+    _dns_label,
+    "is not part of a host name",
+    "use lower-case letters, digits and inner hyphens",
+    lambda text: _dns_label(re.sub(r"[\W_]+", "-", text).strip("-")),
+)
+_SCHEMATIC: Final = Form(
+    lambda text: _matching("[0-9a-f]{64}", text.lower()),
+    "is not a schematic of Image Factory",
+    "use the 64 hexadecimal digits that factory.talos.dev shows",
+)
+_LABEL_VALUE: Final = Form(
+    lambda text: text if is_label_value(text) else None,
+    f"is not a label value: at most {MAX_NAME_LENGTH} letters, digits, '-', '_' or '.', with a letter or digit at both ends",
+    "change the value, or use an annotation",
+)
+_EFFECT: Final = Form(
+    partial(chosen, choices=TAINT_EFFECTS),
+    f"is not one of {', '.join(TAINT_EFFECTS)}",
+    "use NoSchedule, or another of them",
+)
+
+Count = Annotated[int, Between(0, MAX_SERVERS_PER_NETWORK)]
+NodeNumber = Annotated[int, Between(1, MAX_SERVERS_PER_NETWORK), UNIQUE]
+Generation = Annotated[int, Between(1, 999)]
+"""Bounded, because it becomes part of the names of servers."""
+Id = Annotated[int, Between(1, 2**53)]
+DURATION: Final = Form(_seconds)
+Seconds = Annotated[int, Between(1, 86400), DURATION]
+Location = Annotated[
+    str, Form(location, "is not a location", f"use one of {', '.join(sorted(ZONES))}")
+]
+ServerType = Annotated[str, _server_type]
+FallbackType = Annotated[str, _server_type, UNIQUE]
+LoadBalancerType = Annotated[str, _load_balancer_type]
+TalosVersion = Annotated[str, *_version(versions.DEFAULT_TALOS_VERSION, versions.TALOS_RELEASES)]
+KubernetesVersion = Annotated[
+    str, *_version(versions.DEFAULT_KUBERNETES_VERSION, versions.KUBERNETES_RELEASES)
+]
+CiliumVersion = Annotated[str, *_version(versions.DEFAULT_CILIUM_VERSION, versions.CILIUM_RELEASES)]
+ChartVersion = Annotated[str, *_version(_CHARTS[0], _CHART_RELEASES)]
+Name = Annotated[str, _NAME]
+NodeName = Annotated[str, Form(str.lower), UNIQUE]
+HostName = Annotated[str, _host_name]
+Host = Annotated[str, _host, UNIQUE]
+Range = Annotated[str, _ip_range, UNIQUE]
+AdminRange = Annotated[str, _admin_range, UNIQUE]
+ImageReference = Annotated[str, _image, NUMBER]
+Extension = Annotated[str, _extension, UNIQUE]
+Schematic = Annotated[str, _SCHEMATIC]
+Patch = Annotated[str, Form(patch_text, "is not a patch", "write YAML text or a mapping"), ANY_TYPE]
+Schedule = Annotated[
+    str,
+    Form(cron_schedule, "is no cron schedule", "write five fields of numbers, such as 0 3 * * *"),
+]
+AgeKey = Annotated[
+    str,
+    Form(public_key, "is no public key of age", "take the one that `age-keygen` shows: age1..."),
+]
+PortNumber = Annotated[int, _port_number, UNIQUE]
+PortRange = Annotated[str, _port_range, NUMBER]
+LabelValue = Annotated[str, _LABEL_VALUE]
+AnyText = Annotated[str, ANY_TEXT]
+Path = Annotated[str, PATH]
+Effect = Annotated[str, _EFFECT]
+Role = Literal["controlPlane", "worker", "all"]
+RuleDirection = Annotated[Direction, Form(_direction)]

@@ -1,0 +1,73 @@
+"""The entries of `rollout.waitFor`."""
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Annotated
+
+from oxide_components.errors import WARNING, Problem
+from oxide_components.formats import json_path
+
+from . import kinds
+from .declaration import Between, Form, key_of
+from .unread import Part
+
+_RESOURCE = Form(
+    lambda text: text.lower() if re.fullmatch(r"\w[\w.-]*", text, re.ASCII) else None,
+    "is not a resource type",
+    "write one like statefulsets or volumes.longhorn.io, and select objects with name or selector",
+)
+_NAME = Form(
+    lambda text: text if re.fullmatch(r"[\w.:-]+", text, re.ASCII) else None,
+    "is not the name of an object",
+    "write one name, or use selector for several objects",
+)
+_JSON_PATH = Form(
+    json_path.normalised,
+    "is not a supported JSONPath expression",
+    """write one like '{.status.phase}' or '{.status.conditions[?(@.type=="Ready")].status}'""",
+)
+
+
+@dataclass(frozen=True, kw_only=True)
+class WaitCondition(Part):
+    """A state that Kubernetes objects have to be in before a node is drained."""
+
+    resource: Annotated[str, _RESOURCE] = ""
+    """Required. Resource type as kubectl accepts it, such as `volumes.longhorn.io`."""
+    namespace: kinds.Name = ""
+    """Namespace of the objects. Default: all namespaces."""
+    name: Annotated[str, _NAME] = ""
+    """Name of one object. Default: all objects."""
+    selector: str = ""
+    """Label selector, such as `app=db`. Default: all objects."""
+    json_path: Annotated[str, _JSON_PATH] = ""
+    """Required. The field to compare, such as `.status.phase`."""
+    value: kinds.AnyText = ""
+    """Required. The value that the field must have in every object."""
+    other_values: tuple[kinds.AnyText, ...] = ()
+    """More values that satisfy the condition."""
+    stable_for: Annotated[int, Between(0, 86400), kinds.DURATION] = 30
+    """Seconds for which the condition must hold without a break, because a status can lag behind a reboot."""
+    timeout: kinds.Seconds = 3600
+    """Seconds to wait before each node, in addition to `stableFor`."""
+
+
+def condition_problems(
+    conditions: Sequence[WaitCondition], max_unavailable: int
+) -> Iterator[Problem]:
+    """Incomplete entries, and a setting that weakens all of them."""
+    examples = {"resource": "statefulsets", "json_path": ".status.readyReplicas", "value": "3"}
+    for index, condition in enumerate(conditions):
+        path = f"rollout.waitFor[{index}]"
+        for name, example in examples.items():
+            if not condition.given(name):
+                fix = f"set it, for example to {example}"
+                yield Problem(f"{path}.{key_of(name)}", "null", "is missing", fix)
+        if str(condition.given("json_path")).startswith("{.items["):
+            reason = "is written for a list, but applies to each object"
+            yield Problem(f"{path}.jsonPath", condition.json_path, reason, "remove .items[...]")
+    if conditions and max_unavailable > 1:
+        reason = "lets several workers pass rollout.waitFor and go down at the same time"
+        fix = "use 1, unless your storage tolerates that"
+        yield Problem("rollout.maxUnavailable", str(max_unavailable), reason, fix, level=WARNING)

@@ -1,0 +1,310 @@
+"""What the cluster's own controllers have made at Hetzner: a destroy removes it, because Pulumi does not know of it."""
+
+import shlex
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from ipaddress import IPv4Network, ip_address
+
+from hcloud.load_balancers import BoundLoadBalancer
+from hcloud.networks import Network, NetworkRoute
+from hcloud.servers import BoundServer
+from hcloud.volumes import BoundVolume
+
+from oxide_components.clients.hetzner_client import ERRORS
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.progress import (
+    comes_true,
+    is_interrupted,
+    log_info,
+    log_progress,
+    log_warning,
+)
+from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.facts import naming
+from oxide_components.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
+from oxide_components.hetzner.api import HetznerError, Thing, noun, unless_gone
+from oxide_components.hetzner.deletions import is_protected
+from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
+
+SAVE_PASSPHRASE = (
+    f"kubectl -n kube-system get secret {ENCRYPTION_SECRET} "
+    f"-o jsonpath='{{.data.{PASSPHRASE_KEY}}}' | base64 -d"
+)
+"""Command that prints the passphrase of encrypted volumes."""
+
+DETACH_TIMEOUT = 60.0
+"""Seconds that Hetzner may take to detach a volume from a server that has just been deleted."""
+
+GONE_TIMEOUT = 30.0
+"""Seconds that Hetzner may still list a server that has just been deleted."""
+
+
+@record
+class ClusterNetwork(Properties):
+    """Where a cluster is at Hetzner."""
+
+    cluster_name: str
+    network_id: str
+    subnets: Sequence[str]
+    """Ranges of the cluster's own subnets."""
+
+    @property
+    def id(self) -> str:
+        return self.cluster_name
+
+    def has(self, thing: BoundServer | BoundLoadBalancer) -> bool:
+        """Whether it has an address in these subnets, which belong to the cluster alone in a shared network, too."""
+        return any(
+            link.network.id == int(self.network_id) and self.has_address(link.ip)
+            for link in thing.private_net
+        )
+
+    def has_address(self, address: str) -> bool:
+        """Whether an IP address is in one of the cluster's subnets."""
+        return any(ip_address(address) in IPv4Network(subnet) for subnet in self.subnets)
+
+    def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
+        """
+        Whether the cluster's cloud controller has created a load balancer for a Service.
+
+        Its labels do not name a cluster. In a shared network, Hetzner can give the load balancer of
+        a different cluster an address in these subnets, so its targets have to agree too.
+        """
+        targets = {one.server.id for one in balancer.targets or () if one.server}
+        is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
+        return SERVICE_LABEL in balancer.labels and is_ours
+
+    def in_the_way(self, things: Sequence[Thing]) -> list[str]:
+        """What to do about servers and load balancers in the network that this stack does not delete."""
+        joined = [
+            one.name
+            for kind, one in things
+            if kind == "server" and one.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
+        ]
+        found = [
+            f"{kind} {one.name}: not the cluster's, and yet in its network, which cannot be deleted before that is out. Take "
+            f"it out (`hcloud {noun(kind)} detach-from-network {shlex.quote(one.name)} --network {self.network_id}`)"
+            for kind, one in things
+            if kind != "server" or one.name not in joined
+        ]
+        if not (names := " ".join(joined)):
+            return found
+        return [
+            f"{names}: nodes of the cluster that this stack does not know. Run `pulumi destroy` in the program that has made them; if "
+            f"there is none any more, delete them (`hcloud server delete {names}`)",
+            *found,
+        ]
+
+
+@record
+class CloudCleanupProps(ClusterNetwork):
+    """What a destroy clears."""
+
+    pod_cidr: str
+    """Range of pod addresses, to which routes may lead."""
+    route_prefix_length: int | None = None
+    """Size of the routes to nodes; 0 without native routing. None if an older release made the record."""
+    delete_volumes: bool
+    """Delete volumes, too."""
+    encrypted_volumes: bool = False
+    """Whether the cluster has a storage class of encrypted volumes, whose passphrase only its state knows."""
+
+
+class Leftovers:
+    """Objects at Hetzner that hang on one cluster and that no Pulumi resource stands for."""
+
+    def __init__(self, project: Project, props: CloudCleanupProps) -> None:
+        self._project, self._props, self._urn = project, props, props.urn
+        self._network = project.network(int(props.network_id))
+        others = {one.id for one in project.all("server") if not project.owns(one)}
+        balancers = project.all("load balancer", SERVICE_LABEL)
+        self._balancers = [one for one in balancers if props.is_of_service(one, others)]
+        self._volumes = project.volumes(int(props.network_id))
+        self._kept = [one for one in self._volumes if not props.delete_volumes or is_protected(one)]
+
+    def announce(self) -> None:
+        """Tell what a destroy does to them."""
+        for balancer in self._balancers:
+            fate = "will be deleted with the cluster"
+            if is_protected(balancer):
+                fate = "is protected: it will be kept, out of the cluster's network"
+            log_info(self._urn, f"load balancer {balancer.name} {fate}")
+        why = "protected" if self._props.delete_volumes else "deleteVolumes"
+        for volume in self._volumes:
+            fate = f"kept ({why})" if volume in self._kept else "deleted"
+            log_info(self._urn, f"volume {_volume(volume)} will be {fate}")
+        if self._kept and self._props.encrypted_volumes:
+            log_warning(
+                self._urn,
+                "a destroy takes the passphrase of encrypted volumes with it; without it volumes that are kept cannot be opened. "
+                f"Save it before: {SAVE_PASSPHRASE}",
+            )
+
+    def clear(self) -> list[str]:
+        """Delete all that can and may go, and return why others could not."""
+        failures: list[str] = []
+        for balancer in self._balancers:
+            with _noted(failures, f"load balancer {balancer.name} of a Service"):
+                self._clear_balancer(balancer)
+        failures += self._clear_routes()
+        for volume in self._volumes:
+            if volume not in self._kept:
+                with _noted(failures, f"volume {_volume(volume)}"):
+                    self._delete_volume(volume)
+        if self._kept:
+            self._tell_kept()
+        return failures
+
+    def _clear_balancer(self, balancer: BoundLoadBalancer) -> None:
+        name = f"load balancer {balancer.name} of a Service"
+        if is_protected(balancer):
+            network = Network(id=int(self._props.network_id))
+            balancer.detach_from_network(network).wait_until_finished()
+            log_warning(
+                self._urn,
+                f"{name} is protected against deletion: it is kept with its address "
+                f"{balancer.public_net.ipv4.ip}, and paid for. It has left the cluster's network",
+            )
+            return
+        # Its place in the subnet is taken until Hetzner is done with it, and the subnets go next.
+        balancer.delete().action.wait_until_finished()
+        log_info(self._urn, f"deleted {name}")
+
+    def _clear_routes(self) -> list[str]:
+        """Delete the routes that the cloud controller has created for native routing."""
+        props, failures = self._props, []
+        routes = [
+            one
+            for one in (self._network and self._network.routes) or ()
+            if IPv4Network(one.destination).subnet_of(IPv4Network(props.pod_cidr))
+            and props.has_address(one.gateway)
+        ]
+        if props.route_prefix_length is None and routes and not self._project.owns(self._network):
+            self._tell_kept_routes(routes)
+        # No route has the size 0 or None.
+        size = props.route_prefix_length
+        routes = [one for one in routes if IPv4Network(one.destination).prefixlen == size]
+        for route in routes:
+            try:
+                self._network.delete_route(route).wait_until_finished()
+            except ERRORS as error:
+                failures.append(f"route to {route.destination}: Hetzner: {error}; remove it")
+        if routes and not failures:
+            log_info(self._urn, f"deleted {len(routes)} routes to pods")
+        return failures
+
+    def _tell_kept_routes(self, routes: Sequence[NetworkRoute]) -> None:
+        commands = (
+            f"hcloud network remove-route --destination {one.destination} --gateway {one.gateway} "
+            f"{self._props.network_id}"
+            for one in routes
+        )
+        log_warning(
+            self._urn,
+            "routes into podCidr are kept, because the state does not record whether the cluster "
+            f"used native routing. If it did, delete them: `{' && '.join(commands)}`",
+        )
+
+    def _delete_volume(self, volume: BoundVolume) -> None:
+        log_progress(self._urn, f"waiting for volume {volume.name} to be detached")
+        volumes = self._project.client.volumes
+        # The deletion tells what is wrong.
+        with suppress(*ERRORS):
+            comes_true(lambda: not volumes.get_by_id(volume.id).server, DETACH_TIMEOUT)
+        volume.delete()
+        log_info(self._urn, f"deleted volume {_volume(volume)}")
+
+    def _tell_kept(self) -> None:
+        names = ", ".join(map(_volume, self._kept))
+        ids = " ".join(str(volume.id) for volume in self._kept)
+        log_warning(
+            self._urn,
+            f"volumes of the cluster are kept, and paid for: {names}. Remove those that you do not need: hcloud volume delete {ids}",
+        )
+        if self._props.encrypted_volumes:
+            log_warning(
+                self._urn,
+                "encrypted ones among them can be opened with the passphrase alone, which was in this stack's state: "
+                "take it out of a backup of the state if you have not saved it",
+            )
+
+
+class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
+    """
+    Deletes load balancers and routes when the cluster is gone, and volumes where that is wanted. What somebody has protected stays.
+
+    Asks Hetzner alone, so that it works with a dead cluster.
+    """
+
+    def diff(self, olds: CloudCleanupProps, news: CloudCleanupProps) -> bool:
+        """Another wish or another network is recorded."""
+        return olds != news
+
+    def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
+        """Tell what a destroy would clear."""
+        # A refresh has to work with a broken cluster, too.
+        with suppress(OxideError):
+            Leftovers(Project.for_preview(props.run, props.cluster_name), props).announce()
+        return props
+
+    def delete(self, props: CloudCleanupProps) -> None:
+        """Clear what the cluster has left behind."""
+        project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
+        _remove_autoscaled(project, props)
+
+        def servers() -> list[Thing]:
+            return [("server", one) for one in project.all("server") if props.has(one)]
+
+        try:
+            foreign = [] if comes_true(lambda: not servers(), GONE_TIMEOUT, 2) else servers()
+            leftovers = Leftovers(project, props)
+        except HetznerError as error:
+            raise OxideError(
+                f"what the cluster has made at Hetzner cannot be listed: {error}; run `pulumi destroy` again"
+            ) from None
+        if foreign:
+            # They may use what would be cleared, and once this resource is gone no later run would remove it.
+            reasons = "; ".join(props.in_the_way(foreign))
+            raise OxideError(f"{reasons}. Then run `pulumi destroy` again")
+        if failures := leftovers.clear():
+            raise OxideError("; ".join(failures) + "; then run `pulumi destroy` again")
+
+
+class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle):
+    """
+    Its deletion clears what the cluster's controllers have made at Hetzner.
+
+    Servers have to depend on it, and it on the subnets: then it is deleted after the servers and before the subnets.
+    """
+
+
+def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
+    """Delete the autoscaler's servers. What it was just creating may be locked for a while, or not be listed at first."""
+    network_id, removed = int(props.network_id), set[int]()
+    # Hetzner still lists a server for some seconds after its deletion.
+    while servers := [
+        one for one in autoscaled(project.servers(), network_id) if one.id not in removed
+    ]:
+        for server in servers:
+            if is_interrupted():
+                raise OxideError(f"interrupted before {server.name} was deleted")
+            log_progress(props.urn, f"deleting {server.name}")
+            remove_server(server)
+            removed.add(server.id)
+
+
+@contextmanager
+def _noted(failures: list[str], what: str) -> Iterator[None]:
+    """Note why what happens inside fails, and continue. What is gone is no failure."""
+    try:
+        with unless_gone():
+            yield
+    except ERRORS as error:
+        failures.append(f"{what}: Hetzner: {error}")
+
+
+def _volume(volume: BoundVolume) -> str:
+    return f"{volume.name} ({volume.size} GB)"
