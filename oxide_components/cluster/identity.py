@@ -53,6 +53,7 @@ class ClusterIdentityArgs(Ranges):
     """What a cluster is born with. All values are plain: the preview compares them."""
 
     cluster_name: str
+    """Name of the cluster."""
     network_cidr: str
     """Range of the Hetzner network."""
     network_zone: str
@@ -66,9 +67,11 @@ class ClusterIdentityArgs(Ranges):
     network_id: NotRequired[int]
     """Id of an existing network that the cluster lives in. Default: 0, a network of its own."""
     talos_version: NotRequired[str]
-    """Talos version of the nodes. Default: the recorded one, at creation Oxide's own choice; the same goes for the next two."""
+    """Talos version of the nodes. Default: the version in the state, or Oxide's default."""
     kubernetes_version: NotRequired[str]
+    """Kubernetes version. Default: the version in the state, or Oxide's default."""
     cilium_version: NotRequired[str]
+    """Cilium version. Default: the version in the state, or Oxide's default."""
     untested_versions: NotRequired[bool]
     """Whether versions may be one minor newer than this release was tested with. Default: false."""
     detect_admin_cidrs: NotRequired[bool]

@@ -16,7 +16,7 @@ class TalosSecretsArgs(TypedDict):
     config_contract: pulumi.Input[str]
     """Talos config contract of the cluster, for example v1.13. Read at creation only."""
     secrets_file: NotRequired[str | None]
-    """Path of a secrets.yaml of Talos, from which the secrets are taken instead of made. On secrets that exist, it would replace them."""
+    """Path of a Talos secrets.yaml to import. It replaces existing secrets. Default: none."""
 
 
 class TalosSecrets(pulumi.ComponentResource):
