@@ -19,7 +19,7 @@ _HAPPENED = {
 """What events come to, in the words of `oxide plan`: the first that a node has."""
 
 _FRAME = re.compile(
-    r"<\{%.*?%\}>|(error: )?\d+ errors? occurred:\s*\* |\. No node after it .*", re.S
+    r"<\{%.*?%\}>|(error: )?\d+ errors? occurred:\s*\* |\. The remaining nodes .*", re.S
 )
 """What Pulumi and Oxide put around a reason."""
 

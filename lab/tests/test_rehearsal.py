@@ -126,7 +126,7 @@ def test_the_table_has_the_order_the_times_and_the_reasons(tmp_path: Path) -> No
         return Event(second, time, node, kind, "")
 
     urn = "urn:pulumi:prod::oxide::oxide:index:Node::cluster-worker-10"
-    text = "<{%reset%}>1 error occurred:\n\t* not drained: pod default/web. No node after it is touched."
+    text = "<{%reset%}>1 error occurred:\n\t* not drained: pod default/web. The remaining nodes were not changed."
     errors = [
         {"urn": urn, "severity": "error", "message": text},
         {"severity": "error", "message": "update failed"},

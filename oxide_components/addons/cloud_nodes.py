@@ -56,7 +56,7 @@ class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
                 version, spec = {"resourceVersion": node.version}, {"taints": [*node.taints, mark]}
                 api.patch_node(name, {"metadata": version, "spec": spec})
             wait_until(
-                f"node {name} to be initialised by the cloud controller "
+                f"node {name} to be initialized by the cloud controller "
                 "(kubectl -n kube-system logs deployment/hcloud-cloud-controller-manager)",
                 props.urn,
                 TIMEOUT,

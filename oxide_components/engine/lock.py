@@ -68,7 +68,7 @@ def _file_lock(path: Path) -> Iterator[None]:
         with contextlib.suppress(Timeout), _guard:
             lock.acquire(blocking=False)
             return True
-        log_progress(None, "waits for other changes of this cluster")
+        log_progress(None, "waiting for other changes to this cluster")
         return False
 
     seen = _last_sign_of_life(path)

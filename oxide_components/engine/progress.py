@@ -1,14 +1,15 @@
-"""What a life cycle tells the user while it works, and how it waits."""
+"""Progress messages for the user, waits with a timeout, and the handling of Ctrl-C."""
 
 import contextlib
 import json
 import os
+import re
 import signal
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, Final
 
 import grpc
 from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
@@ -16,18 +17,33 @@ from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import FACTS
 
+_FAILED_REQUEST: Final = re.compile(
+    r"talosctl \w+ on |HTTP \d{3}|https://\S+: |\[Errno |Connection "
+)
+"""Matches a reason that quotes a failed request. Such failures are normal while a node boots."""
+
+_BOOT_SECONDS: Final = 180
+"""Seconds after which a wait shows failed requests. A short wait shows them at half its timeout."""
+
 _engine: list[str] = []
-"""Address of the engine; none outside the plugin, as in tests."""
+"""The address of Pulumi's engine. Empty outside the plugin."""
 
 _printed: list[str] = []
-"""The last message on the terminal; empty unless a command shows them there."""
+"""The last message that a command printed. Empty unless `on_terminal` is active."""
+
+_in_progress: set[str | None] = set()
+"""URNs of the resources whose last message is a progress message."""
 
 _interrupted = threading.Event()
 _interrupted_at = float("-inf")
 
 
+class WaitTimeoutError(OxideError):
+    """A wait reached its timeout."""
+
+
 def report_to(engine: str) -> None:
-    """Show messages in the display of the engine at this address."""
+    """Send all later messages to the Pulumi engine at this address."""
     _engine[:] = [engine]
 
 
@@ -49,14 +65,14 @@ def on_terminal() -> Iterator[None]:
 
 
 def interrupt() -> None:
-    """End every wait of this process: the user has pressed Ctrl-C."""
+    """End every wait of this process, because the user has pressed Ctrl-C."""
     global _interrupted_at
     _interrupted_at = time.monotonic()
     _interrupted.set()
 
 
 def is_interrupted(seconds: float = 0) -> bool:
-    """Whether the user has pressed Ctrl-C, so many seconds ago: for what is better brought to its end, if that is near."""
+    """Return whether the user pressed Ctrl-C at least `seconds` ago."""
     return _interrupted.is_set() and time.monotonic() >= _interrupted_at + seconds
 
 
@@ -67,28 +83,35 @@ def stop_if_interrupted(step: str) -> None:
 
 
 def log_progress(urn: str | None, message: str) -> None:
-    """Show a passing message beside the resource while it works. Never fails."""
+    """Show a temporary message in the resource's row. Never fails."""
     _log(urn, message, ephemeral=True, severity=engine_pb2.INFO)
 
 
+def end_progress(urn: str, outcome: str) -> None:
+    """Replace the last progress message of a resource, which Pulumi would keep in its row."""
+    if urn in _in_progress:
+        log_progress(urn, outcome)
+        _in_progress.discard(urn)
+
+
 def log_info(urn: str | None, message: str) -> None:
-    """Leave a message under the resource, in a preview as well. Never fails."""
+    """Add a message to the resource's diagnostics, also in a preview. Never fails."""
     _log(urn, message, ephemeral=False, severity=engine_pb2.INFO)
 
 
 def fact_text(**facts: Any) -> str:
-    """Facts as the message that `oxide plan` reads; empty for everybody else, because people have a sentence about them."""
+    """Encode values as a log message for `oxide plan`. Return "" in all other runs."""
     return f"{FACTS} {json.dumps(facts)}" if FACTS in os.environ else ""
 
 
 def log_facts(urn: str | None, **facts: Any) -> None:
-    """Leave such a message under the resource. Never fails."""
+    """Send values to `oxide plan` through the resource's diagnostics. Never fails."""
     if text := fact_text(**facts):
         log_info(urn, text)
 
 
 def log_warning(urn: str | None, message: str) -> None:
-    """Leave a warning under the resource. Never fails."""
+    """Add a warning to the resource's diagnostics. Never fails."""
     _log(urn, message, ephemeral=False, severity=engine_pb2.WARNING)
 
 
@@ -100,6 +123,8 @@ def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> No
             print(f"{prefix}{message}", file=sys.stderr, flush=True)
     if not _engine:
         return
+    if ephemeral:
+        _in_progress.add(urn)
     with contextlib.suppress(grpc.RpcError), grpc.insecure_channel(_engine[0]) as channel:
         engine_pb2_grpc.EngineStub(channel).Log(
             engine_pb2.LogRequest(
@@ -119,25 +144,35 @@ def wait_until(
     silence: tuple[type[OxideError], ...] = (),
 ) -> None:
     """
-    Call `reason_to_wait` until it returns None, and show each new reason beside the resource. Errors in `silence` are reasons, too.
+    Poll `reason_to_wait` until it returns None, and show its reason in the resource's row.
 
-    Raises OxideError with the last reason if the user interrupts the run, and with the hint after it if time is up.
+    Args:
+        what: Completes the phrase "waiting for ...".
+        hint: Returns text to append to the timeout error.
+        silence: Error types that count as a reason to wait.
+
+    Raises:
+        WaitTimeoutError: The timeout was reached. The message has the last reason.
+        OxideError: The user pressed Ctrl-C.
     """
     reason = shown = None
-    # The first looks follow each other sooner, because much is there almost at once.
-    for _ in _looks(timeout, interval, first_pause=0.25):
+    quiet_until = time.monotonic() + min(_BOOT_SECONDS, timeout / 2)
+    # Poll quickly at first, because many waits end almost at once.
+    for _ in _polls(timeout, interval, first_pause=0.25):
         try:
             reason = reason_to_wait()
         except silence as error:
             reason = str(error)
         if reason is None:
             return
-        if reason != shown:
-            log_progress(urn, f"{reason}; waiting for {what}")
-            shown = reason
+        is_expected = _FAILED_REQUEST.search(reason) and time.monotonic() < quiet_until
+        message = f"waiting for {what}" if is_expected else f"waiting for {what}: {reason}"
+        if message != shown:
+            log_progress(urn, message)
+            shown = message
     if is_interrupted():
-        raise OxideError(f"{what}: interrupted while waiting: {reason}")
-    raise OxideError(f"{what}: not within {timeout:.0f} s: {reason}{hint()}")
+        raise OxideError(f"interrupted while waiting for {what}: {reason}")
+    raise WaitTimeoutError(f"timed out waiting for {what} after {timeout:.0f} s: {reason}{hint()}")
 
 
 def comes_true(
@@ -146,24 +181,29 @@ def comes_true(
     interval: float = 1,
     silence: tuple[type[OxideError], ...] = (),
 ) -> bool:
-    """Whether a condition holds within some seconds. An error in `silence` is raised only by the last look; an interrupt raises OxideError."""
-    silent = None
-    for _ in _looks(seconds, interval, first_pause=interval):
+    """
+    Return whether a condition becomes true within `seconds`.
+
+    An error of a type in `silence` is raised only if the last poll fails with it. Ctrl-C raises
+    OxideError.
+    """
+    last_error = None
+    for _ in _polls(seconds, interval, first_pause=interval):
         try:
             if condition():
                 return True
-            silent = None
+            last_error = None
         except silence as error:
-            silent = error
+            last_error = error
     if is_interrupted():
         raise OxideError("interrupted")
-    if silent:
-        raise silent
+    if last_error:
+        raise last_error
     return False
 
 
-def _looks(seconds: float, interval: float, first_pause: float) -> Iterator[None]:
-    """One look at once, and more until time is up or the run is interrupted. The pauses double up to `interval` seconds."""
+def _polls(seconds: float, interval: float, first_pause: float) -> Iterator[None]:
+    """Yield at once, then after pauses that double up to `interval`, until timeout or Ctrl-C."""
     end, pause = time.monotonic() + seconds, first_pause
     yield
     while not is_interrupted() and time.monotonic() < end:

@@ -20,7 +20,7 @@ from oxide_components.private_names import require
 
 from .life_cycle import LifeCycle, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
-from .progress import interrupt
+from .progress import end_progress, interrupt
 from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
 from .resource import FOR_RESOURCES, PROTECTED, configured_account
@@ -46,11 +46,22 @@ class ComponentInputs(dict[str, Any]):
 def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
     """Run a method in a thread, with the request's life cycle. Its error reaches the user in one line, and an unfinished change the state."""
 
+    def with_outcome(self: "Servicer", life_cycle: LifeCycle[Any], request: Any) -> Any:
+        outcome = "failed"
+        try:
+            response = method(self, life_cycle, request)
+            outcome = "done"
+            return response
+        finally:
+            end_progress(getattr(request, "urn", ""), outcome)
+
     async def answer(self: "Servicer", request: Any, context: Any) -> Any:
         loop = asyncio.get_running_loop()
         try:
             life_cycle = self._life_cycle(request)
-            return await loop.run_in_executor(self._threads, method, self, life_cycle, request)
+            return await loop.run_in_executor(
+                self._threads, with_outcome, self, life_cycle, request
+            )
         except UnfinishedError as error:
             details = await asyncio.to_thread(_unfinished, life_cycle, request, error)
             await context.abort(grpc.StatusCode.UNKNOWN, str(error), details)

@@ -102,7 +102,7 @@ class TalosSource(Properties):
 
     def tell(self, doing: str) -> None:
         """Show how far the snapshot is."""
-        log_progress(self.urn, f"makes a snapshot of Talos {self.talos_version}: {doing}")
+        log_progress(self.urn, f"building Talos {self.talos_version}: {doing}")
 
 
 def talos_snapshot(source: TalosSource, location: str, recorded: str | None = None) -> str:
@@ -210,7 +210,7 @@ def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
     # Its import takes longer than most runs, which make no image, need for all the rest.
     import paramiko
 
-    source.tell("starts a small server for about two minutes")
+    source.tell("starting a temporary server")
     private_key = paramiko.ECDSAKey.generate()
     public_key = f"{private_key.get_name()} {private_key.get_base64()}"
     try:
@@ -222,7 +222,7 @@ def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
         wait_for_action(server.power_on(), "the server to start", source.urn)
         _write(server, private_key, source)
         wait_for_action(server.power_off(), "the server to stop", source.urn)
-        source.tell("Hetzner copies the disk")
+        source.tell("creating the snapshot")
         description = f"Talos {source.talos_version} for {source.cluster_name}"
         copied = server.create_image(description, "snapshot", source.labels)
         # Until then the server is locked.

@@ -45,7 +45,7 @@ def once_defined(
                     "see the log of its pods, then run `pulumi up` again"
                 )
             if reason != told:
-                pulumi.log.info(f"{reason}; waiting for {source}", ephemeral=True)
+                pulumi.log.info(f"waiting for {source}: {reason}", ephemeral=True)
                 told = reason
             # Not in a thread, which would outlive Ctrl-C.
             await asyncio.sleep(_INTERVAL)

@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import Any
 
 from oxide_components.engine.progress import (
+    WaitTimeoutError,
     comes_true,
     log_progress,
     stop_if_interrupted,
@@ -19,6 +20,10 @@ from .scheduling import CORDON, Pod, tolerations_of
 _MIRROR = "kubernetes.io/config.mirror"
 _FINISHED = frozenset({"Succeeded", "Failed"})
 _ENDING = "is terminating"
+_FIX = (
+    "If a PodDisruptionBudget blocks a pod, add a replica or relax the PDB. "
+    "If pods need longer to stop, increase rollout.drainTimeout"
+)
 
 KUBELET_TIMEOUT = 60.0
 """Seconds beyond its grace period after which a pod is no longer waited for on a node that is not Ready: no kubelet ends it."""
@@ -29,6 +34,10 @@ Seconds that the volumes of a drained node may take to be detached.
 
 Where the node goes first, Kubernetes waits 6 min before it attaches them elsewhere (`maxWaitForUnmountDuration`).
 """
+
+
+class DrainTimeoutError(WaitTimeoutError):
+    """Pods remained on a node after `rollout.drainTimeout`. The message includes the fix."""
 
 
 def is_evictable(pod: Mapping[str, Any]) -> bool:
@@ -97,7 +106,10 @@ def drain(
             log_progress(urn, f"waiting for {len(attached)} volumes to be detached")
         return False
 
-    wait_until("the drain", urn, timeout, remaining, interval=1, silence=(ApiUnavailableError,))
+    try:
+        wait_until("the drain", urn, timeout, remaining, interval=1, silence=(ApiUnavailableError,))
+    except WaitTimeoutError as error:
+        raise DrainTimeoutError(f"{error}. {_FIX}") from None
     if volumes:
         comes_true(are_free, VOLUME_TIMEOUT)
 

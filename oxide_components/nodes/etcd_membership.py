@@ -59,7 +59,7 @@ class Membership:
                 etcd.remove_member(self.talosctl, self.staying[0], member)
             return f"{name} is still a member" if self.member() else None
 
-        wait_for(f"etcd to let {name} go", self.urn, ETCD_TIMEOUT, reason)
+        wait_for(f"etcd to remove {name}", self.urn, ETCD_TIMEOUT, reason)
 
 
 def power_off(project: Project, name: str, membership: Membership | None) -> None:

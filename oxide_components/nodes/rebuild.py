@@ -65,7 +65,7 @@ def rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str
     plan, name = _plan(node, talosctl, image_id, config), node.name
     take_down(node, plan.server, plan.membership)
     stop_if_interrupted(f"rebuilding {name}")
-    log_progress(node.urn, f"{name}: Hetzner rebuilds its server")
+    log_progress(node.urn, f"rebuilding the server of {name}")
     with explained(f"{name} cannot be rebuilt"):
         action = plan.server.rebuild(plan.image, user_data=plan.user_data).action
         # Unlike the client's own wait, this one ends on Ctrl-C.

@@ -242,13 +242,13 @@ class RemovedNode(ClusterNode):
         if node is None and not (self._etcd and (self._etcd.member() or self.answers())):
             # A node that is about to join would do so after it was removed.
             power_off(self.project, self.name, self._etcd)
-            log_progress(self.urn, f"{self.name} is no part of the cluster any more")
+            log_progress(self.urn, f"{self.name} is already removed")
         else:
             self._address = self._address or (node.internal_address if node else "")
             self._take_down(change, is_registered=node is not None)
         stop_if_interrupted("deleting its Node object")
         self.api.delete_node(self.name)
-        log_progress(self.urn, f"{self.name} has left")
+        log_progress(self.urn, f"removed {self.name}")
 
     def _take_down(self, change: Change, *, is_registered: bool) -> None:
         reported = self.api.last_report(self.name) if self._address else None
@@ -276,7 +276,7 @@ class RemovedNode(ClusterNode):
 
     def _lives(self) -> bool:
         """Whether the node itself answers: Hetzner gives the address of a worker that is gone to the next server."""
-        log_progress(self.urn, f"asking {self.name} for a sign of life")
+        log_progress(self.urn, f"waiting for {self.name} to respond")
         if not comes_true(self.answers, DEAD_AFTER):
             return False
 
@@ -299,7 +299,7 @@ class RemovedNode(ClusterNode):
     def _reset(self, *, graceful: bool) -> bool:
         """Ask the node to wipe its disk and power off, and return whether it has accepted."""
         stop_if_interrupted("wiping its disk")
-        log_progress(self.urn, f"{self.name}: wiping its disk")
+        log_progress(self.urn, f"wiping the disk of {self.name}")
         try:
             # Through several control planes if it has to be: a reset may begin twice.
             self._machine().ask(

@@ -45,7 +45,8 @@ def wait_for(
             next_revival = time.monotonic() + REVIVAL_INTERVAL
             with suppress(TalosError):
                 revive()
-            log_progress(urn, f"{why}{explained()}; waiting for {what}")
+            if found := explained():
+                log_progress(urn, f"waiting for {what}: {why}{found}")
         return why
 
     def explained() -> str:

@@ -172,7 +172,7 @@ class AutoscaledNode(ClusterNode):
         stop_if_interrupted(f"deleting {self.name}")
         remove_server(self._server)
         self.api.delete_node(self.name)
-        log_progress(self.urn, f"{self.name} has left")
+        log_progress(self.urn, f"removed {self.name}")
 
     def put_back(self) -> None:
         """Leave it to the autoscaler again, too."""
@@ -232,7 +232,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                 _replace_all(api, outdated, props)
         except OxideError as error:
             reason = (
-                f"{error}. No node after it is touched. Run `pulumi up` again, which resumes here"
+                f"{error}. The remaining nodes were not changed. Run `pulumi up` again to resume"
             )
             # The next run compares with Hetzner, whatever is recorded.
             homeless = error.owners if isinstance(error, HomelessError) else ()

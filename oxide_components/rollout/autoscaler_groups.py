@@ -43,7 +43,7 @@ def dismiss(
         old = [pod for pod in running if _serves(_command(pod), *groups)]
         return "its pod is still there" if old else None
 
-    wait_for("the cluster autoscaler to end", urn, _STOP_TIMEOUT, reason)
+    wait_for("the cluster autoscaler to stop", urn, _STOP_TIMEOUT, reason)
 
 
 def serve(api: KubernetesApi, options: Mapping[str, str], urn: str | None) -> None:

@@ -222,14 +222,14 @@ class ChangingNode(ClusterNode):
 
     def restart(self) -> None:
         """Reboot the node and wait until it has booted."""
-        self.say("reboots")
+        self.say("rebooting")
         self.machine.reboot()
         self.went_down = True
         self.wait_booted()
 
     def note_boot(self) -> None:
         """Find out with which boot a node runs that is about to go down."""
-        wait_for(f"{self.name} to tell its boot", self.urn, ANSWER_TIMEOUT, self._read_boot)
+        wait_for(f"{self.name} to report its boot ID", self.urn, ANSWER_TIMEOUT, self._read_boot)
 
     def _read_boot(self) -> None:
         self.boot_id = self.machine.boot_id()
@@ -280,11 +280,11 @@ class ChangingNode(ClusterNode):
         finally:
             # Which control planes have left is not recorded: each run finds out, however the last one ended.
             if self.is_control_plane and self.set_balancer_target(on=True):
-                self.say(f"is behind load balancer {self.props.load_balancer} again")
+                self.say(f"adding it to load balancer {self.props.load_balancer}")
 
     def leave_load_balancer(self) -> None:
         if self.is_control_plane and self.set_balancer_target(on=False):
-            self.say(f"leaves load balancer {self.props.load_balancer}")
+            self.say(f"removing it from load balancer {self.props.load_balancer}")
 
     def server_id(self) -> int:
         return int(self.props.server_id)
@@ -400,8 +400,8 @@ class ChangingNode(ClusterNode):
                     self._read_boot()
                 else:
                     self.machine.ask("version")
-            except TalosError as error:
-                self.say(f"does not answer: {error}")
+            except TalosError:
+                self.say(f"waiting for {self.name} to respond")
                 return False
             return True
 

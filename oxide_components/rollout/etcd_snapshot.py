@@ -30,7 +30,7 @@ def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
         return
     if directory:
         make_directory(directory)
-    log_progress(urn, "takes a snapshot of etcd")
+    log_progress(urn, "taking an etcd snapshot")
     # Only its owner can enter: talosctl writes files that everybody can read.
     with scratch_directory(directory or None) as passing:
         file = passing / f"{cluster}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
@@ -41,7 +41,7 @@ def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
             file = file.rename(Path(directory) / file.name)
             places.append(str(file))
         if bucket:
-            log_progress(urn, f"uploads the snapshot of etcd to {bucket['endpoint']}")
+            log_progress(urn, f"uploading the etcd snapshot to {bucket['endpoint']}")
             places.append(_upload(file, bucket, passing))
     props.run.cluster(cluster).has_snapshot = True
     log_info(urn, f"etcd snapshot: {', '.join(places)}")

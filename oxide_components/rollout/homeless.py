@@ -60,7 +60,7 @@ def wait_for_places(
     if not owners:
         return
     try:
-        wait_for("a node for the pods of the old one", urn, timeout, reason)
+        wait_for("a replacement node for the evicted pods", urn, timeout, reason)
     except OxideError as error:
         why = "`kubectl -n kube-system logs deployment/cluster-autoscaler` tells why none comes"
         raise HomelessError(f"{error}; {why}", owners) from None

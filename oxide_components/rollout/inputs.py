@@ -8,6 +8,7 @@ from oxide_components.engine.progress import is_interrupted
 from oxide_components.engine.properties import SECRET, later, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
+from oxide_components.kubernetes.drain import DrainTimeoutError
 from oxide_components.nodes.cluster_node import DrainInputs
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.settings.etcd_snapshots import Bucket
@@ -90,9 +91,6 @@ def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
 
 def failure(error: OxideError) -> str:
     """What a failed change says: the reason, and how to resume."""
-    if is_interrupted():
-        return f"{error}. No node after it is touched. Run `pulumi up` again, which resumes here"
-    return (
-        f"{error}. No node after it is touched. Correct the setting or repair the node, then run `pulumi up` again, which "
-        "resumes here"
-    )
+    is_healthy = is_interrupted() or isinstance(error, DrainTimeoutError)
+    fix = "Run" if is_healthy else "Correct the setting or repair the node, then run"
+    return f"{error}. The remaining nodes were not changed. {fix} `pulumi up` again to resume"

@@ -157,7 +157,7 @@ class TypeChange:
     def _shut_down(self) -> None:
         node, server = self.node, self.server
         stop_if_interrupted(f"shutting down {node.name}")
-        node.say("shuts down")
+        node.say("shutting down")
         server.shutdown()
         node.went_down = True
 
@@ -192,7 +192,7 @@ def start(node: ChangingNode, server: BoundServer) -> None:
         # After a change of its type, Hetzner has started the server already.
         server.reload()
         if server.status == "off":
-            node.say("starts")
+            node.say("starting the server")
             server.power_on().wait_until_finished()
     node.await_boot()
 

@@ -92,7 +92,7 @@ class TalosUpgrade:
 
     def _pull(self) -> None:
         node, image = self.node, installer_image(self.wanted.schematic, self.wanted.version)
-        node.say(f"pulls Talos {self.wanted.version}")
+        node.say(f"pulling Talos {self.wanted.version}")
         try:
             node.machine.run("image", "pull", "--namespace=system", image, timeout=STEP_TIMEOUT)
         except TalosError as error:
@@ -101,7 +101,7 @@ class TalosUpgrade:
     def _install_over(self, old: System) -> None:
         """Install the wanted system; where that fails, the node keeps the old one."""
         node = self.node
-        node.say(f"installs Talos {self.wanted.version} over {old.version}")
+        node.say(f"installing Talos {self.wanted.version} over {old.version}")
         node.note_boot()
         came_from = node.mark.replaces_talos if node.mark else ""
         node.write_mark(replaces_talos=came_from or old.version, installed_in=node.boot_id)
@@ -163,7 +163,7 @@ class TalosUpgrade:
                 ) from None
             return None
 
-        wait_until(f"{node.name} to end an installation", node.urn, STEP_TIMEOUT, reason)
+        wait_until(f"{node.name} to finish an installation", node.urn, STEP_TIMEOUT, reason)
 
     def _running_system(self) -> System:
         return System(self.running, self.node.machine.schematic() or self.wanted.schematic)

@@ -200,7 +200,7 @@ class Turn:
         elif step == Step.RESET:
             with node.out_of_service(), explained(node.name):
                 stop_if_interrupted(f"resetting {node.name}")
-                node.say("resets its server")
+                node.say("resetting the server")
                 node.went_down = True
                 server.reset().wait_until_finished()
             node.await_boot()

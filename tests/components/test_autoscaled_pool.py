@@ -186,7 +186,7 @@ def test_a_node_that_cannot_be_drained_stays_in_service_and_stops_the_roll_out(p
     props = pool.props()
 
     with pytest.raises(
-        OxideError, match=r"demo-worker-1: the drain: not within.*disruption budget web"
+        OxideError, match=r"demo-worker-1: timed out waiting for the drain.*disruption budget web"
     ):
         ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
     assert pool.cluster.done == ["cordon demo-worker-1", "uncordon demo-worker-1"]
@@ -369,7 +369,7 @@ def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
     metadata = pool.cluster.nodes["demo-worker-3"]["metadata"]
     metadata["annotations"] = dict(kept)
 
-    with pytest.raises(OxideError, match="demo-worker-2: the drain: not within"):
+    with pytest.raises(OxideError, match="demo-worker-2: timed out waiting for the drain"):
         ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert pool.cluster.cordoned() == []
     assert metadata["annotations"] == kept, "it is the user's"
@@ -379,7 +379,7 @@ def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
 def test_an_autoscaler_that_does_not_end_in_time_goes_on(pool: Pool) -> None:
     pool.serves, pool.autoscalers = [GROUP], [autoscaler(3, [GROUP])]
 
-    with pytest.raises(OxideError, match="the cluster autoscaler to end: not within"):
+    with pytest.raises(OxideError, match="the cluster autoscaler to stop after"):
         ByText(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
     assert pool.cluster.done == ["the autoscaler serves nothing", f"the autoscaler serves {GROUP}"]
 

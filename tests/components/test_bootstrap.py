@@ -214,7 +214,9 @@ def test_a_node_that_has_not_mounted_its_disk_is_not_taken_for_an_empty_one(
 
 def test_a_firewall_that_shuts_this_machine_out_looks_like_silence(talos: FakeTalos) -> None:
     talos.answer({})
-    with pytest.raises(OxideError, match=r"not within 0 s: demo-cp-1: .*adminCidrs"):
+    with pytest.raises(
+        OxideError, match=r"timed out waiting for .* after 0 s: demo-cp-1: .*adminCidrs"
+    ):
         ByText(BootstrapLifeCycle()).create(_props())
 
 
@@ -228,7 +230,7 @@ def test_a_firewall_is_not_suspected_where_there_is_none_or_it_has_let_somebody_
         for node in props["control_planes"]:
             node["public_address"] = node["private_address"]
 
-    with pytest.raises(OxideError, match="not within 0 s: demo-cp-") as raised:
+    with pytest.raises(OxideError, match=r"timed out waiting for .* after 0 s: demo-cp-") as raised:
         ByText(BootstrapLifeCycle()).create(props)
 
     assert "adminCidrs" not in str(raised.value)
@@ -347,7 +349,7 @@ def test_no_second_etcd_is_founded_and_no_broken_snapshot_tried_again(
         return reason
 
     monkeypatch.setattr(bootstrap, "_bootstrap_refusal", bootstrapped)
-    with pytest.raises(OxideError, match="etcd: not within 1 s"):
+    with pytest.raises(OxideError, match="etcd after 1 s"):
         ByText(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
@@ -499,7 +501,7 @@ def test_data_that_keeps_a_snapshot_out_and_does_not_start_is_named(talos: FakeT
     answers["10.0.0.12 etcd members"] = "error: etcdserver: no leader"
     talos.answer(answers)
 
-    with pytest.raises(OxideError, match="etcd with its data on demo-cp-2: not within"):
+    with pytest.raises(OxideError, match="etcd with its data on demo-cp-2 after"):
         ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
 

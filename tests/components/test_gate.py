@@ -120,7 +120,7 @@ def test_no_control_plane_is_touched_beside_another_that_is_not_well(
 ) -> None:
     harm(living)
 
-    with pytest.raises(OxideError, match=f"before demo-cp-1: not within .*{reason}"):
+    with pytest.raises(OxideError, match=f"before demo-cp-1 after .*{reason}"):
         _gate(living).before_control_plane("demo-cp-1", goes_down=goes_down)
 
     assert GATE_TIMEOUT <= living.cluster.clock.now < GATE_TIMEOUT + 10
@@ -132,7 +132,7 @@ def test_the_state_of_the_node_itself_counts_only_afterwards(living: Living) -> 
 
     _gate(living).before_control_plane("demo-cp-1", goes_down=True)
 
-    with pytest.raises(OxideError, match="demo-cp-1 to boot: not within 10 s"):
+    with pytest.raises(OxideError, match="demo-cp-1 to boot after 10 s"):
         _finish(living, "demo-cp-1", 10)
 
 
@@ -463,7 +463,7 @@ def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_
         _finish(living, name, 300, "boot-1")
         assert living.said == [f"{name} restarts for its etcd: {NO_IMAGE}"]
     else:
-        with pytest.raises(OxideError, match="demo-cp-3: not within 300 s: HTTP 500"):
+        with pytest.raises(OxideError, match="demo-cp-3 after 300 s: HTTP 500"):
             _finish(living, name, 300, "boot-1")
 
     assert cluster.done[:1] == [f"reboot {name}"] * restarts

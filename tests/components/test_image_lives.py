@@ -104,7 +104,7 @@ def test_ctrl_c_ends_the_wait_for_the_small_server(monkeypatch: pytest.MonkeyPat
     )
     progress.interrupt()
 
-    with pytest.raises(OxideError, match="the server to start: interrupted while waiting: 40 %"):
+    with pytest.raises(OxideError, match="interrupted while waiting for the server to start: 40 %"):
         temporary_servers.wait_for_action(runs, "the server to start", None)
 
 

@@ -70,7 +70,7 @@ def test_a_control_plane_that_cannot_be_drained_stays_behind_the_load_balancer(
     api_server = "  apiServer: {extraArgs: {v: '2'}}\n  clusterName: demo"
     changed = config_of(CP, **NEEDS_REBOOT).replace("  clusterName: demo", api_server)
 
-    with pytest.raises(OxideError, match="the drain: not within"):
+    with pytest.raises(OxideError, match="timed out waiting for the drain"):
         _configure(living, CP, machine_configuration=changed)
 
     assert balancer.server_ids == [11, 12, 13]

@@ -19,7 +19,7 @@ def _records(living: Living, error: str) -> dict[str, Any]:
     assert id_ == outs["node_name"]
     assert outs["pending"] is True
     assert error in reason
-    assert "No node after it is touched" in reason
+    assert "The remaining nodes were not changed" in reason
     assert "`pulumi up` again" in reason
     return outs
 
@@ -38,11 +38,11 @@ def test_a_drain_that_fails_lets_the_node_take_pods_again(living: Living) -> Non
     living.cluster.blocked = {"demo-worker-1"}
     changed = config("demo-worker-1", **NEEDS_REBOOT)
 
-    with pytest.raises(OxideError, match=r"the drain: not within.*pod-on-demo-worker-1"):
+    with pytest.raises(OxideError, match=r"timed out waiting for the drain.*pod-on-demo-worker-1"):
         update(living, "demo-worker-1", **changed)
 
     assert living.cluster.done == ["cordon demo-worker-1", "uncordon demo-worker-1"]
-    outs = _records(living, "the drain: not within")
+    outs = _records(living, "timed out waiting for the drain")
     # The next preview announces the same change, with its reboot.
     assert living.preview(Owner(), outs, living.props("demo-worker-1", **changed))
     assert living.said[-1] == "machine.udev.rules (drained and rebooted)"
@@ -86,7 +86,7 @@ def test_a_config_repairs_the_only_control_plane_whose_api_is_down(living: Livin
 def test_a_node_that_does_not_come_back_fails_in_time(living: Living) -> None:
     living.cluster.lost = {"demo-worker-1"}
 
-    with pytest.raises(OxideError, match="demo-worker-1 to boot: not within 300 s"):
+    with pytest.raises(OxideError, match="demo-worker-1 to boot after 300 s"):
         update(living, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
 
     _records(living, "to boot")
@@ -302,7 +302,7 @@ def test_taints_that_could_not_be_set_are_set_by_the_next_run(
     living.cluster.configs[name] = config_of(name, **taints("old"))
     before = living.props(name)
     living.cluster.conflicts = 100
-    with pytest.raises(OxideError, match="the taints of demo-worker-1: not within"):
+    with pytest.raises(OxideError, match="the taints of demo-worker-1 after"):
         update(living, name, **config(name, **taints("new")))
     ((_, outs, _),) = living.recorded
     living.cluster.conflicts = 0

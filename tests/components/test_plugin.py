@@ -244,7 +244,7 @@ def test_an_interrupted_run_ends_its_waits() -> None:
 
         texts = {one.exception(timeout=30).details() for one in slow}
 
-    assert texts == {"the thing: interrupted while waiting: it is slow"}
+    assert texts == {"interrupted while waiting for the thing: it is slow"}
 
 
 def test_a_preview_hands_over_what_it_does_not_know() -> None:

@@ -226,7 +226,7 @@ def test_nodes_that_could_not_be_replaced_twice_are_replaced_by_the_next_run(
     engine = Engine(AutoscaledPool)
     living.cluster.blocked = {"demo-worker-1"}
     for _ in range(2):
-        _fails(engine, pool.props(), "demo-worker-1: the drain: not within")
+        _fails(engine, pool.props(), "demo-worker-1: timed out waiting for the drain")
         assert engine.previewed(pool.props())
         assert living.cluster.cordoned() == []
     living.cluster.blocked = set()
@@ -267,7 +267,9 @@ def test_a_smaller_cluster_that_fails_twice_can_be_taken_back(
     engine.up(roster_props(3, 3))
     cluster.blocked = {"demo-worker-2"}
     for _ in range(2):
-        recorded = _fails(engine, roster_props(3, 1), "demo-worker-2: the drain: not within")
+        recorded = _fails(
+            engine, roster_props(3, 1), "demo-worker-2: timed out waiting for the drain"
+        )
         assert _names(recorded["nodes"]) == _names(roster_props(3, 3)["nodes"])
         assert _names(recorded["leaving"]) == ["demo-worker-2", "demo-worker-3"]
 
@@ -307,7 +309,9 @@ def test_replaced_workers_that_fail_to_leave_twice_leave_with_the_next_run(
     (worker,) = _pool("demo-worker-1")["pool"]
     cluster.blocked = {"demo-worker-1"}
     for _ in range(2):
-        _fails(engine, {**_pool(), "nodes": [worker]}, "demo-worker-1: the drain: not within")
+        _fails(
+            engine, {**_pool(), "nodes": [worker]}, "demo-worker-1: timed out waiting for the drain"
+        )
         assert engine.previewed({**_pool(), "nodes": [worker]})
     cluster.blocked = set()
 

@@ -78,7 +78,8 @@ def test_a_worker_that_cannot_leave_fails_before_servers_are_deleted(cluster: Fa
     cluster.blocked = {"demo-worker-1"}
 
     with pytest.raises(
-        OxideError, match=r"no server was deleted.*\n.*demo-worker-1: the drain: not within"
+        OxideError,
+        match=r"no server was deleted.*\n.*demo-worker-1: timed out waiting for the drain",
     ):
         ByText(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2))
 

@@ -74,7 +74,7 @@ def test_a_blocked_worker_is_named_with_its_pod_and_the_others_leave(cluster: Fa
 
     text = str(caught.value)
     assert "1 of 2 nodes did not leave; no server was deleted" in text
-    assert "demo-worker-3: the drain: not within" in text
+    assert "demo-worker-3: timed out waiting for the drain" in text
     assert "pod default/pod-on-demo-worker-3 (The disruption budget web needs 3" in text
     assert "stays cordoned" in text
     assert "planted" not in text
@@ -105,7 +105,7 @@ def test_ctrl_c_ends_a_drain_and_the_node_lives_on(
         progress, "is_interrupted", lambda: any("waiting for the drain" in text for text in said)
     )
 
-    with pytest.raises(OxideError, match="demo-worker-3: the drain: interrupted while waiting"):
+    with pytest.raises(OxideError, match="demo-worker-3: interrupted while waiting for the drain"):
         update_roster(roster_props(3, 3), {**roster_props(3, 2), "drain_timeout": 600})
 
     assert cluster.done == []

@@ -215,7 +215,7 @@ def test_workers_that_are_wanted_again_take_pods_again(cluster: FakeCluster) -> 
 def _failed(olds: dict[str, Any], news: dict[str, Any], cluster: FakeCluster) -> dict[str, Any]:
     """A run in which a worker cannot leave; what the engine records of it."""
     cluster.blocked = {"demo-worker-1"}
-    with pytest.raises(OxideError, match="demo-worker-1: the drain: not within"):
+    with pytest.raises(OxideError, match="demo-worker-1: timed out waiting for the drain"):
         update_roster(olds, news)
     cluster.blocked = set()
     cluster.done.clear()

@@ -206,7 +206,7 @@ def test_a_server_that_is_off_changes_its_type_without_a_drain(
 
 def test_a_node_that_cannot_be_emptied_keeps_running(living: Living, server: FakeServer) -> None:
     living.cluster.blocked = {NAME}
-    _failed(living, "the drain: not within")
+    _failed(living, "timed out waiting for the drain")
 
     assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
     assert server.status == "running"
@@ -257,7 +257,7 @@ def test_a_server_that_does_not_come_back_fails_in_time(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "_on", lambda: setattr(server, "status", "running"))
-    _failed(living, "demo-worker-1 to boot: not within 300 s")
+    _failed(living, "demo-worker-1 to boot after 300 s")
 
 
 def test_a_preview_gives_a_control_plane_no_way_out_that_only_workers_have(

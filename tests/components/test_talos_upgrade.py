@@ -409,7 +409,7 @@ def test_a_node_that_never_returns_stays_cordoned_and_the_error_tells_what_to_do
     living.cluster.lost.add("demo-cp-2")
     outs, reason = _failed(living, "demo-cp-2", **NEW)
 
-    assert "demo-cp-2 to boot: not within 300 s" in reason
+    assert "demo-cp-2 to boot after 300 s" in reason
     for way in (
         "hcloud server reset 11",
         "oxide replace demo-cp-2",

@@ -15,7 +15,7 @@ UP = ["pulumi", "--non-interactive", "--color=never", "up", "--yes", "--skip-pre
 _CERTAIN = frozenset({"create", "delete"})
 """Steps that a preview announces and the run makes. Of the updates in a preview some turn out to be none."""
 _ROSTER = "oxide:index:Roster"
-_HAS_LEFT_STEP = re.compile(r"(wiping its disk|has left)$")
+_HAS_LEFT_STEP = re.compile(r"(wiping the disk of|removed) \S+$")
 """What the roster says of each removed: its update is one step for the engine and many for the cluster."""
 
 

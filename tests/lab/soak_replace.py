@@ -76,7 +76,7 @@ def test_a_control_plane_is_rebuilt_after_a_kill(swap: Stack) -> None:
         text=True,
         start_new_session=True,
     ) as first:
-        assert any("Hetzner rebuilds" in line for line in first.stderr)
+        assert any("rebuilding the server" in line for line in first.stderr)
         os.killpg(first.pid, signal.SIGKILL)
     assert swap.members(via="10.0.0.12") == NODES[1:3]
 

@@ -78,7 +78,7 @@ def test_nodes_without_a_way_to_the_internet_pull_no_images(
     # Nothing is at the gateway's address.
     failed = stack.run("up", "--yes", "--skip-preview")
     assert failed.code != 0
-    assert "offline-worker-1: not within 20 s" in failed.text
+    assert "offline-worker-1 after 20 s" in failed.text
     assert {event.node for event in of_stack(stack, "join")} == {"offline-cp-1"}
     # What else it waits for meanwhile depends on how fast the control plane is.
     (pulls, *_) = [
@@ -100,7 +100,7 @@ def test_nodes_without_a_way_to_the_internet_pull_no_images(
     stack.set("rollout.nodeTimeout", "20")
     failed = stack.run("up", "--yes", "--skip-preview")
     assert failed.code != 0
-    assert "offline-worker-2: not within 20 s" in failed.text
+    assert "offline-worker-2 after 20 s" in failed.text
     assert stack.ready_nodes() == ["offline-cp-1", "offline-worker-1"]
 
     stack.set("rollout.nodeTimeout", "180")

@@ -120,7 +120,7 @@ def test_a_failing_node_stops_the_roll_out_and_the_next_run_goes_on_there(live: 
 
     assert run.code != 0
     assert "planned fault" in run.text
-    assert "No node after it is touched" in run.text
+    assert "The remaining nodes were not changed" in run.text
     assert TRACEBACK not in run.text
     assert _applied(live, before) == ["live-worker-1"]
 
@@ -137,7 +137,7 @@ def test_taking_a_setting_back_that_broke_a_node_repairs_the_node(live: Stack) -
     )
     run = live.run("up", "--yes", "--skip-preview")
     assert run.code != 0
-    assert "live-cp-1: not within 40 s" in run.text
+    assert "live-cp-1 after 40 s" in run.text
     eventually("a crash loop", lambda: _scheduler_is_in_a_crash_loop(live))
     containers = live.talosctl("-n", "10.0.0.11", "containers", "-k")
     container = re.search(r"(\S+:kube-scheduler:\w+) .* CONTAINER_EXITED", containers)

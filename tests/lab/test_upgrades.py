@@ -249,7 +249,7 @@ def test_a_node_that_never_returns_stays_out_of_service_and_the_cluster_serves(u
     with watched(up, BUDGET) as seen:
         run = _failed(up)
 
-    assert f"{SECOND} to boot: not within 15 s" in run.text
+    assert f"{SECOND} to boot after 15 s" in run.text
     for way in ("hcloud server reset ", "oxide replace ", "rollout.skipNodes", "pulumi up"):
         assert way in run.text
     assert seen.shortages == []
@@ -361,7 +361,7 @@ def test_talos_goes_back_to_the_minor_before_without_losing_a_member(up: Stack) 
 def _failed(stack: Stack) -> Run:
     run = stack.run("up", "--yes", "--skip-preview")
     assert run.code != 0
-    assert "No node after it is touched" in run.text
+    assert "The remaining nodes were not changed" in run.text
     assert TRACEBACK not in run.text
     return run
 

@@ -197,7 +197,9 @@ def test_a_pod_that_a_budget_holds_is_named_with_its_budget() -> None:
         _drain(api)
 
     assert str(caught.value) == (
-        "the drain: not within 5 s: pod default/held (The disruption budget web needs 3)"
+        "timed out waiting for the drain after 5 s: pod default/held (The disruption budget web needs 3). "
+        "If a PodDisruptionBudget blocks a pod, add a replica or relax the PDB. "
+        "If pods need longer to stop, increase rollout.drainTimeout"
     )
 
 
@@ -220,7 +222,7 @@ def test_a_long_list_of_pods_is_cut_and_counted() -> None:
     held = {f"pod-{number}": "budget" for number in range(9)}
     api = FakeApi(*(_pod(name) for name in held), held=held)
 
-    with pytest.raises(OxideError, match=r"4 more$"):
+    with pytest.raises(OxideError, match=r"4 more\. If"):
         _drain(api, timeout=0)
 
 
@@ -230,7 +232,7 @@ def test_an_api_that_is_silent_for_a_while_does_not_end_a_drain(said: list[str])
     _drain(api)
 
     assert api.pods == {}
-    assert any("timed out" in text for text in said)
+    assert said[0] == "waiting for the drain"
 
 
 def test_volumes_of_the_pods_are_detached_before_a_drain_has_ended(said: list[str]) -> None:
@@ -266,14 +268,16 @@ def test_pods_that_no_kubelet_ends_any_more_do_not_hold_a_drain(said: list[str])
     api.ready = False
     _drain(api, timeout=600)
 
-    assert said == ["pod default/stuck (is terminating); waiting for the drain"]
+    assert said == ["waiting for the drain: pod default/stuck (is terminating)"]
     assert api.evicted == []
 
 
 def test_pods_that_end_slowly_are_waited_for_where_the_kubelet_lives() -> None:
     api = FakeApi(_pod("slow", uid="u1", deletionTimestamp="now", deletionGracePeriodSeconds=30))
 
-    with pytest.raises(OxideError, match=r"not within 600 s: .*slow \(is terminating\)"):
+    with pytest.raises(
+        OxideError, match=r"timed out waiting for .* after 600 s: .*slow \(is terminating\)"
+    ):
         _drain(api, timeout=600)
 
 

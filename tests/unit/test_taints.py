@@ -137,7 +137,7 @@ def test_a_node_that_keeps_changing_fails_in_the_end() -> None:
     api = _Api()
     api.interferences = [_taint(f"other-{i}") for i in range(500)]
 
-    with pytest.raises(OxideError, match=r"taints of demo-worker-1: not within 60 s: .*modified"):
+    with pytest.raises(OxideError, match=r"taints of demo-worker-1 after 60 s: .*modified"):
         _replace(api, [_config()], _config(_taint("new")))
 
     assert 1 < api.patches < 100
@@ -148,7 +148,9 @@ def test_ctrl_c_ends_the_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
     api.interferences = [_taint(f"other-{i}") for i in range(50)]
     monkeypatch.setattr(progress, "is_interrupted", lambda: api.patches > 0)
 
-    with pytest.raises(OxideError, match="taints of demo-worker-1: interrupted"):
+    with pytest.raises(
+        OxideError, match="interrupted while waiting for the taints of demo-worker-1"
+    ):
         _replace(api, [_config()], _config(_taint("new")))
 
     assert api.patches == 1
