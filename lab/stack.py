@@ -62,7 +62,9 @@ def kubernetes_version(lab: Lab) -> str:
 
 def up(lab: Lab, events: Path) -> int:
     """Runs `pulumi up` in the foreground, writes its events down and returns its exit code."""
-    return _pulumi(lab, "up", "--yes", "--skip-preview", f"--event-log={events}")
+    return _pulumi(
+        lab, "up", "--yes", "--skip-preview", "--suppress-outputs", f"--event-log={events}"
+    )
 
 
 def destroy(lab: Lab) -> int:

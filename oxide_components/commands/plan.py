@@ -11,7 +11,6 @@ from typing import Any, Final
 from oxide_components.cluster.identity import ClusterIdentity, IdentityProps
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.versions import KUBERNETES_ENDS, parse
-from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.deletion import Deletion
 from oxide_components.hetzner.server_types import ServerTypes
 from oxide_components.hetzner.talos_image import TalosImage
@@ -28,6 +27,7 @@ from oxide_components.settings.cost import Span
 
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
+from .other_changes import other_changes
 from .preview import Preview, Step, next_run
 from .recorded_cluster import recorded_clusters
 from .stack import PulumiCli, PulumiError, apis_of, exported, for_stack
@@ -91,11 +91,7 @@ def plan_of(preview: Preview) -> Plan:
         has_changes=bool(changed),
         nodes=steps,
         minutes=round(minutes),
-        others=[
-            f"{step.op} {step.kind.rpartition(':')[2]} {urn.rpartition('::')[2]}"
-            for urn, step in changed.items()
-            if step.kind not in {*READERS, SERVER, ClusterIdentity.type_token}
-        ],
+        others=other_changes(changed),
         monthly_price=[now, lowest] if nodes else [],
         highest_monthly_price=highest,
         currency=", ".join(dict.fromkeys(one["currency"] for one in costs if one)),
@@ -183,7 +179,9 @@ def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
         items.append(f"Takes about {max(plan.minutes, 1)} min, more if pods are slow to end")
     items += plan.obstacles
     if plan.others:
-        items.append(f"Beside the nodes: {listed(plan.others, 8)}")
+        items.append(f"Other changes: {listed(plan.others, 8)}")
+    elif plan.has_changes and not plan.nodes:
+        items.append("The update only records changed settings in the state")
     if plan.monthly_price:
         items.append(_cost(plan))
     items += [*plan.versions, *plan.notes]

@@ -33,11 +33,13 @@ class PulumiCli:
         self._stack = ["--stack", stack] if stack else []
 
     def show(self, *args: str) -> int:
-        """Run a command in the user's terminal and return its exit code."""
+        """Run `up`, `preview` or `refresh` in the user's terminal and return its exit code."""
         # Pulumi gets Ctrl-C too, and ends by itself. `run` would kill it and leave the stack locked.
         before = signal.signal(signal.SIGINT, lambda *_: None)
+        # Pulumi prints the outputs after the errors, and `nodes` alone can fill the screen.
+        command = [self._executable, *args, "--suppress-outputs", *self._stack]
         try:
-            return subprocess.run([self._executable, *args, *self._stack], check=False).returncode
+            return subprocess.run(command, check=False).returncode
         finally:
             signal.signal(signal.SIGINT, before)
 

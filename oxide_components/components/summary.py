@@ -1,6 +1,7 @@
 """What a run says at its end: the cluster, and the command that gives access to it, which is an output because those come last."""
 
 import os
+import shlex
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -32,6 +33,8 @@ def print_summary(
     def tell(known: Sequence[Mapping[str, str]]) -> None:
         versions = "Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}".format_map(known[0])
         pulumi.log.info(f"{name}: {nodes}, {versions}", cluster)
+        # `--suppress-outputs` hides the output whatNext.
+        pulumi.log.info(f"To use kubectl and talosctl, run: {_access(cluster.kubeconfig)}", cluster)
 
     pulumi.Output.all(cluster.versions, *(one.urn for one in finished)).apply(tell)
 
@@ -39,12 +42,13 @@ def print_summary(
 def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:
     """The command that gives access to the cluster with this kubeconfig."""
 
-    def command(_: object) -> str:
-        option = f" --cluster {exported}" if (exported := _exported_as(kubeconfig)) else ""
-        return f"{_command()} access{option}"
-
     # By then the program has exported what it exports.
-    return pulumi.Output.from_input("").apply(command)
+    return pulumi.Output.from_input("").apply(lambda _: _access(kubeconfig))
+
+
+def _access(kubeconfig: pulumi.Output[str]) -> str:
+    option = f" --cluster {shlex.quote(exported)}" if (exported := _exported_as(kubeconfig)) else ""
+    return f'eval "$({_command()} access{option})"'
 
 
 def _count(number: int, noun: str) -> str:

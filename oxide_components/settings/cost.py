@@ -1,5 +1,6 @@
 """The monthly cost of a cluster, now and with the given settings."""
 
+import os
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -7,6 +8,7 @@ from math import isnan, nan
 from typing import Any, NamedTuple
 
 from oxide_components.clients.billing import BilledServer, Billing
+from oxide_components.facts.naming import FACTS
 
 from .catalogue import Catalogue
 from .groups import Group, groups
@@ -96,11 +98,14 @@ def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | N
     listed = ", ".join(f"{count} {kind}" for kind, count in new.items() if count)
     parts = ", ".join(f"{name} {span}" for name, span in cost.parts.items())
     before = f", now {cost.now:.2f}" if cost.now else ""
-    return (
-        f"{f'new servers: {listed}. ' if listed else ''}Monthly cost of the cluster: {cost.total} "
-        f"{cost.currency} without VAT{before} ({parts}). The limits of the Hetzner project have "
-        f"to allow {_needs(settings, catalogue)}"
-    )
+    amount = f"{cost.total} {cost.currency} without VAT{before} ({parts})"
+    sentences = [
+        listed and f"new servers: {listed}",
+        # `oxide plan` prints the cost in a line of its own.
+        "" if FACTS in os.environ else f"Monthly cost of the cluster: {amount}",
+        f"The limits of the Hetzner project must allow {_needs(settings, catalogue)}",
+    ]
+    return ". ".join(filter(None, sentences))
 
 
 def _needs(settings: Settings, catalogue: Catalogue) -> str:

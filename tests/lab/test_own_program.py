@@ -111,5 +111,5 @@ def test_a_fresh_clone_creates_a_cluster_as_documented(
     assert done.returncode == 0, done.stdout
     assert ready_rows(done.stdout) == 1 + workers
     assert TRACEBACK not in done.stdout
-    assert re.search(r'whatNext *: "\.venv/bin/oxide access"', done.stdout)
+    assert re.search(r'run: eval "\$\(\.venv/bin/oxide access\)"', done.stdout)
     assert (left == {}) == is_whole_life

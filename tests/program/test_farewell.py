@@ -41,9 +41,10 @@ def test_a_run_ends_with_nodes_versions_and_the_next_command(said: list[str]) ->
         in said
     )
     assert shown == {
-        "alone": "bin/oxide access",
-        "second": "bin/oxide access --cluster second",
+        "alone": 'eval "$(bin/oxide access)"',
+        "second": 'eval "$(bin/oxide access --cluster second)"',
     }
+    assert f"To use kubectl and talosctl, run: {shown['second']}" in said
     assert not any("another cluster" in text for text in said)
 
 

@@ -58,7 +58,7 @@ def _control_plane(cloud: Client, server_type: str) -> Any:
 def test_the_default_cluster_is_announced_with_its_cost_and_limits(parse: Parse) -> None:
     assert parse({}).cost == (
         "new servers: 5 cx33. Monthly cost of the cluster: 44.95 EUR without VAT (servers 42.45, "
-        "IPv4 addresses 2.50). The limits of the Hetzner project have to allow 5 servers, 20 cores "
+        "IPv4 addresses 2.50). The limits of the Hetzner project must allow 5 servers, 20 cores "
         "and 10 primary IPs"
     )
 

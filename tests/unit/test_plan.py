@@ -204,3 +204,33 @@ def test_a_drain_without_a_restart_is_shown() -> None:
     preview = (FOLDER / "label.json").read_text().replace(Effect.SERVING, Effect.DRAINED)
 
     assert "**Nodes: 2 drained**" in as_text(plan_of(read(preview)), markdown=True)
+
+
+def test_other_changes_have_the_names_that_users_know() -> None:
+    def step(
+        kind: str, logical: str, parent: str = "oxide:index:Cluster$", **inputs: object
+    ) -> dict:
+        state = {"type": kind, "custom": True, "inputs": inputs}
+        return {
+            "op": "update",
+            "urn": f"urn:pulumi:s::p::{parent}{kind}::{logical}",
+            "newState": state,
+        }
+
+    def text(*steps: dict) -> str:
+        return as_text(plan_of(read(json.dumps({"steps": steps}))), markdown=False)
+
+    inner = step("oxide:index:CloudNodes", "cluster-cloud-nodes")
+    steps = (
+        inner,
+        step("hcloud:index/loadBalancer:LoadBalancer", "cluster-api", name="prod-api"),
+        step("kubernetes:helm.sh/v3:Release", "cluster-csi", name="hcloud-csi"),
+        step("kubernetes:core/v1:Secret", "cluster-token", metadata={"name": "hcloud"}),
+        step("aws:s3/bucket:Bucket", "backups", parent=""),
+    )
+
+    assert text(*steps).endswith(
+        "- Other changes: update load balancer prod-api, update Helm release hcloud-csi, "
+        "update Secret hcloud, update Bucket backups"
+    )
+    assert text(inner).endswith("- The update only records changed settings in the state")

@@ -1,0 +1,70 @@
+"""Descriptions of the changes in a preview that do not concern a node, in the user's terms."""
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from oxide_components.addons.gateway_api import GatewayApi
+from oxide_components.addons.random_secrets import IpsecKey, Passphrase
+from oxide_components.addons.release_drift import ReleaseDrift
+from oxide_components.engine.properties import is_known
+from oxide_components.hetzner.api import SERVER
+from oxide_components.hetzner.ssh_key import SshKey
+from oxide_components.hetzner.talos_image import TalosImage
+from oxide_components.nodes.bootstrap import Bootstrap
+
+from .preview import Step
+
+_NOUNS: Final = {
+    GatewayApi.type_token: "Gateway API CRDs",
+    IpsecKey.type_token: "IPsec key",
+    Passphrase.type_token: "passphrase for volumes",
+    SshKey.type_token: "SSH key",
+    TalosImage.type_token: "Talos image",
+    "talos:machine/secrets:Secrets": "cluster secrets",
+    "talos:cluster/kubeconfig:Kubeconfig": "kubeconfig",
+    "kubernetes:helm.sh/v3:Release": "Helm release",
+    "hcloud:index/primaryIp:PrimaryIp": "primary IP",
+    "hcloud:index/rdns:Rdns": "reverse DNS record",
+    "hcloud:index/networkSubnet:NetworkSubnet": "subnet",
+}
+"""Nouns by resource type. Oxide's other resources only order and guard changes."""
+
+_REPLACEMENTS: Final = ("create-replacement", "delete-replaced")
+
+
+def other_changes(changed: Mapping[str, Step]) -> list[str]:
+    """Describe steps, given by URN, as phrases such as "update firewall prod-worker"."""
+    return list(dict.fromkeys(_phrases(changed)))
+
+
+def _phrases(changed: Mapping[str, Step]) -> Iterator[str]:
+    for urn, step in changed.items():
+        if step.kind == Bootstrap.type_token and step.wanted.get("restore_from"):
+            yield "restore etcd if it has no data"
+        elif (step.kind, step.op) == (ReleaseDrift.type_token, "update"):
+            yield "recreate missing objects of Helm releases"
+        elif noun := _noun(step.kind):
+            verb = "replace" if step.op in _REPLACEMENTS else step.op
+            yield f"{verb} {noun} {_name(urn, step)}".rstrip()
+
+
+def _noun(kind: str) -> str:
+    """Return the noun for a resource type, or "" if the plan leaves the type out."""
+    package, _, name = kind.split(":")
+    if kind in _NOUNS:
+        return _NOUNS[kind]
+    if package == "oxide" or kind == SERVER:
+        return ""
+    return re.sub(r"(?<=.)([A-Z])", r" \1", name).lower() if package == "hcloud" else name
+
+
+def _name(urn: str, step: Step) -> str:
+    """Return the object's name at Hetzner or in Kubernetes, or the user's name for it."""
+    values = step.wanted or step.recorded
+    metadata = values.get("metadata")
+    name = metadata.get("name") if isinstance(metadata, Mapping) else values.get("name")
+    if isinstance(name, str) and is_known(name):
+        return name
+    _, _, types, resource_name = urn.split("::", 3)
+    return "" if "oxide:index:" in types else resource_name
