@@ -33,7 +33,7 @@ from .release_drift import ReleaseDrift, ReleaseDriftProps
 
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
-    """Add-ons that must not be switched off while something needs them."""
+    """Enabled add-ons. Disabling one is rejected while objects in the cluster depend on it."""
     controller, driver = config.addons.cloud_controller, config.addons.csi
     wanted = {
         CLOUD_CONTROLLER: controller is not None,

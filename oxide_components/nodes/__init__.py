@@ -1,1 +1,1 @@
-"""Nodes come and go: control plane, worker pools, bootstrap, roster and removal."""
+"""Add and remove nodes: control planes, workers, the etcd bootstrap and safe scale-down."""

@@ -1,4 +1,4 @@
-"""What control planes and workers have in common: the facts of their cluster, and how a node is declared from them."""
+"""Arguments shared by control planes and workers, and helpers to declare a node from them."""
 
 from collections.abc import Sequence
 from typing import Any, NotRequired
@@ -25,22 +25,24 @@ from .node_info import NodeInfo
 
 
 class ClusterArgs(ClusterFacts):
-    """Facts of a cluster that go into the machine config of every node. `Cluster` takes a `ClusterDict` instead."""
+    """Cluster-wide values for every node's machine config. `Cluster` takes `ClusterDict`
+    instead.
+    """
 
     kubernetes_version: pulumi.Input[str]
-    """Kubernetes version without v, for example 1.35.4."""
+    """Kubernetes version without the `v` prefix, for example 1.35.4."""
     config_contract: pulumi.Input[str]
-    """Talos config contract, pinned when the cluster was created."""
+    """Talos version whose config format is generated. Fixed when the cluster is created."""
     machine_secrets: pulumi.Input[MachineSecrets]
-    """Machine secrets, as TalosSecrets returns them."""
+    """The cluster's CAs, keys and tokens, as returned by `TalosSecrets`."""
     uid: NotRequired[pulumi.Input[str | None]]
-    """Text that no other cluster has, for the labels of servers. Default: None, servers have no such label."""
+    """Unique ID of the cluster, set as a label on its servers. Default: no such label."""
     ssh_key_id: NotRequired[pulumi.Input[str | None]]
     """SSH key for new servers. Default: none, and Hetzner emails a root password for each."""
     placement_groups: NotRequired[pulumi.Input[bool | None]]
     """Whether new servers join their pool's placement group. Default: true."""
     config_patches: NotRequired[pulumi.Input[Sequence[str]]]
-    """Strategic merge patches that come before those of the role or the pool, as YAML. Default: none."""
+    """YAML strategic merge patches, applied before those of the role or pool. Default: none."""
 
 
 def machine_configuration(
@@ -50,9 +52,12 @@ def machine_configuration(
     patches: Sequence[pulumi.Input[str]],
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
-    """The whole config of a controlplane or worker (secret). `node` may hold outputs; its `patches` follow those of the cluster."""
+    """Generate the machine config of a control plane or worker, as a secret output.
+
+    `node` may contain outputs. `patches` are applied after the cluster-wide patches.
+    """
     documents = worker_documents if machine_type == "worker" else control_plane_documents
-    # Neither secrets nor versions that the documents do not have: they would only be copied.
+    # Pass on only the fields that the documents use, to avoid copying the secrets.
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
     own = dump(node)
 
@@ -81,12 +86,12 @@ def declare_node(
     opts: pulumi.ResourceOptions | None,
     primary_ip: hcloud.PrimaryIp | None = None,
 ) -> NodeInfo:
-    """Declare a node's server and its reverse DNS entries. They wait for what `opts` depends on."""
+    """Declare a node's server and reverse DNS entries, with the dependencies in `opts`."""
     server = servers.server(node, config, primary_ip, opts)
     private = servers.private_address(node, server)
     lacks = servers.lacks(node, server, private)
     if node.private_address:
-        # Fixed addresses are known before the server is, and do not depend on it.
+        # Use the fixed addresses, so that they are known before the server exists.
         private = pulumi.Output.from_input(node.private_address)
         public = primary_ip.ip_address if primary_ip else pulumi.Output.from_input("")
     else:

@@ -1,4 +1,4 @@
-"""A node that exists, in the hands of a change, a removal or an autoscaled pool: cordoned, drained, and put back if Oxide took it out."""
+"""Cordon, drain and uncordon a node. Shared by rolling updates, removals and autoscaled pools."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
@@ -21,28 +21,33 @@ DRAIN_TIMEOUT = 600
 
 @record
 class DrainInputs(ClusterAccess):
-    """What it takes to get nodes out of service."""
+    """The credentials and settings that are needed to drain nodes."""
 
     drain_timeout: float = DRAIN_TIMEOUT
-    """Seconds that the drain of one node may take."""
+    """Timeout in seconds for draining one node."""
     wait_for: Sequence[WaitCondition] = ()
-    """The user's conditions that must hold before each drain."""
+    """The `rollout.waitFor` conditions that must hold before each drain."""
     load_balancer: str = ""
-    """Name of the load balancer that control planes leave before they go down. Empty for none."""
+    """Name of the API load balancer, or empty. A control plane is removed from it before a
+    restart.
+    """
 
 
 class ClusterNode:
-    """Its Node object, its pods and its place behind load balancers. Every step bears repetition, and a missing Node object."""
+    """Takes one node out of service and back: its Node object, pods and load balancer targets.
+
+    Every method is idempotent and tolerates a missing Node object.
+    """
 
     went_down = False
-    """It has gone down for a restart."""
+    """Whether the node has been shut down or rebooted."""
 
     def __init__(self, api: KubernetesApi, cluster: DrainInputs, name: str) -> None:
         self.api, self.cluster, self.name, self.urn = api, cluster, name, cluster.urn
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
-        """Cordon the node for the work inside. If that fails before the node `went_down`, it is put back at once."""
+        """Cordon the node for the `with` block. Uncordon it on an error, unless it `went_down`."""
 
         def undo() -> None:
             if not self.went_down:
@@ -53,22 +58,21 @@ class ClusterNode:
             yield
 
     def cordon(self) -> None:
-        """Keep new pods away; a node that a person has cordoned stays as it is."""
+        """Mark the node unschedulable. If a user has already cordoned it, change nothing."""
         node = self.api.node(self.name)
         if node is not None and not node.is_cordoned:
             stop_if_interrupted(f"cordoning {self.name}")
             self.api.set_unschedulable(self.name, True)
 
     def drain(self, found: Placement | None = None, *, comes_back: bool = False) -> bool:
-        """
-        Evict the pods of the cordoned node, and return whether all are gone.
+        """Evict the pods of the cordoned node, and return whether all were evicted.
 
-        The node leaves the load balancers of Services first: the cloud controller keeps a cordoned
-        node as a target, and health checks need seconds to notice a reboot.
+        The node is first excluded from Service load balancers: the cloud controller keeps a
+        cordoned node as a target, and health checks take seconds to notice a reboot.
 
         Args:
-            found: Where its pods can go. Without it all are evicted: a new node will take them.
-            comes_back: Whether the node only restarts, see `kubernetes.drain`.
+            found: Which pods can be rescheduled. If None, all pods are evicted.
+            comes_back: Whether the node only restarts. See `kubernetes.drain`.
         """
         api, name, urn = self.api, self.name, self.urn
         found = found or Placement()
@@ -84,24 +88,26 @@ class ClusterNode:
             self._exclude_from_services(BY_OXIDE)
         if comes_back and found.lone_pods:
             alone = ", ".join(found.lone_pods)
-            log_warning(urn, f"{alone} will end with the restart: no controller makes them anew")
+            log_warning(
+                urn, f"{alone} will be lost in the restart: no controller recreates these pods"
+            )
 
         def stays(pod: Pod) -> bool:
             return pod_name(pod) in staying
 
-        # Pods that stay still serve.
+        # If the drain fails, the remaining pods still serve traffic, so restore the targets.
         with back_on_failure(urn, name, self._include_in_services):
             drain(api, name, self.cluster.drain_timeout, urn, comes_back=comes_back, stays=stays)
         return not staying
 
     def put_back(self) -> None:
-        """Undo what Oxide has done to the Node object, in this run or in one that was cut off."""
+        """Remove Oxide's cordon and load balancer exclusion, even those of an interrupted run."""
         node = self._include_in_services()
         if node and node.is_marked:
             self.api.set_unschedulable(self.name, False)
 
     def set_balancer_target(self, *, on: bool) -> bool:
-        """Put a control plane behind the API's load balancer, if there is one, or take it away; tell whether that was needed."""
+        """Add a control plane to the API load balancer, or remove it. Return True if changed."""
         if not self.cluster.load_balancer or (server_id := self.server_id()) is None:
             return False
         if not on:
@@ -110,11 +116,11 @@ class ClusterNode:
 
     @property
     def project(self) -> Project:
-        """Its cluster at Hetzner."""
+        """The cluster's Hetzner project."""
         return Project.of(self.cluster.run, self.cluster.cluster_name)
 
     def server_id(self) -> int | None:
-        """Id of its server; None if it has none."""
+        """Return the ID of the node's server, or None if it has no server."""
         server = self.project.by_node().get(self.name)
         return None if server is None else int(server.id)
 
@@ -135,7 +141,10 @@ def back_on_failure(
     undo: Callable[[], object],
     after: tuple[type[Exception], ...] = (Exception,),
 ) -> Iterator[None]:
-    """Bring a node back into service `after` a failure of the work inside. The error is that of the work, even if `undo` fails, too."""
+    """Call `undo` if the `with` block raises one of the `after` exceptions, then re-raise.
+
+    If `undo` fails too, that is logged as a warning and the original error is raised.
+    """
     try:
         yield
     except after:

@@ -1,4 +1,4 @@
-"""Waits for the user's own conditions, `rollout.waitFor`, before a node is drained."""
+"""Wait for the user-defined `rollout.waitFor` conditions before a node is drained."""
 
 import time
 from contextlib import suppress
@@ -13,11 +13,11 @@ from oxide_components.kubernetes.conditions import ConditionCheck, NoMatchError,
 from .cluster_node import DrainInputs
 
 NO_MATCH_TIMEOUT = 120.0
-"""Seconds that a condition may select no object. After that, it most likely has a typo."""
+"""Seconds after which a condition that matches no object fails. It probably has a typo."""
 
 OF_REMOVED_POOL = (
-    "A removed pool uses the entries of its last update: to change them, restore the pool for one "
-    "`pulumi up`"
+    "A removed pool uses the rollout.waitFor of its last update. To change that, add the pool "
+    "back for one `pulumi up`"
 )
 
 
@@ -26,11 +26,10 @@ class UnmetConditionError(OxideError):
 
 
 def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str) -> None:
-    """
-    Wait until all conditions hold at the same time, each for its `stableFor`.
+    """Wait until all conditions hold at the same time, each for its `stableFor` duration.
 
-    Call it before the cordon, because storage does not rebuild replicas on a cordoned node. A node
-    that is down does not wait: it may be the cause, and its drain takes nothing more away.
+    Call this before cordoning, because storage systems do not rebuild replicas on a cordoned node.
+    A node that is down does not wait: it may be the cause, and draining it does no further harm.
     """
     if not cluster.wait_for:
         return
@@ -48,12 +47,12 @@ def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str
                 raise _unmet(node_name, f"rollout.waitFor[{index}]", f"{limit:.0f} s: {why}")
         return "; ".join(why for _, why in reasons if why) or None
 
-    # Each condition has its own limit, which ends the wait.
+    # No overall timeout: each condition has its own.
     wait_until(f"rollout.waitFor before {node_name}", cluster.urn, float("inf"), reason, interval=5)
 
 
 def warn_of_conditions(api: KubernetesApi, cluster: DrainInputs) -> None:
-    """In a preview that drains a node, report the conditions that fail now, once per cluster."""
+    """In a preview, warn about the conditions that are currently unmet, once per cluster."""
     run = cluster.run.cluster(cluster.cluster_name)
     if run.has_checked_conditions or not (cluster.wait_for and is_known(cluster.wait_for)):
         return
@@ -64,7 +63,7 @@ def warn_of_conditions(api: KubernetesApi, cluster: DrainInputs) -> None:
 
 
 class _Watch:
-    """The history of one condition during one wait."""
+    """Tracks how long one condition has been met, or unmatched, during one wait."""
 
     def __init__(self, check: ConditionCheck, start: float) -> None:
         self._check, self._start = check, start
@@ -72,7 +71,7 @@ class _Watch:
         self._empty_since: float | None = None
 
     def reason(self) -> str | None:
-        """Check the condition again, and return why the wait continues."""
+        """Check the condition again. Return why it is not met yet, or None."""
         now, condition = time.monotonic(), self._check.condition
         empty_since, self._empty_since = self._empty_since, None
         try:
@@ -91,7 +90,7 @@ class _Watch:
         return None
 
     def exceeded_limit(self) -> float | None:
-        """Return the time limit that has passed, if any. A condition that holds now has none."""
+        """Return the timeout that has expired, or None. A condition that is met never times out."""
         now, timeout = time.monotonic(), self._check.condition.timeout
         if self._empty_since is not None and now - self._empty_since >= NO_MATCH_TIMEOUT:
             return NO_MATCH_TIMEOUT
@@ -100,6 +99,6 @@ class _Watch:
 
 def _unmet(node_name: str, setting: str, reason: str) -> UnmetConditionError:
     return UnmetConditionError(
-        f"{node_name} is not drained: {setting} is not met after {reason}. Let the objects "
-        "recover, or correct or remove the entry"
+        f"{node_name} is not drained: {setting} is not met after {reason}. Wait for the objects "
+        "to recover, or correct or remove the entry"
     )

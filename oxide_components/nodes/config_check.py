@@ -1,4 +1,4 @@
-"""Validates the machine configs of a component that is used without `Cluster`."""
+"""Validate the machine configs of a component that is used without `Cluster`."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -23,30 +23,32 @@ from oxide_components.talos.config_validation import (
 from oxide_components.talos.machine_config import ClusterFacts, NodeFacts, with_own_patch
 
 if TYPE_CHECKING:
-    # It imports the SDKs of providers, without which the plugin starts faster.
+    # Import only for typing: it loads provider SDKs, which would slow down the plugin's start.
     from .cluster_args import ClusterArgs
 
 
 @record
 class ConfigCheckProps(ValidatedProps):
-    """The node profile of one component."""
+    """The patches and settings to validate for one component's nodes."""
 
     component: str = ""
-    """Type and name of the component, with which messages begin."""
+    """Type and name of the component. Used as the prefix of error messages."""
     cluster_name: str = ""
     node_name: str = ""
-    """The component's first node."""
+    """Name of the component's first node."""
 
 
 class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
-    """Rejects new problems in its check. The state keeps its inputs, so it is never updated."""
+    """Validates configs in `check`. It needs no update, because Pulumi records its inputs
+    anyway.
+    """
 
     def filled(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> ConfigCheckProps:
         return with_validation_state(olds, news)
 
     def check(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> Iterable[str]:
         if olds is None and _may_have_server(news):
-            # An earlier release has created it, and recorded no profiles.
+            # The nodes come from an earlier Oxide release, so validate them as existing nodes.
             olds = ConfigCheckProps()
         return config_refusals(olds, news, news.component, warn=True)
 
@@ -61,7 +63,7 @@ def _may_have_server(props: ConfigCheckProps) -> bool:
 
 
 class ConfigCheck(Resource[ConfigCheckProps], life_cycle=ConfigCheckLifeCycle):
-    """Exists once Talos has accepted the machine config of a component's nodes."""
+    """Completes once the machine config of a component's nodes has passed validation."""
 
 
 def after_config_check(
@@ -71,7 +73,7 @@ def after_config_check(
     node: NodeFacts,
     patches: Sequence[pulumi.Input[str]],
 ) -> pulumi.ResourceOptions:
-    """Declare the check of a component, and return `opts` extended to wait for it."""
+    """Declare a component's `ConfigCheck`, and return `opts` with a dependency on it."""
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
     argument = "cluster" if node.pool == CONTROL_PLANE_POOL else "join"
 

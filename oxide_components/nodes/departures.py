@@ -1,8 +1,8 @@
-"""
-Nodes that have yet to leave. Until then nothing of theirs may be deleted.
+"""Prevent the deletion of a server until its node has been removed from the cluster.
 
-After a failure the engine deletes nothing, but for `pulumi up --continue-on-error`: there it would delete servers whose nodes nobody
-has drained. With `--target` it does not even ask the roster. It spares what a resource depends on whose own deletion fails.
+Normally Pulumi deletes nothing after a failure. But with `--continue-on-error` it would delete the
+servers of undrained nodes, and with `--target` it may skip `Roster` altogether. So `Node.delete`
+raises, and Pulumi then keeps the server that the `Node` depends on.
 """
 
 from collections.abc import Iterable
@@ -12,30 +12,29 @@ from oxide_components.errors import OxideError
 
 
 def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
-    """A roster takes part in this run, and these nodes are to leave, too. A destroy lets no node leave, and deletes them all."""
+    """Record that `Roster` is part of this run, and block the deletion of the named nodes.
+
+    This does nothing in `pulumi destroy`, which deletes all servers without draining them.
+    """
     if run.has_program:
         run.has_roster = True
         run.departing.update(names)
 
 
 def allow_deletion(run: Run, names: Iterable[str]) -> None:
-    """They have left."""
+    """Allow the deletion of the named nodes, once they have been removed from the cluster."""
     run.departing.difference_update(names)
 
 
 def is_blocked(run: Run, names: Iterable[str]) -> bool:
-    """Whether one of them has yet to leave."""
+    """Return whether any of the named nodes still has to be removed from the cluster."""
     return not run.departing.isdisjoint(names)
 
 
 def refuse_deletion(run: Run, name: str) -> None:
-    """
-    Make sure that nothing of a node is deleted before it has left.
-
-    Raises:
-        OxideError: It has not left, as far as is known.
-    """
+    """Raise OxideError if the node may still be part of the cluster."""
     if name in run.departing or (run.has_program and not run.has_roster):
         raise OxideError(
-            f"{name} has not left the cluster, so that its server stays; run `pulumi up` again, for the whole stack"
+            f"{name} has not been removed from the cluster, so its server was not deleted; run "
+            "`pulumi up` again, for the whole stack"
         )

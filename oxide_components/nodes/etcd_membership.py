@@ -1,4 +1,4 @@
-"""Taking a control plane out of etcd, before its server is deleted or rebuilt."""
+"""Remove a control plane from etcd before its server is deleted or rebuilt."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from oxide_components.talos.talosctl import Talosctl
 from .waiting import wait_for
 
 ETCD_TIMEOUT = 120.0
-"""Seconds that etcd may take to remove a member: it refuses while another one is unhealthy."""
+"""Seconds to keep trying to remove a member. etcd rejects that while another one is unhealthy."""
 
 
 @dataclass(frozen=True)
@@ -26,22 +26,20 @@ class Membership:
     urn: str | None
 
     def member(self) -> etcd.Member | None:
-        """Return the node's member, or None if it has none."""
+        """Return the node's etcd member, or None if it has none."""
         return etcd.member_of(etcd.members_of_any(self.talosctl, self.staying), self.node)
 
     def is_healthy(self) -> bool:
-        """Return whether the member runs and votes. A Talos API that answers does not prove it."""
+        """Return whether the node's etcd member is running and voting."""
         name, address = self.node.name, self.node.private_address
         via = self.staying[0].public_address
         me = Endpoint(name=name, private_address=address, public_address=via)
         return not etcd.unhealthy_reasons(self.talosctl, [me])
 
     def end(self, *, by_itself: bool) -> None:
-        """
-        Remove the member, if there is one.
+        """Remove the node's etcd member, if it has one.
 
-        Args:
-            by_itself: Whether to ask the node once to leave, which hands over the leadership first.
+        With `by_itself`, first run `etcd leave` on the node, which hands over the leadership.
         """
         name = self.node.name
 
@@ -63,11 +61,11 @@ class Membership:
 
 
 def power_off(project: Project, name: str, membership: Membership | None) -> None:
-    """Make sure that a server is off and has no etcd member: a running node can join again."""
+    """Power off a server and remove its etcd member. A node that keeps running could rejoin."""
     if membership:
-        # If it has joined again, etcd may need its vote.
+        # Remove the member before the power-off: if it has rejoined, etcd may need its vote.
         membership.end(by_itself=False)
     stop_if_interrupted("powering it off")
     if project.power(name, on=False) and membership:
-        # It may have added itself as a learner in between.
+        # Check again: it may have rejoined as a learner before the power-off.
         membership.end(by_itself=False)

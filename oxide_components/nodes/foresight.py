@@ -1,4 +1,4 @@
-"""What a preview tells of the pods on nodes that are to leave. The run looks again, with the new nodes, before it touches one."""
+"""Preview what removing nodes does to their pods. The update checks again before each removal."""
 
 import time
 from collections.abc import Collection, Iterable
@@ -30,22 +30,21 @@ def foresee(
     ended_pools: Iterable[str] = (),
     after_repairs: bool = False,
 ) -> None:
-    """
-    Report what removing some nodes and autoscaled pools does to their pods, or refuse it.
+    """Warn about pods that a removal affects, or raise if they cannot be rescheduled.
 
     Args:
-        wanted: The inputs of this run, which can have new conditions.
-        coming: Nodes that are created or restarted first.
-        staying: Nodes that should exist already, and remain.
-        after_repairs: Whether the run first makes all other nodes healthy, so that their current
-            condition is no reason to refuse.
+        wanted: The inputs of this run, which can have new `rollout.waitFor` conditions.
+        coming: Nodes that are created or restarted before the removal.
+        staying: Existing nodes that remain.
+        after_repairs: Whether the update first repairs the other nodes. If so, pods that cannot
+            move yet only cause a warning.
     """
     urn, cluster = recorded.urn, recorded.cluster_name
     change = Change(
         coming=[
             Place.planned(one.location if is_known(one.location) else "", one.pool)
             for one in coming
-            # A control plane would have a taint that keeps pods away.
+            # Count only workers: control planes are tainted.
             if one.role == naming.ROLE_WORKER
         ],
         staying=[*staying],
@@ -67,12 +66,15 @@ def foresee(
             _tell(urn, found, after_repairs=after_repairs)
             warn_of_conditions(api, wanted)
             return
-    log_info(urn, f"the run finds out whether their pods find a place: {reason}")
+    log_info(
+        urn,
+        f"could not check whether the pods can be rescheduled, so the update will check: {reason}",
+    )
 
 
 def _tell(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
     if reason := found.never_reason() or found.not_now_reason():
-        # The workers that take over may not exist yet.
+        # Only warn if the replacement workers may not exist yet. Data loss is always an error.
         if found.erased or not after_repairs:
             raise LeftBehindError(reason)
         log_warning(urn, reason)
@@ -83,9 +85,9 @@ def _tell(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
             "without a drain and regardless of PDBs",
         )
     if found.claims:
-        log_warning(urn, f"No node will reach the volumes of claims {listed(found.claims)}")
+        log_warning(urn, f"No remaining node can attach the volumes of PVCs {listed(found.claims)}")
     if found.lone_pods:
         log_warning(
             urn,
-            f"{listed(found.lone_pods)} will be deleted: they have no controller to make them anew",
+            f"{listed(found.lone_pods)} will be deleted: no controller recreates these pods",
         )

@@ -1,4 +1,4 @@
-"""The one meaning of a healthy node. Nothing here changes the cluster."""
+"""Read-only health checks for nodes. This module defines what "healthy" means."""
 
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
@@ -15,24 +15,25 @@ from oxide_components.talos.startup import startup_obstacle
 from oxide_components.talos.talosctl import Talosctl, ask
 
 COMPONENTS = frozenset({"kube-apiserver", "kube-controller-manager", "kube-scheduler"})
-"""Static pods of a control plane, each named after its component and its node."""
+"""The control plane components. Each runs as a static pod named `<component>-<node>`."""
 
 _LEASE_INTERVAL = timedelta(seconds=9.5), timedelta(seconds=11)
-"""Time between two lease renewals of a running kubelet. A starting kubelet renews at once."""
+"""Range of the time between two lease renewals of a running kubelet. A kubelet that has just
+started renews immediately.
+"""
 
 _TALOS_MARKS = "talos.dev/"
-"""Prefix of the annotations with the version of the settings that a static pod runs with."""
+"""Prefix of the static pod annotations that hold the version of the pod's config."""
 
 
 class Health:
-    """
-    Health checks for the nodes of one cluster. Each returns a reason, or None if the check passes.
+    """Health checks for the nodes of one cluster. Each returns a reason, or None if it passes.
 
     A node is *down* if it is not Ready, or if it is a control plane whose API server or etcd member
-    does not serve. It is *healthy* if it is not down, its pods have a network, and its static pods
-    run with the current config.
+    is unhealthy. It is *healthy* if it is not down, its pod network is up, and its static pods run
+    the current config.
 
-    If the answer is unknown, a check raises ApiUnavailableError or TalosError.
+    A check raises ApiUnavailableError or TalosError if it cannot get the information.
     """
 
     def __init__(
@@ -42,13 +43,13 @@ class Health:
         self._control_planes = {node.name: node for node in control_planes}
 
     def unhealthy_reason(self, name: str, boot_id: str = "") -> str | None:
-        """Check a node. With `boot_id`, its kubelet must have reported from that boot."""
+        """Return why a node is unhealthy, or None. Its kubelet must report `boot_id`, if given."""
         return self.unhealthy_reason_of(name, self._api.node(name), boot_id)
 
     def unhealthy_reason_of(
         self, name: str, node: KubeNode | None, boot_id: str = ""
     ) -> str | None:
-        """The same for a Node object that the caller has read."""
+        """Like `unhealthy_reason`, for a Node object that the caller has already fetched."""
         if node is None or not node.is_ready:
             return not_ready_reason(node)
         if boot_id and node.boot_id != boot_id:
@@ -58,29 +59,28 @@ class Health:
         return self.api_reason(name) or self._outdated_reason(name) or self.etcd_reason(name)
 
     def api_reason(self, name: str) -> str | None:
-        """Check the API server of a control plane."""
+        """Return why a control plane's API server is not ready, or None if it is."""
         return self._api.not_ready_reason(server_url(self._control_planes[name].public_address))
 
     def etcd_reason(self, *names: str) -> str | None:
-        """Check that these control planes are voting members with the same leader."""
+        """Return why these nodes are not all voting etcd members with one leader, or None."""
         nodes = [self._control_planes[name] for name in names]
         reasons = etcd.unhealthy_reasons(self._talosctl, nodes)
         return f"etcd: {'; '.join(reasons)}" if reasons else None
 
     def cause(self, machine: TalosNode) -> str:
-        """Return what Talos shows of why a node has not started. Empty if it shows nothing."""
+        """Return the cause of a failed startup according to Talos, or an empty string."""
         return startup_obstacle(machine, is_control_plane=machine.name in self._control_planes)
 
     def sign_of_life(self, name: str, reported_at: str | None = None) -> Callable[[], str | None]:
-        """
-        Return a check that passes when the kubelet has renewed its lease since the first call.
+        """Return a check that passes once the kubelet has renewed its lease since the first call.
 
-        A node whose kubelet is cut off stays Ready for most of a minute.
+        The Ready condition is not enough: it stays true for most of a minute after a kubelet loses
+        its connection.
 
-        Args:
-            reported_at: For a change that can restart the kubelet, its last status report before
-                the change. A kubelet in a crash loop renews its lease at each start, so the check
-                then needs a new report, or three renewals at the regular interval.
+        If the change can restart the kubelet, pass the time of its last status report as
+        `reported_at`. A crash-looping kubelet renews its lease at each start, so the check then
+        needs a new status report, or three renewals at the regular interval.
         """
         leases: list[str | None] = []
 
@@ -95,7 +95,7 @@ class Health:
         return reason
 
     def _outdated_reason(self, name: str) -> str | None:
-        """Check that the static pods are ready, and are those that Talos has rendered last."""
+        """Return why a static pod is not ready or runs an outdated config, or None."""
         node = self._control_planes[name]
         listing = ask(self._talosctl, node, "get", "staticpods", "-o", "yaml", timeout=30)
         for document in go_yaml.load_all(listing):
@@ -116,7 +116,7 @@ class Health:
 
 
 def _is_regular(leases: Sequence[str | None]) -> bool:
-    """Whether a kubelet has renewed its last three leases without a restart between them."""
+    """Return whether the last three lease renewals were evenly spaced, which means no restart."""
     times = [datetime.fromisoformat(lease) for lease in leases[-3:] if lease]
     low, high = _LEASE_INTERVAL
     return len(times) == 3 and all(low < later - time < high for time, later in pairwise(times))

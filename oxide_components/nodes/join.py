@@ -1,4 +1,4 @@
-"""All that workers need to join a cluster, so that pools can be added in any program."""
+"""The data that workers need to join a cluster, so that any program can add a pool."""
 
 from collections.abc import Mapping, Sequence
 from operator import methodcaller
@@ -14,49 +14,50 @@ _CREDENTIALS: Final = frozenset({"machine_secrets", "kubeconfig", "talosconfig",
 
 
 class JoinArgs(ClusterArgs):
-    """
-    What `Cluster.join` gives and `WorkerPool` takes. A stack may export it for other programs.
+    """The data that `WorkerPool` needs to join a cluster, as returned by `Cluster.join`.
 
-    Without the credentials at its end a pool only makes servers: `Cluster` looks after the nodes of its own pools.
+    A stack can export it for other programs. Without `control_planes`, `kubeconfig` and
+    `talosconfig`, a pool only creates servers, and does not update or drain its nodes. `Cluster`
+    does that for its own pools.
     """
 
     location: pulumi.Input[str]
-    """Hetzner location of pools that name no other."""
+    """Default Hetzner location for worker pools."""
     subnet_id: pulumi.Input[str]
-    """Id of the workers' subnet; Hetzner assigns the addresses."""
+    """ID of the worker subnet. Hetzner assigns the IP addresses in it."""
     firewall_ids: pulumi.Input[Sequence[pulumi.Input[int]]]
-    """Firewalls that servers get when they are created."""
+    """IDs of the firewalls to attach to new servers."""
     images: pulumi.Input[Images]
-    """Ids of the Talos snapshots that new servers boot from, by architecture: x86, arm."""
+    """IDs of the Talos snapshots that new servers boot from, by architecture (x86, arm)."""
     public: NotRequired[pulumi.Input[bool]]
-    """Whether servers get public addresses. Cannot change for servers that exist. Default: true."""
+    """Whether servers get public IPs. Cannot be changed for existing servers. Default: true."""
     ipv6: NotRequired[pulumi.Input[bool]]
-    """Whether new servers get a public IPv6 network beside the IPv4 address. Default: true."""
+    """Whether new servers get a public IPv6 network in addition to IPv4. Default: true."""
     identity: NotRequired[pulumi.Input[str]]
-    """URN of the cluster's identity. Without that resource there is no cluster to leave."""
+    """URN of the `ClusterIdentity` resource. If that is deleted too, workers are not drained."""
     control_planes: NotRequired[pulumi.Input[Sequence[Mapping[str, pulumi.Input[str]]]]]
-    """The ways into the cluster: name, private_address and public_address of each control plane."""
+    """The `name`, `private_address` and `public_address` of each control plane."""
     kubeconfig: NotRequired[pulumi.Input[str]]
     """Kubeconfig with an entry for each control plane (secret)."""
     talosconfig: NotRequired[pulumi.Input[str]]
     """Talos credentials (secret)."""
     drain_timeout: NotRequired[pulumi.Input[int]]
-    """Seconds that the drain of one node may take."""
+    """Timeout in seconds for draining one node."""
     wait_for: NotRequired[pulumi.Input[Sequence[Mapping[str, Any]]]]
     """The entries of `rollout.waitFor`, with names in snake_case."""
     node_timeout: NotRequired[pulumi.Input[int]]
-    """Seconds that a node may take to be healthy after it was made, changed or restarted."""
+    """Seconds to wait for a node to become healthy after it is created, changed or restarted."""
     pools: NotRequired[pulumi.Input[Sequence[str]]]
-    """Names of the cluster's own pools, which no other pool may have."""
+    """Names of the cluster's own pools. A separate pool cannot reuse one of these names."""
     held: NotRequired[pulumi.Input[str]]
-    """Setting for which nodes wait with another Talos version. Empty for none."""
+    """Name of the setting that pauses Talos upgrades. Empty if they are not paused."""
 
 
 def separate_fields(join: pulumi.Input[JoinArgs]) -> JoinArgs:
-    """
-    The same with an output for each field, of which only credentials are secret.
+    """Split `join` into one output per field, and keep only the credentials secret.
 
-    What another stack exports is one output, and a secret as a whole: previews would show nothing of the new servers.
+    A value from another stack is a single secret output, so previews would hide all details of the
+    new servers.
     """
     if isinstance(join, Mapping):
         return join

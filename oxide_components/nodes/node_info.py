@@ -1,4 +1,4 @@
-"""The nodes of a cluster, as components hand them to each other and as people see them in the outputs."""
+"""Types that describe a cluster's nodes, for other components and for stack outputs."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NotRequired, TypedDict
@@ -8,60 +8,62 @@ import pulumi
 from oxide_components.hetzner.attachment import Lacking
 
 if TYPE_CHECKING:
-    # The providers of nodes have this module and not the time to import that one.
+    # Import only for typing: the plugin loads this module, and pulumi_hcloud is slow to import.
     import pulumi_hcloud as hcloud
 
 
 class NodeInfo(TypedDict):
-    """One node. Role and pool are plain, the addresses become known with the server."""
+    """One node of a cluster. Role and pool are plain values, and the addresses are outputs."""
 
     resource_name: str
-    """Name of its resources in the program, such as `cluster-worker-1`."""
+    """Pulumi name of the node's resources, such as `cluster-worker-1`."""
     name: pulumi.Input[str]
-    """Server name, hostname and Kubernetes node name. Plain, unless the cluster belongs to another program."""
+    """Server name, hostname and Node name. An output only if the cluster is in another program."""
     role: str
-    """control-plane or worker."""
+    """Either `control-plane` or `worker`."""
     pool: str
     """Name of the pool."""
     private_address: pulumi.Output[str]
-    """Address in the cluster's network."""
+    """IP address in the cluster's private network."""
     public_address: pulumi.Output[str]
     """Public IPv4 address; empty for a node in the private network only."""
     address: pulumi.Output[str]
-    """Address at which the operator reaches it: the public one, or the private one of a node without."""
+    """IP address for reaching the node: its public IP, or its private IP if it has no public
+    one.
+    """
     server: "hcloud.Server"
-    """The server itself, for dependencies."""
+    """The Hetzner server resource, for use in `depends_on`."""
     names: NotRequired[Sequence[pulumi.Resource]]
-    """Reverse DNS entries of its addresses. Default: none."""
+    """The reverse DNS resources of the node's public IPs. Default: none."""
     lacks: NotRequired[pulumi.Output[Lacking]]
-    """What the server lacks of what it was to be made with, as far as the state knows. Default: nothing."""
+    """The server's drift according to the state, such as missing labels. Default: none."""
     server_type: pulumi.Input[str]
-    """Hetzner server type that the node is meant to have; an existing server may still have another."""
+    """The desired Hetzner server type. An existing server may still have a different one."""
     fallback_types: NotRequired[Sequence[str]]
-    """Other server types that its server may have. Default: none."""
+    """Other server types that are acceptable for this node. Default: none."""
     image_id: NotRequired[pulumi.Input[str]]
-    """Image of a new or rebuilt server."""
+    """ID of the image to use when the server is created or rebuilt."""
     machine_configuration: pulumi.Output[str]
-    """Machine config that the node is meant to run with (secret)."""
+    """The node's desired machine config (secret)."""
 
 
 class RosterNode(TypedDict):
-    """One node that a cluster is meant to have, as a program gives it."""
+    """One desired node of a cluster, as an input for `Roster`."""
 
     name: pulumi.Input[str]
     """Server name."""
     role: str
-    """control-plane or worker."""
+    """Either `control-plane` or `worker`."""
     pool: str
     """Name of the pool."""
     index: int
-    """Place in the pool, from 1; the highest leaves first."""
+    """Position in the pool, starting at 1. The highest index is removed first."""
     location: pulumi.Input[str]
     """Hetzner location."""
 
 
 def node_table(nodes: Sequence[NodeInfo]) -> list[dict[str, pulumi.Input[str]]]:
-    """Name, role, pool and addresses of every node, for a stack output."""
+    """Return the name, role, pool and IP addresses of every node, for a stack output."""
     return [
         {
             "name": node["name"],

@@ -1,4 +1,4 @@
-"""What Hetzner, Talos, etcd and Kubernetes report of one node."""
+"""The observed state of one node, collected from Hetzner, Talos, etcd and Kubernetes."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -16,7 +16,7 @@ from .health import Health
 
 
 class Power(StrEnum):
-    """The state of a node's server."""
+    """The power state of a node's server."""
 
     ON = "on"
     OFF = "off"
@@ -25,10 +25,10 @@ class Power(StrEnum):
 
 @dataclass(frozen=True, kw_only=True)
 class Observed:
-    """
-    One node at one moment. None means unknown, which is neither unchanged nor gone.
+    """A snapshot of one node's state. None means unknown, never unchanged or deleted.
 
-    Each `with_` method adds what one source reports, and records in `silent` if it does not answer.
+    Each `with_` method returns a copy with the data from one source. If that source is unreachable,
+    its error is stored in `silent`.
     """
 
     name: str
@@ -38,28 +38,28 @@ class Observed:
     server_type: str | None = None
 
     config: str | None = field(default=None, repr=False)
-    """The machine config that the node runs with. It has the cluster's secrets."""
+    """The node's running machine config. It contains the cluster's secrets."""
     talos_version: str | None = None
     schematic: str | None = None
-    """Empty for an image that is not from the Image Factory."""
+    """The schematic ID. Empty for an image that is not from the Image Factory."""
 
     is_voting: bool | None = None
-    """Whether a control plane is a healthy, voting member of etcd."""
+    """Whether a control plane is a healthy, voting etcd member."""
     serves_api: bool | None = None
 
     is_registered: bool | None = None
     """Whether the node has a Node object. None if the Kubernetes API does not answer."""
     node: KubeNode | None = None
-    """Has the Ready condition, the cordon, the Kubernetes version and Oxide's marks."""
+    """The Node object, with its Ready condition, cordon, versions and Oxide's annotations."""
     lease: str | None = None
     """When the kubelet last renewed its lease."""
 
     silent: Mapping[str, str] = field(default_factory=dict)
-    """The error of each source that did not answer: Talos or Kubernetes."""
+    """The error from each unreachable source, keyed by "Talos" or "Kubernetes"."""
 
     @property
     def down_reason(self) -> str | None:
-        """Why the node is known to be out of service. None does not mean that it is healthy."""
+        """The reason why the node is known to be down. None does not mean that it is healthy."""
         if self.power in (Power.OFF, Power.GONE):
             return f"its server is {self.power}"
         if self.is_voting is False:
@@ -73,25 +73,25 @@ class Observed:
         return self.down_reason is not None
 
     def with_server(self, server: BoundServer | None) -> Self:
-        """Add the server as Hetzner has listed it. None if Hetzner has confirmed that it is gone."""
+        """Add the server's power state and type. Pass None only if it is known to be deleted."""
         if server is None:
             return replace(self, power=Power.GONE, server_type=None)
         power = Power.OFF if server.status == "off" else Power.ON
         return replace(self, power=power, server_type=server.server_type.name)
 
     def with_node(self, node: KubeNode | None) -> Self:
-        """Add the Node object as the API has listed it. None if there is none."""
+        """Add a Node object that was already fetched. Pass None if the node has none."""
         return replace(self, is_registered=node is not None, node=node)
 
     def with_kubernetes(self, api: KubernetesApi) -> Self:
-        """Add the Node object."""
+        """Fetch the Node object and add it."""
         return self._asked("Kubernetes", lambda: self.with_node(api.node(self.name)))
 
     def with_lease(self, api: KubernetesApi) -> Self:
         return self._asked("Kubernetes", lambda: replace(self, lease=api.last_report(self.name)))
 
     def with_control_plane(self, health: Health) -> Self:
-        """Add the API server and the etcd member of a control plane."""
+        """Add the health of a control plane's API server and etcd member."""
         if not self.is_control_plane:
             return self
         serves, votes = health.api_reason(self.name) is None, not health.etcd_reason(self.name)

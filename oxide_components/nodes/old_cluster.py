@@ -1,4 +1,7 @@
-"""The cluster that a snapshot of etcd comes from: if both ran, they would take each other's volumes and load balancers."""
+"""Check that the cluster from which an etcd snapshot was taken is no longer running.
+
+If both clusters ran, they would compete for the same volumes and load balancers.
+"""
 
 import socket
 import ssl
@@ -14,13 +17,16 @@ from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project, public_address
 
 ANSWER_TIMEOUT = 3.0
-"""Seconds that a control plane may take to answer: a preview waits for it."""
+"""Timeout in seconds for probing an old control plane. Short, because previews wait for it."""
 
 
 def running_refusal(
     run: Run, cluster_name: str, addresses: Sequence[str], own: Sequence[str]
 ) -> str | None:
-    """Why nothing may be restored yet; None if no old control plane runs. New ones may have got the address of an old one."""
+    """Return an error message if a control plane of the old cluster is still running, else None.
+
+    Addresses in `own` are skipped, because a new control plane can reuse an old IP address.
+    """
     servers = {}
     with suppress(OxideError):
         found = Project.of(run, cluster_name, LOOK).all("server")
@@ -28,7 +34,7 @@ def running_refusal(
 
     def runs(address: str) -> bool:
         if (server := servers.get(address)) is None:
-            # In another project, or behind a load balancer or a name.
+            # Probe it: the address is in another project, or is a load balancer or a DNS name.
             return _answers(address)
         is_own = belongs(server.labels, cluster_name, run.cluster(cluster_name).uid)
         return not is_own and server.status not in (server.STATUS_OFF, server.STATUS_DELETING)
@@ -40,13 +46,17 @@ def running_refusal(
         return None
     names = (f"{servers[one].name} ({one})" if one in servers else one for one in running)
     return (
-        f"the cluster that the snapshot comes from still runs: {', '.join(names)}. Two clusters with the same objects would take each "
-        "other's volumes and load balancers. Switch all its servers off (`hcloud server poweroff NAME`), then run `pulumi up` again"
+        f"the cluster that the snapshot comes from still runs: {', '.join(names)}. The two "
+        "clusters would compete for the same volumes and load balancers. Power off all its "
+        "servers (`hcloud server poweroff NAME`), then run `pulumi up` again"
     )
 
 
 def _answers(address: str) -> bool:
-    """Whether a Talos API is there. A load balancer without targets also takes connections, but shows no certificate."""
+    """Return whether the Talos port completes a TLS handshake.
+
+    A TCP connection is not enough, because a load balancer without targets accepts that too.
+    """
     anybody = ssl.create_default_context()
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
     try:

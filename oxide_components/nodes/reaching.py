@@ -1,4 +1,7 @@
-"""The way into a cluster whose nodes leave. It takes fresh credentials, so that neither an old nor a missing kubeconfig gets in the way."""
+"""Connect to a cluster in order to remove nodes.
+
+A fresh kubeconfig is fetched from Talos, so an expired or missing one does not block a removal.
+"""
 
 from collections.abc import Sequence
 
@@ -9,12 +12,13 @@ from oxide_components.kubernetes.kubeconfig import people_kubeconfig
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 NEVER_UP = (
-    "If the cluster never came up, set the old number back, or take it down with `pulumi destroy`"
+    "If the cluster never came up, restore the previous node count, or delete the cluster with "
+    "`pulumi destroy`"
 )
 
 
 def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[list[Endpoint], str]:
-    """Control planes that answer, and why the others do not."""
+    """Return the control planes whose Talos API responds, and the errors of the others."""
     found, reasons = [], []
     for node in control_planes:
         try:
@@ -29,7 +33,7 @@ def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[l
 def fresh_kubeconfig(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], cluster_name: str, timeout: float
 ) -> str:
-    """A kubeconfig for these control planes, from the first of them."""
+    """Fetch a kubeconfig from the first control plane, with a context for each of them."""
     raw = ask(talosctl, control_planes[0], "kubeconfig", "-", timeout=timeout)
     hosts = [(node.name, node.public_address) for node in control_planes]
     return people_kubeconfig(raw, cluster_name, hosts, None)
@@ -38,13 +42,17 @@ def fresh_kubeconfig(
 def working_api(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], cluster_name: str, names: Sequence[str]
 ) -> KubernetesApi:
-    """A Kubernetes API that has just answered, for the nodes with these names."""
+    """Return a client for a Kubernetes API that responds, or raise UntouchedError.
+
+    `names` are the nodes to mention in the error.
+    """
     try:
         api = KubernetesApi(fresh_kubeconfig(talosctl, control_planes, cluster_name, 30))
         api.items("/api/v1/nodes?limit=1")
     except (ApiUnavailableError, TalosError) as error:
         raise UntouchedError(
-            f"{', '.join(names)} cannot leave or come back, the Kubernetes API does not answer: {error}. Nothing was touched. Check the "
-            f"control planes (`talosctl service`, `talosctl etcd status`), then run `pulumi up` again. {NEVER_UP}"
+            f"{', '.join(names)} cannot be removed or added back, the Kubernetes API does not "
+            f"answer: {error}. Nothing was touched. Check the control planes (`talosctl service`, "
+            f"`talosctl etcd status`), then run `pulumi up` again. {NEVER_UP}"
         ) from None
     return api

@@ -1,8 +1,7 @@
-"""
-A new system for an existing server, with Hetzner's rebuild. Id, addresses and volumes stay.
+"""Reinstall Talos on an existing server with Hetzner's rebuild action.
 
-The Node object stays too, with its cordon and labels, and so do its VolumeAttachments: the volumes
-remain attached to the same server. Only the etcd member has to go, because its data is erased.
+The server keeps its ID, IP addresses and volumes. The Node object is kept with its cordon, labels
+and VolumeAttachments. Only the etcd member is removed, because its data is erased.
 """
 
 from collections.abc import Sequence
@@ -28,12 +27,12 @@ from .cluster_node import ClusterNode
 from .etcd_membership import Membership, power_off
 
 QUORUM_TIMEOUT = 60.0
-"""Seconds that the other etcd members may take to be healthy, as after an election."""
+"""Seconds to wait for the other etcd members to be healthy, for example after an election."""
 
 REBUILD_TIMEOUT = 1800.0
-"""Seconds that Hetzner may take to write the image to the disk."""
+"""Seconds to wait for Hetzner to write the image to the disk."""
 
-_RESTORE = "restore a snapshot of etcd (docs/backups.md, 'All control planes are lost')"
+_RESTORE = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -50,17 +49,13 @@ def refuse_rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, conf
 
 
 def rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str) -> None:
-    """
-    Erase the disk of a node that is silent, wiped or drained, and boot it from an image.
+    """Erase the disk of an unreachable, wiped or drained node, and boot it from an image.
 
-    This does not need the Kubernetes API, and can be repeated after an interruption at any point.
-    The caller checks for local volumes first, then waits for the node and puts it back in service.
+    This does not need the Kubernetes API, and is safe to repeat after an interruption. The caller
+    must check for local volumes first, and afterwards wait for the node and uncordon it. The
+    Kubernetes versions in `config` are replaced with the running ones.
 
-    Args:
-        config: The machine config. Its Kubernetes versions are replaced with the running ones.
-
-    Raises:
-        UntouchedError: A check failed.
+    Raises UntouchedError if a check fails before anything is changed.
     """
     plan, name = _plan(node, talosctl, image_id, config), node.name
     take_down(node, plan.server, plan.membership)
@@ -68,15 +63,15 @@ def rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str
     log_progress(node.urn, f"rebuilding the server of {name}")
     with explained(f"{name} cannot be rebuilt"):
         action = plan.server.rebuild(plan.image, user_data=plan.user_data).action
-        # Unlike the client's own wait, this one ends on Ctrl-C.
+        # Poll the server first: the hcloud client's own wait cannot be stopped with Ctrl-C.
         _wait_until_idle(node, plan.server)
         action.wait_until_finished(max_retries=int(REBUILD_TIMEOUT))
     node.project.power(name, on=True)
 
 
 def take_down(node: ClusterNode, server: BoundServer, membership: Membership | None) -> None:
-    """Take a node out of the API's load balancer and of etcd, and power its server off."""
-    # Hetzner may still work on the rebuild of an interrupted run.
+    """Remove a node from the API load balancer and from etcd, and power off its server."""
+    # A rebuild from an interrupted run may still be in progress.
     _wait_until_idle(node, server)
     node.went_down = True
     if membership:
@@ -86,7 +81,7 @@ def take_down(node: ClusterNode, server: BoundServer, membership: Membership | N
 
 
 def erasable(node: ClusterNode, talosctl: Talosctl) -> tuple[BoundServer, Membership | None]:
-    """Return a node's server and etcd membership. Raise OxideError if its disk has to stay."""
+    """Return a node's server and etcd membership. Raise if its disk must not be erased."""
     server, me = _server(node), _endpoint(node)
     staying = _healthy_majority(node, talosctl, me)
     return server, Membership(talosctl, me, staying, node.urn) if me else None
@@ -114,7 +109,7 @@ def _server(node: ClusterNode) -> BoundServer:
     if server is None:
         raise OxideError("it has no server. Run `pulumi up --refresh` to create one")
     if server.protection.get("rebuild"):
-        # Hetzner changes both kinds of protection only together.
+        # Hetzner only changes delete and rebuild protection together.
         command = f"hcloud server disable-protection {server.id} delete rebuild"
         raise OxideError(f"its server is protected at Hetzner. To allow it, run `{command}`")
     return server
@@ -138,7 +133,7 @@ def _image(node: ClusterNode, server: BoundServer, image_id: str) -> BoundImage:
 def _healthy_majority(
     node: ClusterNode, talosctl: Talosctl, me: Endpoint | None
 ) -> Sequence[Endpoint]:
-    """Return the other control planes with a healthy member, if etcd has a quorum with them."""
+    """Return the other healthy control planes. Raise if they are not an etcd quorum."""
     others = [one for one in node.cluster.control_planes if one != me]
     if not others:
         raise OxideError(
@@ -164,8 +159,8 @@ def _healthy_majority(
     except OxideError as error:
         stop_if_interrupted("the rebuild")
         raise OxideError(
-            f"{error}. Check that your address is in adminCidrs, and repair the control planes. "
-            f"If the quorum is lost, {_RESTORE}"
+            f"{error}. Check that your IP address is in adminCidrs, and repair the control "
+            f"planes. If the quorum is lost, {_RESTORE}"
         ) from None
     return healthy
 
@@ -176,11 +171,12 @@ def _matched(
     """Return the config with the Kubernetes versions of a healthy control plane."""
     model = healthy[0]
     live = TalosNode(talosctl, model.name, model.private_address, healthy).config()
-    # The config must not bring back a CA that someone has replaced.
+    # Do not restore a CA that has been rotated outside Oxide.
     if is_control_plane and (problem := drift(live, config)):
         fix = drift_fix(ROLE_CONTROL_PLANE, model.private_address)
         raise OxideError(f"{model.name} {problem}; {fix}")
-    # An upgrade moves the kubelets last, so this one is not newer than any API server.
+    # Safe during an upgrade: kubelets are upgraded last, so this one is no newer than any API
+    # server.
     return with_versions_of(live, config)
 
 

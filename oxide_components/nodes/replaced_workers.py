@@ -1,4 +1,4 @@
-"""Workers that others have replaced leave, once those others are Ready."""
+"""Remove replaced workers from the cluster once their replacements are Ready."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -23,23 +23,26 @@ from .removal import ProtectedError, let_leave
 
 @record
 class ReplacedWorkersProps(DrainInputs):
-    """Workers that have to leave after the others are there. A refresh of the nodes finds its credentials here."""
+    """The workers to remove after their replacements are Ready.
+
+    A refresh of the `Node` resources also reads its credentials from here.
+    """
 
     nodes: Sequence[PlannedNode] = ()
-    """What the roster calls superseded."""
+    """The replaced workers, from `Roster.superseded`."""
     pool: Sequence[PlannedNode] = ()
-    """Workers that leave with this resource, because their cluster lives on without them."""
+    """The workers of a separate pool, which are removed when this resource is deleted."""
 
 
 class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
-    """Lets these nodes leave. Servers are deleted after every update has succeeded."""
+    """Removes replaced workers. Pulumi deletes their servers at the end of a successful run."""
 
     tells_changes = True
 
     def diff(self, olds: ReplacedWorkersProps, news: ReplacedWorkersProps) -> bool:
-        """Other nodes are to leave. Where the roster has changed in an earlier run, this preview is the one that tells of their pods."""
+        """Return whether workers have to be removed, and preview the effect on their pods."""
         names = {node.name for node in news.nodes} if is_known(news.nodes) else set()
-        # Since these have left, there may have been others of their names.
+        # The same names can be replaced twice, so also update if `Roster` blocked them in this run.
         if news.nodes == olds.nodes and not departures.is_blocked(news.run, names):
             departures.allow_deletion(news.run, names)
             return olds.pool != news.pool
@@ -48,12 +51,15 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         return True
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:
-        """Let the nodes leave; a first run has none, unless it was cut off and gone on with."""
+        """Remove the replaced workers. There are none, unless the first run was interrupted."""
         let_leave(props.nodes, props, recorded=props.control_planes)
         return props
 
     def delete(self, props: ReplacedWorkersProps) -> None:
-        """Let the whole pool leave, before its servers go. A destroy does not wait for a silent cluster."""
+        """Remove all workers of a separate pool before their servers are deleted.
+
+        In `pulumi destroy`, an unreachable cluster only causes a warning.
+        """
         if not props.pool:
             return
         pool = _whole_pool(props)
@@ -65,10 +71,10 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
         except UntouchedError as error:
             if props.run.has_program and _has_running_control_plane(props):
-                # The cluster may be healthy, and only unreachable from here.
+                # Fail: the cluster may be healthy, and only unreachable from this machine.
                 raise
             departures.allow_deletion(props.run, (node.name for node in pool))
-            log_warning(props.urn, f"the pool's servers go without a farewell: {error}")
+            log_warning(props.urn, f"deleting the pool's servers without a drain: {error}")
 
 
 def _has_running_control_plane(props: ReplacedWorkersProps) -> bool:
@@ -78,9 +84,11 @@ def _has_running_control_plane(props: ReplacedWorkersProps) -> bool:
 
 
 def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
-    """All workers of a pool that goes, also those of a run that has failed after it had made them."""
+    """Return all workers of the pool, including any that a failed run created but did not
+    record.
+    """
     found, pools = {node.name: node for node in props.pool}, {node.pool for node in props.pool}
-    # Without its answer, the others are those that are known.
+    # If the API is unreachable, use only the workers in the state.
     with suppress(OxideError):
         for node in KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT).list_nodes():
             pool = node.labels.get(POOL_NODE_LABEL, "")
@@ -91,4 +99,4 @@ def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
 
 
 class ReplacedWorkers(Resource[ReplacedWorkersProps], life_cycle=ReplacedWorkersLifeCycle):
-    """Exists once they have left."""
+    """Completes once the replaced workers have been removed from the cluster."""

@@ -1,8 +1,8 @@
-"""
-The roster: which nodes a cluster is meant to have.
+"""The `Roster` resource: the list of desired nodes. It removes nodes that are no longer listed.
 
-A node that it no longer lists leaves in the roster's update (`removal`), which comes before that of every server. At the end of a run that
-succeeds, the engine deletes the server, because the program no longer declares it. `departures` keeps it from doing so before the node has left.
+Its update drains and resets those nodes (see `removal`), and runs before any server changes. Pulumi
+deletes their servers at the end of a successful run, because the program no longer declares them.
+`departures` prevents that deletion until the node has been removed.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -36,24 +36,26 @@ _STEPS = "reset, removed from Kubernetes, then its server is deleted"
 
 @record
 class RosterProps(DrainInputs):
-    """The nodes of one cluster, or of a pool beside it."""
+    """The desired nodes of a cluster, or of a pool that is declared separately."""
 
     nodes: Sequence[PlannedNode] = ()
     """All nodes of all pools."""
     taken_pools: Sequence[str] = ()
-    """Names of pools that these nodes may not have, because they belong to another roster of the cluster."""
+    """Pool names that these nodes cannot use, because the cluster already has such pools."""
     subnet_id: str | None = None
     """The workers' subnet, for a pool that is declared separately from its cluster."""
     autoscaled_pools: Sequence[str] = ()
-    """Names of the cluster's pools whose nodes come and go by themselves."""
+    """Names of the cluster's autoscaled pools."""
     superseded: Sequence[PlannedNode] | None = None
-    """Workers that are to leave once the others are there."""
+    """Replaced workers, which are removed once the new workers are Ready."""
     leaving: Sequence[PlannedNode] | None = None
-    """Nodes that have left, or begun to. Their servers are deleted at the end of a run that succeeds; until then they may be wanted again."""
+    """Nodes whose removal has started or finished. Their servers are deleted at the end of a
+    successful run, and until then the user can add them back.
+    """
 
     @property
     def planned(self) -> Sequence[PlannedNode]:
-        """All nodes; none if a preview does not know them."""
+        """All desired nodes. Empty if they are unknown in a preview."""
         return self.nodes if is_known(self.nodes) else ()
 
     @property
@@ -62,21 +64,21 @@ class RosterProps(DrainInputs):
 
     @property
     def departing(self) -> list[PlannedNode]:
-        """Nodes that an earlier run has removed, and whose servers may still be there."""
+        """Nodes that an earlier run removed or replaced, and whose servers may still exist."""
         return [*(self.superseded or ()), *(self.leaving or ())]
 
     def project(self, patience: float = LOOK) -> Project:
         return Project.of(self.run, self.cluster_name, patience)
 
     def with_server(self, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
-        """Those that have a server; all if Hetzner does not tell at once."""
+        """Return the nodes that have a server, or all of them if Hetzner is unreachable."""
         names = {node.name for node in nodes}
         with suppress(OxideError):
             names = self.project().with_server(names)
         return [node for node in nodes if node.name in names]
 
     def without_deleted(self, patience: float) -> Self:
-        """The same without departing nodes whose servers are deleted."""
+        """Return a copy without the removed nodes whose servers have been deleted."""
         if not self.departing:
             return self
         there = self.project(patience).with_server({node.name for node in self.departing})
@@ -88,20 +90,20 @@ class RosterProps(DrainInputs):
 
 
 class RosterLifeCycle(LifeCycle[RosterProps]):
-    """
-    Records the nodes. An update lets nodes leave that are no longer on the list, one by one.
+    """Records the desired nodes, and removes nodes that are no longer listed, one at a time.
 
-    If the same update brings new workers, removed ones stay for now: the new ones take over first, then `oxide:ReplacedWorkers` lets
-    the old ones leave.
+    If the same update adds workers, the old workers stay for now. `ReplacedWorkers` removes them
+    once the new ones are Ready.
     """
 
     tells_changes = True
 
     def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
-        """Refuse what would cost the quorum or move a server, in the preview already."""
+        """Reject node changes that are unsafe or impossible, such as losing etcd's quorum."""
         olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
         before, after = olds.planned, news.planned
-        # Tells that a roster takes part. In a run that leaves it out, as with --target, no node may be deleted.
+        # Record that `Roster` is part of this run. If `--target` excludes it, no node may be
+        # deleted.
         departures.block_deletion(news.run)
         refusal = (
             taken_refusal(after, news.taken_pools)
@@ -115,17 +117,19 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return [refusal] if refusal else []
 
     def diff(self, olds: RosterProps, news: RosterProps) -> bool:
-        """A change of the nodes, or of the way to them; removed nodes are announced."""
+        """Return whether nodes, endpoints or credentials changed, and preview any removals."""
         if not all(is_known(node.name) for node in news.planned):
-            # A preview may not know the cluster's name yet, and then no node is missing.
+            # Node names are unknown if the preview does not know the cluster's name. None is
+            # removed.
             return True
         news.run.cluster(olds.cluster_name).staying.extend(_staying(olds, news))
         try:
             olds = _with_restarted(olds, news, LOOK)
         except OxideError:
-            # Their servers stay until Hetzner shows that they are off.
+            # Keep their servers until Hetzner confirms that they are off.
             departures.block_deletion(news.run, {n.name for n in olds.leaving or ()} - news.names)
-        # The engine asks in each run, also if it leaves out the update because something has failed before.
+        # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
+        # failure.
         if news.run.has_program:
             earlier = {node.name for node in olds.with_server(olds.superseded or ())}
             departures.block_deletion(news.run, (earlier | olds.names) - news.names)
@@ -134,12 +138,12 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             and olds.autoscaled_pools == news.autoscaled_pools
             and is_known(news.control_planes)
             and set(olds.control_planes) == set(news.control_planes)
-            # Deleted nodes are reached with recorded credentials, so new ones have to be recorded.
+            # Record new credentials, because removals use the ones in the state.
             and olds.talosconfig == news.talosconfig
             and not _readmitted(olds, news)
         ):
             return False
-        # If Hetzner is silent, all of them may be there.
+        # If Hetzner is unreachable, assume that all servers still exist.
         with suppress(OxideError):
             olds = olds.without_deleted(LOOK)
         _announce(olds, news)
@@ -150,9 +154,10 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return replace(props, superseded=(), leaving=())
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
-        """Let nodes leave that are no longer wanted, then record the others."""
+        """Remove the nodes that are no longer desired, then record the new list."""
         if refusal := quorum_refusal(olds.planned, news.planned):
-            # After a failed run, `check` has got that run's inputs as `olds`. Only here are they the nodes that exist.
+            # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
+            # existing nodes.
             raise OxideError(refusal)
         olds = _with_restarted(olds.without_deleted(PATIENCE), news, PATIENCE)
         now, superseded = who_leaves(olds, news)
@@ -163,26 +168,32 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             let_leave(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             _make_room(olds, news, {node.name for node in began} - news.names)
         except UntouchedError:
-            # No node has begun to leave, so that setting the old number back needs no cluster that answers.
+            # Record nothing: no removal has started, so reverting the count must work without the
+            # cluster.
             raise
         except OxideError as error:
-            # Some nodes may have left: with the old number they come back.
+            # Record the started removals, so that reverting the count adds these nodes back.
             raise UnfinishedError(str(error), replace(olds, leaving=tuple(began))) from None
         leaving = tuple(node for node in began if node.name not in news.names)
         return replace(news, superseded=tuple(superseded), leaving=leaving)
 
 
 class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
-    """The nodes that a cluster is meant to have. Every server depends on it, so that new ones wait for those that leave."""
+    """The list of desired nodes. Every server depends on it, so removals finish before
+    creations.
+    """
 
     superseded: pulumi.Output[Sequence[Any]]
-    """Workers that are to leave once the others are there, as they are recorded."""
+    """Replaced workers that are still to be removed, once the new workers are Ready."""
 
 
 def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode], list[PlannedNode]]:
-    """Removed nodes that leave now, and the workers that leave once new ones are Ready. Without a new worker, only earlier ones wait."""
+    """Return the nodes to remove now, and the workers to remove once new workers are Ready.
+
+    If this run adds no workers, only those that an earlier run replaced are deferred.
+    """
     wanted = news.names
-    # The workers that replace these may not be there yet: the run that was to create them has failed.
+    # Keep deferring these: the run that should have created their replacements may have failed.
     earlier = [node for node in olds.superseded or () if node.name not in wanted]
     addresses = {node.name: node.private_address for node in olds.control_planes}
     removed = [
@@ -196,10 +207,9 @@ def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode],
 
 
 def _with_restarted(olds: RosterProps, news: RosterProps, patience: float) -> RosterProps:
-    """
-    The recorded roster with the removed nodes whose servers were started before their deletion.
+    """Return `olds` plus the removed nodes whose servers were powered on again before deletion.
 
-    Such a node joins Kubernetes and etcd again, so it has to be removed again.
+    Such a node rejoins Kubernetes and etcd, so it has to be removed again.
     """
     listed = olds.names | news.names
     left = [node for node in olds.leaving or () if node.name not in listed]
@@ -223,12 +233,18 @@ def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
 def _announce(olds: RosterProps, news: RosterProps) -> None:
     now, superseded = who_leaves(olds, news)
     for node in leaving_order(now):
-        from_etcd = "leaves etcd, " if node.role == ROLE_CONTROL_PLANE else ""
-        log_info(news.urn, f"{node.name} leaves: drained, {from_etcd}{_STEPS}")
+        from_etcd = "removed from etcd, " if node.role == ROLE_CONTROL_PLANE else ""
+        log_info(news.urn, f"{node.name} will be removed: drained, {from_etcd}{_STEPS}")
     for name in _readmitted(olds, news):
-        log_info(news.urn, f"{name} stays: if it has left etcd or was wiped, its server is rebuilt")
+        log_info(
+            news.urn,
+            f"{name} stays: if it was already removed from etcd or wiped, its server is rebuilt",
+        )
     for node in leaving_order(superseded):
-        log_info(news.urn, f"{node.name} leaves once the new workers are Ready: drained, {_STEPS}")
+        log_info(
+            news.urn,
+            f"{node.name} will be removed once the new workers are Ready: drained, {_STEPS}",
+        )
     leaving = {node.name for node in [*now, *superseded]}
     ended = {*olds.autoscaled_pools} - {*news.autoscaled_pools}
     if leaving or ended:
@@ -240,18 +256,18 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
             coming=[*_new(olds, news), *readmitted],
             staying=_staying(olds, news),
             ended_pools=ended,
-            # Workers that an earlier run has superseded leave after the new ones are healthy.
+            # Workers that an earlier run replaced are removed only after the new ones are healthy.
             after_repairs=not ended and leaving.isdisjoint(olds.names),
         )
 
 
 def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
-    """Names of nodes that were about to leave, or have left, and are wanted after all."""
+    """Return the names of partly or fully removed nodes that are desired again."""
     return [node.name for node in olds.departing if node.name in news.names]
 
 
 def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
-    """Return the recorded nodes that are wanted elsewhere, and whose server or primary IP stays."""
+    """Return the nodes whose location changes although their server or primary IP exists."""
     wanted = {node.name: node.location for node in news.planned}
     moved = [
         node
@@ -265,10 +281,9 @@ def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode
 
 
 def _make_room(olds: RosterProps, news: RosterProps, left: Collection[str]) -> None:
-    """
-    Delete the servers of nodes that have left, if a node that stays still waits for its server.
+    """Delete the servers of removed nodes early if a remaining node has no server yet.
 
-    The engine deletes them only after it has created that one, which a full project refuses.
+    Pulumi would create that server first, which fails if the project is at its server limit.
     """
     if not left:
         return
@@ -281,14 +296,14 @@ def _make_room(olds: RosterProps, news: RosterProps, left: Collection[str]) -> N
 
 
 def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Why something cannot go that this change deletes at Hetzner."""
-    # A preview may not know the cluster's name yet, and then no node is missing.
+    """Return an error message if deletion protection at Hetzner blocks this change, else None."""
+    # Node names are unknown if the preview does not know the cluster's name. None is removed.
     if not all(map(is_known, news.names)):
         return None
     removed, pools = olds.names - news.names, {*olds.autoscaled_pools} - {*news.autoscaled_pools}
     balancer_goes = bool(olds.load_balancer) and not news.load_balancer
     if removed or pools or balancer_goes:
-        # If Hetzner is silent, the run asks again before a node leaves.
+        # Ignore errors. The update checks again before it removes a node.
         with suppress(OxideError):
             return deletion_refusal(
                 olds.project(), removed, pools=pools, load_balancer=balancer_goes
@@ -297,11 +312,11 @@ def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
 
 
 def _project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Reject new workers of a separate pool whose token does not see the cluster's network."""
+    """Return an error message if a separate pool's token cannot see the cluster's network."""
     if not (news.subnet_id and is_known(news.subnet_id) and _new(olds, news)):
         return None
     network_id = int(news.subnet_id.partition("-")[0])
-    # If Hetzner does not answer, it does not create servers either.
+    # Ignore errors: if Hetzner is unreachable, creating servers fails too.
     with suppress(OxideError):
         if news.project().network(network_id) is None:
             return (
@@ -313,6 +328,9 @@ def _project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
 
 
 def _name_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Why new workers cannot have their names. Those of control planes are asked for with their addresses."""
+    """Return an error message if the name of a new worker is already taken at Hetzner.
+
+    Control plane names are checked elsewhere, together with their primary IPs.
+    """
     new = {node.name: "" for node in _new(olds, news) if node.role == ROLE_WORKER}
     return "\n  ".join(conflicts(news.run, news.cluster_name, new)) or None

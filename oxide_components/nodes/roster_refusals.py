@@ -1,4 +1,4 @@
-"""Which changes of the list of nodes a running cluster cannot take, known before anything is changed."""
+"""Reject changes to the node list that a running cluster cannot handle, before any change."""
 
 from collections.abc import Iterable, Sequence
 
@@ -11,12 +11,15 @@ _MOST_AT_ONCE = 2
 
 
 def taken_refusal(nodes: Iterable[PlannedNode], taken_pools: Sequence[str]) -> str | None:
-    """Why a pool beside a cluster cannot have its name."""
+    """Return an error message if a separate pool has the name of one of the cluster's pools."""
     taken = taken_pools if is_known(taken_pools) else ()
     both = sorted({node.pool for node in nodes}.intersection(taken))
     if not both:
         return None
-    return f"The cluster has a pool {both[0]} already, and its nodes would be mistaken for these. Use another name."
+    return (
+        f"The cluster already has a pool {both[0]}, and the nodes of the two pools could not be "
+        "told apart. Use a different name."
+    )
 
 
 def kind_refusal(
@@ -25,19 +28,20 @@ def kind_refusal(
     scaled_before: Iterable[str],
     scaled_after: Iterable[str],
 ) -> str | None:
-    """Why a pool cannot change between fixed and autoscaled."""
+    """Return an error message if a pool changes between fixed and autoscaled, else None."""
     was_fixed, is_fixed = ({node.pool for node in nodes} for nodes in (before, after))
     changed = sorted((was_fixed & {*scaled_after}) | ({*scaled_before} & is_fixed))
     if not changed:
         return None
     return (
-        f"Pool {changed[0]} is {'autoscaled' if changed[0] in scaled_before else 'fixed'} and stays so: its nodes would leave before "
-        "there are others. Add a pool of another name; once its nodes take pods, remove this one."
+        f"Pool {changed[0]} is {'autoscaled' if changed[0] in scaled_before else 'fixed'} and "
+        "cannot be converted: its nodes would be removed before new ones exist. Add a pool with "
+        "a different name, and remove this one once the new nodes run pods."
     )
 
 
 def quorum_refusal(olds: Iterable[PlannedNode], news: Iterable[PlannedNode]) -> str | None:
-    """Why so many control planes cannot leave in one run."""
+    """Return an error message if one run would remove too many control planes, else None."""
     before, after = (
         {node.name for node in nodes if node.role == naming.ROLE_CONTROL_PLANE}
         for nodes in (olds, news)
@@ -47,21 +51,26 @@ def quorum_refusal(olds: Iterable[PlannedNode], news: Iterable[PlannedNode]) -> 
         return None
     if not before & after:
         return (
-            f"All {len(before)} control planes would leave ({', '.join(sorted(gone))}), and the cluster with them. "
-            "Keep at least one; to take the whole cluster down run `pulumi destroy`."
+            f"All {len(before)} control planes would be removed ({', '.join(sorted(gone))}), "
+            "which destroys the cluster. Keep at least one, or delete the whole cluster with "
+            "`pulumi destroy`."
         )
     if len(gone) > _MOST_AT_ONCE:
         steps = range(len(before), len(after), -_MOST_AT_ONCE)
         way = " -> ".join(str(step) for step in [*steps, len(after)])
         return (
-            f"{len(gone)} of {len(before)} control planes would leave at once ({', '.join(sorted(gone))}), more than the "
-            f"quorum of etcd can spare. Go {way} in separate runs of `pulumi up`."
+            f"{len(gone)} of {len(before)} control planes would be removed at once "
+            f"({', '.join(sorted(gone))}), which risks etcd's quorum. Scale {way} in separate "
+            "runs of `pulumi up`."
         )
     return None
 
 
 def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> str | None:
-    """Why nodes cannot get a new location. `bound` are those that cannot leave their old one."""
+    """Return an error message if a node in `bound` would change its location, else None.
+
+    `bound` lists the nodes whose server or primary IP ties them to their current location.
+    """
     before = {node.name: node.location for node in bound}
     for node in news:
         here, there = before.get(node.name), node.location
@@ -71,8 +80,8 @@ def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> s
             control_planes = (one for one in news if one.role == node.role)
             kept = ",".join(str(before.get(one.name) or one.location) for one in control_planes)
             return (
-                f"Control plane {node.name} has its server or its address in {here} and cannot "
-                f"move to {there}. Set the location back, or move only the nodes that have no "
+                f"Control plane {node.name} has its server or primary IP in {here} and cannot "
+                f"move to {there}. Revert the location, or move only the nodes that have no "
                 f"server yet: {set_command('controlPlaneLocations', kept)}. To move the whole "
                 "cluster, create a new one there."
             )
@@ -82,7 +91,8 @@ def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> s
             else f"the generation of pool {node.pool}"
         )
         return (
-            f"The workers of pool {node.pool} run in {here}, and a server cannot move to {there}. Raise {setting} by one "
-            f"in the same change: new workers are made in {there} first, then the old ones leave. Or set the location back."
+            f"The workers of pool {node.pool} run in {here}, and a server cannot move to {there}. "
+            f"Increase {setting} by one in the same change: new workers are created in {there} "
+            "first, then the old ones are removed. Or revert the location."
         )
     return None

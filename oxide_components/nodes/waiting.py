@@ -1,4 +1,4 @@
-"""Waiting for a cluster whose APIs may be away meanwhile, and whose nodes Talos may have given up."""
+"""Wait for a condition in a cluster, tolerating API outages and restarting failed services."""
 
 import time
 from collections.abc import Callable
@@ -10,10 +10,12 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import TalosError
 
 REVIVAL_INTERVAL = 60.0
-"""Seconds between two looks at what Talos may have given up, which it never does before two minutes have passed."""
+"""Seconds between checks for failed services. Talos retries a service for at least two minutes."""
 
 API_DOWN_AFTER = 20.0
-"""Seconds without an answer after which a node may restart without a drain, to repair the API."""
+"""Seconds without a response after which the Kubernetes API counts as down. A node may then be
+restarted without a drain.
+"""
 
 
 def wait_for(
@@ -24,12 +26,11 @@ def wait_for(
     revive: Callable[[], object] = lambda: None,
     cause: Callable[[], str] = lambda: "",
 ) -> None:
-    """
-    Like `wait_until`, with one look in a second. If no API answers, that is the reason to wait.
+    """Like `wait_until`, but poll every second and keep waiting while an API is unreachable.
 
     Args:
-        revive: Starts again what Talos has given up; it is called once a minute.
-        cause: Looks for the cause behind the reason, once a minute and when time is up.
+        revive: Restarts services that Talos has stopped retrying. Called once a minute.
+        cause: Returns the underlying cause of the wait. Called once a minute and on timeout.
     """
     next_revival = time.monotonic() + REVIVAL_INTERVAL
     last = ""
@@ -57,7 +58,7 @@ def wait_for(
 
 
 def is_api_down(api: KubernetesApi, node: str) -> bool:
-    """Whether the API answers no query about a node for `API_DOWN_AFTER` seconds."""
+    """Return whether requests for a Node object keep failing for `API_DOWN_AFTER` seconds."""
 
     def answers() -> bool:
         with suppress(ApiUnavailableError):
@@ -69,8 +70,11 @@ def is_api_down(api: KubernetesApi, node: str) -> bool:
 
 
 def revive_kubelet(machine: TalosNode, urn: str | None) -> None:
-    """Start a node's kubelet again where Talos has given it up, as it does when no registry has its image for two minutes."""
+    """Start a node's kubelet if Talos has stopped retrying it.
+
+    Talos gives up when, for example, the kubelet image cannot be pulled for two minutes.
+    """
     kubelet = machine.service("kubelet")
     if kubelet.is_given_up:
         machine.run("service", "kubelet", "start")
-        log_warning(urn, f"{machine.name}: its kubelet is started again: {kubelet.event}")
+        log_warning(urn, f"{machine.name}: restarting its kubelet: {kubelet.event}")

@@ -1,4 +1,4 @@
-"""Servers that join a cluster as workers."""
+"""Declare the servers of a worker pool."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -33,10 +33,10 @@ class TaintArgs(TypedDict):
 
 
 class WorkerPoolArgs(TypedDict):
-    """The cluster, and what an entry of `workerPools` has, with names in snake_case."""
+    """The cluster to join, and the fields of a `workerPools` entry with names in snake_case."""
 
     join: pulumi.Input[JoinArgs]
-    """The cluster that the workers join, as `Cluster.join` gives it."""
+    """The cluster that the workers join, as returned by `Cluster.join`."""
     count: int
     """Number of workers; 0 keeps an empty pool."""
     without: NotRequired[Sequence[int]]
@@ -44,13 +44,15 @@ class WorkerPoolArgs(TypedDict):
     server_type: NotRequired[str]
     """Hetzner server type of new workers. Default: cx33."""
     fallback_server_types: NotRequired[Sequence[str]]
-    """Server types that a new worker takes, in this order, if `server_type` is sold out. Default: none."""
+    """Server types to try, in this order, if `server_type` is sold out. Default: none."""
     name: NotRequired[str]
-    """Name of the pool, unique in the cluster: part of server names and the node label oxide/pool. Default: the component's."""
+    """Name of the pool, unique in the cluster. Used in server names and the `oxide/pool` node
+    label. Default: the component's name.
+    """
     location: NotRequired[str]
-    """Hetzner location. Default: that of the control planes."""
+    """Hetzner location. Default: the location of the control planes."""
     rdns: NotRequired[str | None]
-    """DNS name of public addresses, with {name} for the server's name. Default: Hetzner's."""
+    """Reverse DNS name of public IPs, where {name} is the server name. Default: set by Hetzner."""
     labels: NotRequired[Mapping[str, str]]
     """Kubernetes node labels. Default: none."""
     annotations: NotRequired[Mapping[str, str]]
@@ -60,13 +62,13 @@ class WorkerPoolArgs(TypedDict):
     config_patches: NotRequired[Sequence[str]]
     """Strategic merge patches for this pool, as YAML. Default: none."""
     generation: NotRequired[int]
-    """A higher number replaces the servers of the pool with new ones. Default: 1."""
+    """Increase this number to replace all servers of the pool. Default: 1."""
 
 
 def worker_facts(
     pool: WorkerPoolConfig, server_name: pulumi.Input[str], public: pulumi.Input[bool]
 ) -> NodeFacts:
-    """What the machine config of one worker has of its pool. It may hold outputs."""
+    """Return the pool's values for one worker's machine config. They may contain outputs."""
     return NodeFacts(
         name=later(server_name),
         pool=pool.name,
@@ -80,31 +82,32 @@ def worker_facts(
 def worker_configuration(
     join: JoinArgs, pool: WorkerPoolConfig, server_name: pulumi.Input[str], parent: pulumi.Resource
 ) -> pulumi.Output[str]:
-    """Machine config of a worker (secret). An empty name is for all servers of an autoscaled pool."""
+    """Return a worker's machine config (secret). Use an empty name for an autoscaled pool."""
     node = worker_facts(pool, server_name, join.get("public", True))
     return machine_configuration("worker", join, node, pool.config_patches, parent)
 
 
 @dataclass(frozen=True, kw_only=True)
 class PlannedPool:
-    """A pool whose settings are checked, and the cluster that it joins."""
+    """A validated worker pool, and the cluster that it joins."""
 
     join: JoinArgs
-    """The fields may be outputs."""
+    """The cluster's join data. Its fields may be outputs."""
     pool: WorkerPoolConfig
     rdns: str | None = None
-    """DNS name of public addresses, with {name} for the server's name. None for Hetzner's own."""
+    """Reverse DNS name of public IPs, where {name} is the server name. None keeps Hetzner's."""
     roster: pulumi.Resource | None = None
-    """
-    What the servers wait for. If the whole pool waited, a destroy would delete its servers before those of the control planes instead of
-    all at once: the engine goes by how many resources stand behind one another.
+    """The `Roster` that each server depends on.
+
+    The dependency is not on the pool component: the longer chain would make a destroy delete
+    workers before control planes, instead of in parallel.
     """
     ordered_after: Sequence[pulumi.Resource] = ()
-    """Servers that get stock and room in the project before those of this pool do."""
+    """Servers to create before this pool's, so that they get capacity and project quota first."""
 
     @property
     def nodes(self) -> list[PlannedNode]:
-        """The workers, in index order: what the roster lists, and what gets a server."""
+        """The pool's desired workers, in index order."""
         cluster, pool = self.join["name"], self.pool
         return [
             PlannedNode(
@@ -123,10 +126,10 @@ class PlannedPool:
 def declare_workers(
     name: str, plan: PlannedPool, parent: pulumi.Resource, opts: pulumi.ResourceOptions | None
 ) -> list[NodeInfo]:
-    """Declare the servers of a pool, in index order. `name` and `opts` are those of `parent`, the pool's component."""
+    """Declare a pool's servers in index order. `name` and `opts` are those of `parent`."""
     join, pool = plan.join, plan.pool
     if not pool.size:
-        # It needs no image either.
+        # Return early, so that an empty pool needs no image.
         return []
     servers = ServerPool(
         name=name,

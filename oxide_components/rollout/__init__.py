@@ -1,1 +1,1 @@
-"""Changes of existing nodes: their order, the checks before and after, versions, configs and server types."""
+"""Rolling updates of existing nodes: order, safety checks, versions, configs and server types."""

@@ -1,4 +1,4 @@
-"""What a preview tells of a node: people read a sentence, and `oxide plan` the same as data."""
+"""Report a node's planned change in a preview: as a log line, and as data for `oxide plan`."""
 
 from enum import StrEnum
 
@@ -6,7 +6,7 @@ from oxide_components.engine.progress import log_facts, log_info
 
 
 class Effect(StrEnum):
-    """What a change costs the node, the dearest first."""
+    """The impact of a change on a node, ordered from most to least disruptive."""
 
     CREATED = "created"
     DELETED = "drained and deleted"
@@ -17,11 +17,11 @@ class Effect(StrEnum):
 
     @property
     def takes_out(self) -> bool:
-        """Whether the node is out of service meanwhile."""
+        """Whether the change takes the node out of service."""
         return self in (Effect.DELETED, Effect.REBOOTED, Effect.DRAINED)
 
 
 def announce(urn: str | None, change: str, effect: Effect) -> None:
-    """Say what will change, and what that costs the node. What waits has to say for what."""
+    """Log a planned change and its impact. If the change is paused, `change` must say why."""
     log_info(urn, change if effect == Effect.WAITING else f"{change} ({effect})")
     log_facts(urn, change=change, effect=effect)

@@ -1,8 +1,8 @@
-"""
-The nodes of an autoscaled pool: those with an old config are replaced, and all go with the pool.
+"""Replace the outdated nodes of an autoscaled pool, and delete all of them with the pool.
 
-The cluster autoscaler makes and deletes them as pods need it. They are never changed in place: once it makes nodes with the
-current config, the old ones are drained one after another, it makes others for the pods that find no place, and the empty ones go.
+The cluster autoscaler creates and deletes these nodes, and Oxide never updates them in place. Once
+the autoscaler uses the current machine config, Oxide drains the old nodes one at a time. The
+autoscaler creates new nodes for the pending pods, and Oxide deletes the drained ones.
 """
 
 import threading
@@ -53,31 +53,33 @@ from .homeless import HomelessError, homeless_reason, owners_of, wait_for_places
 from .inputs import ChangeInputs
 
 _CUT_OFF = ""
-"""Recorded in place of the config where a refresh finds nodes that a run has left out of service."""
+"""Replaces the recorded config when a refresh finds nodes that an interrupted run left cordoned."""
 
 _KEPT = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
 
 _one_removal = threading.Lock()
-"""Pools of one run are removed one after another, because each changes what the autoscaler is told."""
+"""Serializes the removal of pools, because each removal edits the autoscaler's Deployment."""
 
 
 @record
 class AutoscaledPoolProps(ChangeInputs):
-    """The nodes that the cluster autoscaler has made for one pool."""
+    """The nodes that the cluster autoscaler has created for one pool."""
 
     pool: str
     config: str
-    """Value of the label `config` that new servers get."""
+    """Value of the `config` label on new servers. Servers with a different value are outdated."""
     held: str = ""
-    """Setting for which old nodes stay for now. Empty for none."""
+    """Name of the setting that pauses the replacement of outdated nodes. Empty if not paused."""
     option: str = ""
-    """What the autoscaler's option `--nodes` says of the pool: least:most:type:location:group."""
+    """The pool's value of the autoscaler's `--nodes` flag: `min:max:type:location:group`."""
     fallback_options: Sequence[str] = ()
-    """The same for the group of each fall-back type. Their names begin with that of the pool's."""
+    """The `--nodes` value for each fallback server type. These groups' names start with `id`."""
     expected: Annotated[ExpectedNode | None, SECRET] = None
-    """What a new node will be like."""
+    """The labels and taints that a new node of the pool will have."""
     homeless: Sequence[str] = ()
-    """Uids of what owns the pods for which no node came after theirs had gone: the next run waits for them."""
+    """Owner UIDs of evicted pods that were still pending when the last run ended. The next run
+    waits for these pods first.
+    """
 
     @property
     def id(self) -> str:
@@ -85,27 +87,26 @@ class AutoscaledPoolProps(ChangeInputs):
 
     @property
     def most(self) -> int:
-        """Number of nodes to which the pool grows."""
+        """The maximum number of nodes in the pool."""
         return int(self.option.split(":")[1])
 
     @property
     def groups(self) -> dict[str, str]:
-        """The option of each of the pool's node groups, by its name."""
+        """The `--nodes` value of each of the pool's node groups, by group name."""
         fallbacks = {one.rpartition(":")[2]: one for one in self.fallback_options}
         return {self.id: self.option, **fallbacks}
 
     def is_outdated(self, server: BoundServer) -> bool:
-        """
-        Whether a server has an old config, or a fall-back type that is no longer listed.
+        """Return whether a server has an old config or a fallback type that is no longer listed.
 
-        If a preview does not know the config yet, all servers are outdated.
+        If a preview does not know the config yet, all servers count as outdated.
         """
         group = server.labels[NODE_GROUP_LABEL]
         is_unlisted = group.startswith(f"{self.id}-") and group not in self.groups
         return is_unlisted or bool(server.labels.get(naming.LABEL_CONFIG) != self.config)
 
     def servers(self, patience: float = REMOVAL_TIMEOUT) -> list[BoundServer]:
-        """All servers of the pool, in the network in which the control planes have their recorded addresses."""
+        """Return the pool's servers that are in the same private network as the control planes."""
         found = Project.of(self.run, self.cluster_name, patience).servers()
         addresses = {node.name: node.private_address for node in self.control_planes}
         networks = (
@@ -119,10 +120,11 @@ class AutoscaledPoolProps(ChangeInputs):
 
 
 class AutoscaledNode(ClusterNode):
-    """The node on a server of the pool."""
+    """A node that the cluster autoscaler has created, together with its server."""
 
     def __init__(self, api: KubernetesApi, pool: AutoscaledPoolProps, server: BoundServer) -> None:
-        # People can rename the server, and no label of it names its node.
+        # Fall back to the provider ID: users can rename the server, and it has no label with the
+        # node's name.
         id_, name = f"hcloud://{server.id}", str(server.name)
         if not ((node := api.node(name)) and node.provider_id in ("", id_)):
             name = next((one.name for one in api.list_nodes() if one.provider_id == id_), name)
@@ -130,7 +132,11 @@ class AutoscaledNode(ClusterNode):
         self._pool, self._server = pool, server
 
     def replace(self, gate: Gate) -> None:
-        """Let the node go once others have its pods. If the pool may not grow, it has to go first."""
+        """Drain the node, wait until its pods run elsewhere, and delete it.
+
+        If the pool is at its maximum size, the node is deleted before the wait, so that the
+        autoscaler can create a replacement.
+        """
         api, pool = self.api, self._pool
         if not ((node := api.node(self.name)) and node.is_taken_out):
             wait_for_conditions(api, pool, self.name)
@@ -138,13 +144,16 @@ class AutoscaledNode(ClusterNode):
         gate.before_worker(self.name, pool.pool, pool.max_unavailable)
         owners = owners_of(pods_to_move(api, self.name))
         waited = len(waiting_pods(api, owners))
-        is_full = f". Pool {pool.pool} has autoscale.max nodes and gets no other one first: a higher max makes room"
+        is_full = (
+            f". Pool {pool.pool} is at autoscale.max, so no replacement node can be created "
+            "first. Increase autoscale.max"
+        )
         with self.out_of_service():
             self._keep("true")
             self.empty(hint="" if has_room else is_full)
             if has_room:
                 wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
-                # The scheduler learns of a cordon late, and may have put a pod there once more.
+                # Drain again: the scheduler may have placed a pod here before it saw the cordon.
                 self.empty()
             # A PVC may have been created since the first check.
             if reason := placement(api, [self.name]).erased_reason():
@@ -154,50 +163,58 @@ class AutoscaledNode(ClusterNode):
             wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
 
     def wait_before_removal(self) -> None:
-        """Wait for `rollout.waitFor`, in a pool that the settings no longer have."""
+        """Wait for the `rollout.waitFor` conditions before deleting a node of a removed pool."""
         try:
             wait_for_conditions(self.api, self._pool, self.name)
         except UnmetConditionError as error:
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
 
     def empty(self, found: Placement | None = None, *, hint: str = "") -> None:
-        """Drain it. The error names the node, because the resource is that of its pool."""
+        """Drain the node. Errors name the node, because Pulumi shows only the pool's resource."""
         try:
             self.drain(found)
         except OxideError as error:
             raise OxideError(f"{self.name}: {error}{hint}") from None
 
     def remove(self) -> None:
-        """Delete its server, and only then its Node object: Hetzner may refuse."""
+        """Delete the server, then the Node object, which must remain if Hetzner rejects the
+        call.
+        """
         stop_if_interrupted(f"deleting {self.name}")
         remove_server(self._server)
         self.api.delete_node(self.name)
         log_progress(self.urn, f"removed {self.name}")
 
     def put_back(self) -> None:
-        """Leave it to the autoscaler again, too."""
+        """Uncordon the node, and allow the autoscaler to scale it down again."""
         self._keep(None)
         super().put_back()
 
     def _keep(self, value: str | None) -> None:
-        """Have the autoscaler leave a node alone that Oxide has taken out: empty, it would go before others have its pods."""
+        """Set or remove the `scale-down-disabled` annotation on a node that Oxide has cordoned.
+
+        Without it, the autoscaler would delete the drained node before its pods run elsewhere.
+        """
         if (node := self.api.node(self.name)) and node.is_marked:
             self.api.patch_node(self.name, {"metadata": {"annotations": {_KEPT: value}}})
 
 
 class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
-    """Replaces outdated nodes behind the gates of every rolling update. Each run asks Hetzner which there are."""
+    """Replaces a pool's outdated nodes, with the same safety checks as any rolling update.
+
+    Each run lists the pool's servers at Hetzner to find the outdated ones.
+    """
 
     tells_changes = True
 
     def diff(self, olds: AutoscaledPoolProps, news: AutoscaledPoolProps) -> bool:
-        """Nodes have another config than new ones get; each is announced."""
+        """Report each outdated node in the preview, and return whether an update is needed."""
         try:
-            # A preview may not know the addresses of new control planes yet.
+            # Use the old control planes: a preview may not know the IP addresses of new ones yet.
             known = replace(news, control_planes=olds.control_planes)
             found = list(filter(news.is_outdated, known.servers(LOOK)))
         except OxideError as error:
-            log_warning(news.urn, f"{error}; the run looks again for nodes to replace")
+            log_warning(news.urn, f"{error}; the update will check again for outdated nodes")
             found = []
         if not news.held:
             _refuse_protected(found)
@@ -214,19 +231,24 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         )
 
     def create(self, props: AutoscaledPoolProps) -> AutoscaledPoolProps:
-        """Replace the outdated nodes one after another. After one that did not go, or whose pods found no place, none is touched."""
+        """Replace the outdated nodes one at a time.
+
+        Stop at the first node that cannot be deleted or whose pods stay pending.
+        """
         api = KubernetesApi(props.kubeconfig)
-        # Those with an old config last: until then the others take pods again.
+        # Sort outdated servers last, so that the others are uncordoned before any drain.
         servers = sorted(props.servers(), key=props.is_outdated)
         outdated = [one for one in servers if props.is_outdated(one) and not props.held]
         _refuse_protected(outdated)
         try:
-            # A removal of the pool may have been cut off, or was meant for its nodes alone.
+            # Re-enable the node groups. A deletion of the pool may have disabled them and then been
+            # interrupted, or may have targeted only the pool's nodes.
             autoscaler_groups.serve(api, props.groups, props.urn)
             wait_for_places(api, props.homeless, props.urn, props.node_timeout)
             for server in servers:
                 if server not in outdated:
-                    # A run that was cut off may have left it cordoned, and the setting is reverted since.
+                    # Uncordon it: an interrupted run may have cordoned it for a change that has
+                    # since been reverted.
                     AutoscaledNode(api, props, server).put_back()
             if outdated:
                 _replace_all(api, outdated, props)
@@ -234,7 +256,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             reason = (
                 f"{error}. The remaining nodes were not changed. Run `pulumi up` again to resume"
             )
-            # The next run compares with Hetzner, whatever is recorded.
+            # Recording the new config is safe: the next run finds outdated servers at Hetzner.
             homeless = error.owners if isinstance(error, HomelessError) else ()
             raise UnfinishedError(reason, replace(props, homeless=homeless)) from None
         return replace(props, homeless=())
@@ -244,18 +266,22 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         return self.create(replace(news, homeless=olds.homeless))
 
     def read(self, props: AutoscaledPoolProps) -> AutoscaledPoolProps:
-        """Have the next run look after nodes that a run which was cut off has left out of service."""
+        """Force an update in the next run if an interrupted run has left nodes cordoned."""
         try:
             nodes = KubernetesApi(props.kubeconfig, timeout=5).list_nodes(
                 f"{NODE_GROUP_LABEL}={props.id}"
             )
         except OxideError:
-            # A refresh has to work with a broken cluster, too.
+            # A refresh must succeed even if the cluster is down.
             return props
         return replace(props, config=_CUT_OFF) if any(node.is_marked for node in nodes) else props
 
     def delete(self, props: AutoscaledPoolProps) -> None:
-        """Let all nodes of the pool go. If one does not, those that are left are put back, because the pool may be wanted again."""
+        """Drain and delete all nodes of the pool.
+
+        On failure, uncordon the remaining nodes and re-enable the pool in the autoscaler, because
+        the user may decide to keep it.
+        """
         api = KubernetesApi(props.kubeconfig)
 
         def nodes() -> list[AutoscaledNode]:
@@ -273,7 +299,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             def undo() -> None:
                 autoscaler_groups.start(api, before)
                 for node in nodes():
-                    # A removal sets no annotation for the autoscaler, so that one that is there is the user's.
+                    # Keep `scale-down-disabled`: a pool's deletion never sets it, so it belongs to
+                    # the user.
                     ClusterNode.put_back(node)
 
             with back_on_failure(props.urn, f"pool {props.pool}", undo):
@@ -289,11 +316,11 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
 
 
 class AutoscaledPool(Resource[AutoscaledPoolProps], life_cycle=AutoscaledPoolLifeCycle):
-    """The nodes that the cluster autoscaler has made for one pool."""
+    """The nodes that the cluster autoscaler has created for one pool."""
 
 
 def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
-    """What a removal of the pool needs as it is now."""
+    """Return the properties that must be up to date in the state for `delete` to work."""
     return (
         props.config,
         props.fallback_options,
@@ -305,7 +332,7 @@ def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
 
 
 def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: AutoscaledPoolProps) -> None:
-    """In a preview, refuse to erase local volumes and warn of pods that new nodes do not fit."""
+    """In a preview, fail if local volumes would be lost, and warn if pods fit on no new node."""
     try:
         api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
         names = [AutoscaledNode(api, props, server).name for server in outdated]
@@ -313,7 +340,7 @@ def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: Autoscaled
         homeless = homeless_reason(api, names, props.pool, props.expected)
         warn_of_conditions(api, props)
     except OxideError:
-        # A cluster that does not answer fails no preview; the run checks again.
+        # An unreachable cluster must not fail the preview. The update checks again.
         return
     if erased:
         raise LeftBehindError(erased)
@@ -331,7 +358,8 @@ def _replace_all(
 ) -> None:
     current = [one for one in props.servers() if not props.is_outdated(one)]
     staying = {AutoscaledNode(api, props, server).name for server in current}
-    # For a minute, there are nodes whose servers the autoscaler has deleted. They take no pods.
+    # Include Node objects without a server. They remain for about a minute after a scale-down, and
+    # cannot run pods.
     old = {node.name for node in api.list_nodes(f"{NODE_GROUP_LABEL}={props.id}")} - staying
     names = sorted(old | {AutoscaledNode(api, props, server).name for server in outdated})
     if reason := homeless_reason(api, names, props.pool, props.expected):

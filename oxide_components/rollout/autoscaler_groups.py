@@ -1,4 +1,4 @@
-"""For which pools the running cluster autoscaler makes nodes. Its Deployment says so, with one option for each."""
+"""Enable and disable node groups by editing the cluster autoscaler's `--nodes` flags."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -9,7 +9,7 @@ from oxide_components.kubernetes.drain import is_finished
 from oxide_components.nodes.waiting import wait_for
 
 _STOP_TIMEOUT: Final = 120.0
-"""Seconds that the autoscaler's pod may take to end."""
+"""Seconds to wait for the autoscaler's pod to terminate."""
 
 _OPTION: Final = "--nodes="
 _DEPLOYMENT: Final = f"/apis/apps/v1/namespaces/kube-system/deployments/{CLUSTER_AUTOSCALER}"
@@ -17,7 +17,7 @@ _PODS: Final = f"/api/v1/namespaces/kube-system/pods?labelSelector=app%3D{CLUSTE
 
 
 def command(api: KubernetesApi) -> list[str]:
-    """How the autoscaler is started; empty where there is none."""
+    """Return the autoscaler's container command, or an empty list if it is not installed."""
     found = api.call("GET", _DEPLOYMENT)
     return _command(found["spec"]["template"]) if found else []
 
@@ -25,10 +25,9 @@ def command(api: KubernetesApi) -> list[str]:
 def dismiss(
     api: KubernetesApi, before: Sequence[str], groups: Sequence[str], urn: str | None
 ) -> None:
-    """
-    Have no more nodes made for some groups, and wait until the autoscaler that made them has ended.
+    """Disable node groups in the autoscaler, and wait until its old pod has terminated.
 
-    `before` is its command. It continues for other groups, and without any it stops.
+    `before` is the autoscaler's current command. If no group remains, it is scaled to zero.
     """
     if not _serves(before, *groups):
         return
@@ -47,7 +46,10 @@ def dismiss(
 
 
 def serve(api: KubernetesApi, options: Mapping[str, str], urn: str | None) -> None:
-    """Have nodes created for groups, each with its option, also if a removal has ended that."""
+    """Add missing node groups to the autoscaler, and start it if it is scaled to zero.
+
+    `options` maps each group's name to its `--nodes` value.
+    """
 
     def reason() -> None:
         found = api.call("GET", _DEPLOYMENT)
@@ -63,19 +65,19 @@ def serve(api: KubernetesApi, options: Mapping[str, str], urn: str | None) -> No
 
 
 def start(api: KubernetesApi, how: Sequence[str], *, replicas: int = 1) -> None:
-    """Run the autoscaler with this command, or end it; where there is none, nothing happens."""
+    """Set the autoscaler's command and replica count. Do nothing if it is not installed."""
     containers = [{"name": CLUSTER_AUTOSCALER, "command": list(how)}]
     patch = {"spec": {"replicas": replicas, "template": {"spec": {"containers": containers}}}}
-    # This kind merges containers by their names.
+    # A strategic merge patch merges containers by name.
     kind = "application/strategic-merge-patch+json"
     api.call("PATCH", _DEPLOYMENT, patch, kind)
 
 
 def restart(api: KubernetesApi) -> None:
-    """
-    Have the autoscaler forget what the nodes of its pools were like.
+    """Restart the autoscaler to clear its cache of node templates.
 
-    It remembers the last one of each for ten years, and would start an empty pool for no pod that needs a new label.
+    It caches the last node of each group for ten years, so it would not scale up an empty pool for
+    a pod that needs a newly added label.
     """
     for pod in api.items(_PODS):
         api.call("DELETE", f"/api/v1/namespaces/kube-system/pods/{pod['metadata']['name']}")

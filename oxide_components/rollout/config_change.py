@@ -1,4 +1,4 @@
-"""What a changed machine config means for a running node, and which changes are refused."""
+"""Classify machine config changes by their effect on a running node, and reject unsafe ones."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -28,10 +28,10 @@ from .inputs import NodeInputs
 from .steps import keys_for_reboot
 
 _OF_THE_INSTALLER = "machine.install"
-"""No running service reads this part of a config."""
+"""The config section that only the installer reads. Changing it affects no running service."""
 
 _OF_THE_NODE_OBJECT = ("machine.nodeLabels", "machine.nodeAnnotations", "machine.nodeTaints")
-"""Talos only copies these keys to the Node object."""
+"""Config keys that Talos only copies to the Node object."""
 
 _OF_THE_KUBELET = (
     "machine.kubelet",
@@ -49,7 +49,7 @@ _OF_MANIFESTS = ("cluster.inlineManifests", "cluster.extraManifests", "cluster.c
 
 
 def is_unnoticed(keys: Sequence[str]) -> bool:
-    """Whether nothing that runs on a node reads any of these keys."""
+    """Return whether changing these config keys has no effect on a running node."""
     return all(key.startswith(_OF_THE_INSTALLER) for key in keys)
 
 
@@ -66,7 +66,7 @@ def restarts_api_server(keys: Sequence[str]) -> bool:
 
 
 def new_evicting_taints(observed: Observed, config: str) -> list[Taint]:
-    """Return the NoExecute taints that a node gets with this config."""
+    """Return the NoExecute taints that this config would add to the node."""
     if not (evicting := taints.evicting(config)):
         return []
     node = observed.node
@@ -74,19 +74,25 @@ def new_evicting_taints(observed: Observed, config: str) -> list[Taint]:
 
 
 def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | None:
-    """Describe a change for the preview. None if there is none, an empty text if it is unnoticed."""
+    """Return the description and the impact of a config change, for the preview.
+
+    Return None if nothing changes. The description is empty if no running service is affected.
+    """
     if not is_known(after):
-        return "its config depends on what this run makes first", Effect.SERVING
+        return "its config depends on values that are not known until the update", Effect.SERVING
     if not before:
-        return "its config is compared with the node", Effect.SERVING
-    # The common case of every preview, and parsing configs is slow.
+        return "its config will be compared with the running node", Effect.SERVING
+    # Compare the strings first: they are usually equal, and parsing configs is slow.
     if before == after or not (keys := changed_keys(before, with_versions_of(before, after))):
         return None
     if is_unnoticed(keys):
         return "", Effect.SERVING
     if any(key.startswith(_OF_MANIFESTS) for key in keys):
-        # Until `talosctl upgrade-k8s` compares them.
-        text = "of manifests, Talos creates the objects that are missing; `kubectl apply` changes those that exist"
+        # Talos updates existing objects only during `talosctl upgrade-k8s`.
+        text = (
+            "Talos only creates missing objects from changed manifests; use `kubectl apply` to "
+            "update existing ones"
+        )
         log_warning(node.urn, text)
     for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
     noticed = [key for key in keys if not is_unnoticed([key])]
@@ -99,23 +105,26 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
 
 
 def refuse(node: NodeInputs, live: str, wanted: str) -> None:
-    """Refuse a config that would bring back a replaced CA or token, or cost the node its data."""
+    """Raise if the config would restore a rotated CA or token, or erase the node's data."""
     _refuse_other_secrets(node, live, wanted)
     refuse_fixed_changes(node, live, wanted)
 
 
 def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
-    """Refuse changes that only a new disk can have."""
-    fix = "give the patch to the configPatches of a new pool, or raise the pool's generation"
+    """Raise if the config changes disk settings that are fixed once the server exists."""
+    fix = "put the patch in the configPatches of a new pool, or increase the pool's generation"
     if node.is_control_plane:
-        fix = "only new control planes can have it"
+        fix = "the patch can only apply to new control planes"
     if reasons := [*fixed_changes(before, after)]:
         lines = (f"{node.node_name}: {one} while the server exists; {fix}" for one in reasons)
         raise OxideError("\n  ".join(lines))
 
 
 def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:
-    """Check the secrets in a preview. It queries only control planes, which have all of them."""
+    """In a preview, raise if the node's secrets differ from those in `config`.
+
+    Only control planes are queried, because their configs contain all the secrets.
+    """
     run = node.run.cluster(node.cluster_name)
     has_access = node.talosconfig and is_known(node.talosconfig) and recorded.control_planes
     me = [one for one in recorded.control_planes if one.name == recorded.node_name]
@@ -127,7 +136,7 @@ def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None
                 LOOK_UP_TIMEOUT
             )
     except OxideError:
-        # The run checks again before it applies the config.
+        # Skip the check. The update repeats it before it applies the config.
         run.is_talos_silent = True
         return
     _refuse_other_secrets(recorded, live, config)
@@ -137,13 +146,16 @@ def _refuse_other_secrets(node: NodeInputs, live: str, wanted: str) -> None:
     if problem := drift(live, wanted):
         stack = (node.urn or "").removeprefix("urn:pulumi:").partition("::")[0]
         fix = drift_fix(node.role, node.private_address, node.cluster_name, stack)
-        raise OxideError(f"{node.node_name} {problem}. Its config is not changed; {fix}")
+        raise OxideError(f"{node.node_name} {problem}. Its config was not changed; {fix}")
 
 
 def ineffective_settings(
     name: str, config: str, accepted: str, *, is_worker: bool
 ) -> Iterator[str]:
-    """Yield what a node would ignore or fail on, except for what the `accepted` config has too."""
+    """Yield a message for each config field that the node would ignore or fail on.
+
+    Fields that are already in the `accepted` config are not reported.
+    """
     if wrong := _ineffective(config, is_worker=is_worker):
         had = _ineffective(accepted, is_worker=is_worker)
         for path, (reason, fix) in wrong.items():
@@ -152,14 +164,14 @@ def ineffective_settings(
 
 
 def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
-    """The same for a new node, which may have what the existing nodes of its pool have."""
+    """Run `ineffective_settings` for a new node, allowing fields that its pool already uses."""
     is_worker = not node.is_control_plane
     if _ineffective(config, is_worker=is_worker) and (known := _config_of_pool(node)) is not None:
         yield from ineffective_settings(node.node_name, config, known, is_worker=is_worker)
 
 
 def _ineffective(config: str, *, is_worker: bool) -> dict[str, tuple[str, str]]:
-    """Return reason and fix by the path in the config. No values, which can be secrets."""
+    """Return a reason and a fix for each ineffective config path, without its (secret) value."""
     documents = documents_by_name(config).values()
     problems = [problem for one in documents for problem in ineffective(one, worker=is_worker)]
     problems += finished_config_problems(config, is_worker=is_worker)
@@ -167,7 +179,10 @@ def _ineffective(config: str, *, is_worker: bool) -> dict[str, tuple[str, str]]:
 
 
 def _config_of_pool(node: NodeInputs) -> str | None:
-    """Return the config of an existing node of the pool. Empty if it has none, None if unknown."""
+    """Return the config of an existing node in the same pool.
+
+    Return an empty string if the pool has no nodes, and None if the cluster cannot be queried.
+    """
     names = re.compile(rf"{re.escape(node.cluster_name)}-{re.escape(node.pool)}(-g\d+)?-\d+")
     try:
         for one in KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT).list_nodes():
@@ -176,6 +191,6 @@ def _config_of_pool(node: NodeInputs) -> str | None:
                     address = one.internal_address
                     return TalosNode(talosctl, one.name, address, node.control_planes).config()
     except Exception:
-        # The preview of a new cluster has no credentials, and that of a broken one has to continue.
+        # A new cluster has no credentials yet, and a broken cluster must not fail the preview.
         return None
     return ""

@@ -1,4 +1,4 @@
-"""A snapshot of etcd, taken before an upgrade: the last way back when everything else fails."""
+"""Take an etcd snapshot before an upgrade, as the last resort for recovery."""
 
 import os
 import time
@@ -16,14 +16,17 @@ from . import object_storage
 from .inputs import ChangeInputs
 
 SNAPSHOT_TIMEOUT = 600.0
-"""Seconds that a snapshot may take; etcd holds at most a few gigabytes."""
+"""Timeout in seconds for a snapshot. etcd holds at most a few gigabytes."""
 
 _IGNORED = ("/*.db", f"/*-{'[0-9a-f]' * 12}", f"/{SCRATCH_PREFIX}*/")
-"""Snapshots of upgrades, those that were fetched for a restore, and unfinished ones."""
+"""`.gitignore` patterns for upgrade snapshots, downloaded snapshots and temporary directories."""
 
 
 def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
-    """Keep a snapshot of etcd as `<cluster>-<UTC time>.db`, once in a run: in a file that only its owner can read, in a bucket, or both."""
+    """Save an etcd snapshot as `<cluster>-<UTC time>.db`, at most once per run.
+
+    It goes to the configured directory (with mode 0600), the configured bucket, or both.
+    """
     cluster, urn = props.cluster_name, props.urn
     directory, bucket = props.etcd_snapshot_directory or "", props.etcd_snapshot_bucket
     if props.run.cluster(cluster).has_snapshot or not (directory or bucket):
@@ -31,11 +34,13 @@ def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
     if directory:
         make_directory(directory)
     log_progress(urn, "taking an etcd snapshot")
-    # Only its owner can enter: talosctl writes files that everybody can read.
+    # Use a private directory, because talosctl writes world-readable files.
     with scratch_directory(directory or None) as passing:
         file = passing / f"{cluster}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
         if reasons := take(talosctl, props.control_planes, file):
-            raise OxideError(f"no snapshot of etcd, and without one no upgrade: {reasons}")
+            raise OxideError(
+                f"the upgrade cannot start, because taking an etcd snapshot failed: {reasons}"
+            )
         places = []
         if directory:
             file = file.rename(Path(directory) / file.name)
@@ -48,18 +53,21 @@ def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
 
 
 def make_directory(directory: str) -> None:
-    """Create `backup.directory`, which only its owner can enter, and keep its snapshots out of Git."""
+    """Create `backup.directory` with mode 0700, and make Git ignore the snapshots in it."""
     try:
         Path(directory).mkdir(mode=0o700, parents=True, exist_ok=True)
         _hide_from_git(Path(directory).resolve())
     except OSError as error:
         raise OxideError(
-            f"backup.directory {directory}: {error.strerror}; choose another one"
+            f"backup.directory {directory}: {error.strerror}; choose a different directory"
         ) from None
 
 
 def _hide_from_git(directory: Path) -> None:
-    """Ignore the snapshots, and no file of the user's, in or below a (future) Git repository."""
+    """Add the snapshot patterns to the directory's `.gitignore`, if Git may track it.
+
+    The patterns match none of the user's own files.
+    """
     above = (directory, *directory.parents)
     if not any(os.path.lexists(one / name) for one in above for name in (".git", ".gitignore")):
         return
@@ -73,7 +81,7 @@ def _hide_from_git(directory: Path) -> None:
 
 
 def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
-    """Keep a snapshot in the bucket, encrypted where that has a key; returns its address."""
+    """Upload a snapshot and return its URL. Encrypt it first if the bucket has an age key."""
     if key := bucket.get("age_public_key"):
         import pyrage
 
@@ -83,13 +91,17 @@ def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
         return object_storage.keep(file, bucket)
     except OxideError as error:
         raise OxideError(
-            f"backup.bucket: the snapshot of etcd is not kept, and without it no upgrade: {error}. Correct the bucket or "
-            "its credentials, or remove the setting"
+            "backup.bucket: the upgrade cannot start, because uploading the etcd snapshot "
+            f"failed: {error}. Correct the bucket or its credentials, or remove the setting"
         ) from None
 
 
 def take(talosctl: Talosctl, control_planes: Sequence[Endpoint], file: Path) -> str:
-    """Write a snapshot of etcd into a directory that only its owner can enter; why no control plane has given one, empty if one has."""
+    """Write an etcd snapshot to `file`, trying each control plane in turn.
+
+    Return an empty string on success, otherwise the errors. The file's directory must be private,
+    because talosctl writes world-readable files.
+    """
     reasons = []
     for node in control_planes:
         try:
@@ -100,5 +112,5 @@ def take(talosctl: Talosctl, control_planes: Sequence[Endpoint], file: Path) -> 
         file.chmod(0o600)
         if not (problem := snapshot_problem(str(file))):
             return ""
-        reasons.append(f"what {node.name} has given {problem}")
+        reasons.append(f"the snapshot from {node.name} {problem}")
     return "; ".join(reasons)

@@ -1,4 +1,4 @@
-"""What a preview reports of a node that is to be repaired or restarted."""
+"""Preview checks and warnings for a node that will be repaired or restarted."""
 
 from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import is_known
@@ -11,7 +11,7 @@ from .inputs import NodeInputs
 
 
 def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
-    """In a preview, announce what happens to a node that a change has left down, if it is."""
+    """In a preview, warn if a failed change has left the node down. Return whether it has."""
     run = node.run.cluster(node.cluster_name)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
         return False
@@ -24,18 +24,17 @@ def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
         return False
     log_warning(
         node.urn,
-        f"{node.node_name} is down and goes first, without a drain. If its Talos API does not "
-        "answer after a reset, its server is rebuilt, unless it has local volumes",
+        f"{node.node_name} is down and will be updated first, without a drain. If its Talos API "
+        "does not answer after a reset, its server is rebuilt, unless it has local volumes",
     )
     return True
 
 
 def foresee_restart(node: NodeInputs) -> None:
-    """
-    In a preview, report pods that cannot move off a node that is to restart.
+    """In a preview, report pods that cannot be moved off a node that will restart.
 
-    The run may repair or uncordon the nodes that they wait for before this node's turn. The
-    restart is refused only if it does neither: these nodes are skipped, or a user cordoned them.
+    Usually this is a warning, because the update may first repair or uncordon the nodes that the
+    pods need. It is an error if those nodes are skipped or were cordoned by a user.
     """
     run = node.run.cluster(node.cluster_name)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
@@ -48,7 +47,7 @@ def foresee_restart(node: NodeInputs) -> None:
             return
         others = {other.name: other for other in api.list_nodes()}
     except OxideError:
-        # The gate checks again before the node is cordoned.
+        # Skip the check. The update repeats it before it cordons the node.
         run.is_api_silent = True
         return
     lasting = {*node.skip_nodes}

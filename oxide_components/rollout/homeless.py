@@ -1,4 +1,4 @@
-"""The pods of an autoscaled node that goes: whether new nodes would take them, and the wait until they have one."""
+"""Check that the pods of an autoscaled node fit on its replacement, and wait until they run."""
 
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
@@ -13,11 +13,13 @@ from oxide_components.kubernetes.scheduling import Place
 from oxide_components.nodes.waiting import wait_for
 
 _LOOKS: Final = 5
-"""Looks in a row that have to find no waiting pod: an evicted one has no successor yet, or the scheduler has not seen that."""
+"""Consecutive polls that must find no pending pod. One is not enough: an evicted pod's replacement
+may not exist yet, or the scheduler may not have seen it.
+"""
 
 
 class HomelessError(OxideError):
-    """No node takes some pods; `owners` are the uids of what owns them."""
+    """Some evicted pods are still pending. `owners` holds the UIDs of their controllers."""
 
     def __init__(self, reason: str, owners: Collection[str]) -> None:
         super().__init__(reason)
@@ -27,7 +29,10 @@ class HomelessError(OxideError):
 def homeless_reason(
     api: KubernetesApi, leaving: Collection[str], pool: str, expected: ExpectedNode | None
 ) -> str | None:
-    """Why the nodes with these names cannot be replaced by `expected` ones; None if their pods will find a place, or a preview cannot tell."""
+    """Return why the `leaving` nodes cannot be replaced by nodes like `expected`.
+
+    Return None if all their pods can be rescheduled, or if a preview cannot know that yet.
+    """
     if expected is None or not is_known(expected):
         return placement(api, leaving).erased_reason()
     new = Place(labels=expected.labels, taints=expected.taints)
@@ -36,16 +41,16 @@ def homeless_reason(
         return found.erased_reason() or found.not_now_reason()
     nodes = listed(sorted({one.node for one in pods}))
     return (
-        f"{listed([*map(str, pods)])}: no node has that once {nodes} is replaced, because new nodes "
-        f"of pool {pool} are different. Set the old value back, or change what the pods need. "
-        f"{found.let_wait(pods)}"
+        f"{listed([*map(str, pods)])}: no node will match once {nodes} is replaced, because new "
+        f"nodes of pool {pool} are different. Revert the setting, or change the pods' "
+        f"requirements. {found.let_wait(pods)}"
     )
 
 
 def wait_for_places(
     api: KubernetesApi, owners: Collection[str], urn: str | None, timeout: float, waited: int = 0
 ) -> None:
-    """Wait until no more pods of these owners wait than have `waited` before; else a HomelessError."""
+    """Wait until at most `waited` pods of these owners are pending, or raise HomelessError."""
     looks = 0
 
     def reason() -> str | None:
@@ -62,21 +67,25 @@ def wait_for_places(
     try:
         wait_for("a replacement node for the evicted pods", urn, timeout, reason)
     except OxideError as error:
-        why = "`kubectl -n kube-system logs deployment/cluster-autoscaler` tells why none comes"
+        why = (
+            "`kubectl -n kube-system logs deployment/cluster-autoscaler` shows why no node was "
+            "added"
+        )
         raise HomelessError(f"{error}; {why}", owners) from None
 
 
 def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
-    """
-    Pods of these owners that do not run yet. Others may wait for reasons of their own, such as a queue beyond `max`.
+    """Return the names of the pending pods that belong to these owners.
 
-    To have a node is not enough: for a minute, that may be one whose server is gone. An autoscaler that starts takes away the taint with
-    which the last one has kept pods off it.
+    Other pods are ignored, because they can be pending for unrelated reasons, such as a pool at its
+    maximum size. A pod that is scheduled but not running counts as pending: its node may have lost
+    its server up to a minute ago, and a restarted autoscaler removes the taint that kept pods off
+    such a node.
     """
     pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
     return {pod_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}
 
 
 def owners_of(pods: Iterable[Mapping[str, Any]]) -> set[str]:
-    """Uids of what makes the pods anew, such as ReplicaSets."""
+    """Return the UIDs of the pods' owners, such as ReplicaSets."""
     return {owner["uid"] for pod in pods for owner in pod["metadata"].get("ownerReferences") or []}

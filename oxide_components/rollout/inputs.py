@@ -1,4 +1,4 @@
-"""What every change of a node is told: the facts of its cluster, and which node it is."""
+"""Inputs shared by all resources that change a node: cluster-wide settings and the node itself."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -16,42 +16,46 @@ from oxide_components.settings.etcd_snapshots import Bucket
 
 @dataclass(frozen=True, kw_only=True)
 class WantedSystem:
-    """The system that nodes are meant to run."""
+    """The desired Talos and Kubernetes versions of a group of nodes."""
 
     talos_version: str
     """Talos version, such as v1.13.9."""
     schematic_id: str
     kubernetes_version: str | None = None
-    """Kubernetes version without v. None where it is none of these nodes' business."""
+    """Kubernetes version without the `v`. None if this component does not upgrade Kubernetes."""
     cilium_version: str = ""
-    """Version of Cilium; needed with a Kubernetes version."""
+    """Cilium version. Required if `kubernetes_version` is set."""
     talos_is_chosen: bool
-    """Whether somebody has set the Talos version. One that is only on record moves no node."""
+    """Whether the user set the Talos version. A version taken from the state upgrades no node."""
     kubernetes_is_chosen: bool = False
-    """The same for Kubernetes."""
+    """Whether the user set the Kubernetes version."""
     held: Callable[[NodeInfo | None], str]
-    """Setting that makes a node, or without one Kubernetes, wait. Empty for none."""
+    """Returns the name of the setting that pauses a node's upgrade (for None, the Kubernetes
+    upgrade), or an empty string if it is not paused.
+    """
 
 
 @record
 class ChangeInputs(DrainInputs):
-    """Facts of a cluster that every change of a node needs, beside its credentials and how nodes leave service."""
+    """Cluster-wide settings of a rolling update, in addition to credentials and drain settings."""
 
     max_unavailable: int = 1
-    """How many workers of a pool may be out of service at a time."""
+    """Maximum number of workers in a pool that can be unavailable at the same time."""
     node_timeout: float = 900
-    """Seconds that a node may take to be healthy after it was created, changed or restarted: image pulls on Hetzner's slow days included."""
+    """Seconds to wait for a node to become healthy after it is created, changed or restarted. The
+    default allows for slow image pulls at Hetzner.
+    """
     skip_nodes: Sequence[str] = ()
-    """Names of nodes that are left alone."""
+    """Names of the nodes that rolling updates skip."""
     etcd_snapshot_directory: str | None = None
-    """Where a snapshot of etcd is kept before an upgrade. Empty for none."""
+    """Directory for the etcd snapshot that is taken before an upgrade. Empty to save no file."""
     etcd_snapshot_bucket: Annotated[Bucket | None, SECRET] = None
-    """Where that snapshot is uploaded."""
+    """Bucket for the etcd snapshot that is taken before an upgrade."""
 
 
 @record
 class NodeInputs(ChangeInputs):
-    """The node that is changed."""
+    """The node to change, together with the cluster-wide settings."""
 
     node_name: str
     role: str
@@ -59,7 +63,7 @@ class NodeInputs(ChangeInputs):
     server_id: str = ""
     private_address: str = ""
     public_address: str = ""
-    """Address that takes calls: the private one of a node without a public one."""
+    """The IP address at which Oxide reaches the node. Private if the node has no public IP."""
 
     @property
     def id(self) -> str:
@@ -75,7 +79,7 @@ class NodeInputs(ChangeInputs):
 
 
 def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
-    """A node of a program. Only control planes are told where snapshots of etcd are kept."""
+    """Build the inputs for one node. Only control planes get the etcd snapshot settings."""
     if node["role"] != naming.ROLE_CONTROL_PLANE:
         rollout = replace(rollout, etcd_snapshot_directory=None, etcd_snapshot_bucket=None)
     return NodeInputs(
@@ -90,7 +94,7 @@ def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
 
 
 def failure(error: OxideError) -> str:
-    """What a failed change says: the reason, and how to resume."""
+    """Return the message for a failed node update: the error, and how to resume."""
     is_healthy = is_interrupted() or isinstance(error, DrainTimeoutError)
     fix = "Run" if is_healthy else "Correct the setting or repair the node, then run"
     return f"{error}. The remaining nodes were not changed. {fix} `pulumi up` again to resume"

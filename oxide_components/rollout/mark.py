@@ -1,8 +1,7 @@
-"""
-The annotation of a node whose change has started and has not finished.
+"""The Node annotation that records a change in progress.
 
-A killed run records nothing in the state, and no API reports what a node boots next. The next run
-reads both from the Node object.
+A killed run saves nothing to the state, and no API reports which Talos version a node will boot
+next. The next run reads both from this annotation.
 """
 
 import hashlib
@@ -20,29 +19,32 @@ _KUBERNETES_TAG = re.compile(r"(kubelet|kube-[a-z-]+):v[\w.+-]+")
 
 @dataclass(frozen=True, kw_only=True)
 class Mark:
-    """An unfinished change."""
+    """An unfinished change of a node, as stored in its annotation."""
 
     server: str
-    """The id of the server. Its successor keeps the Node object, but not the change."""
+    """The server's ID. A replacement server reuses the Node object, and ignores this mark."""
     wanted: str
-    """The `digest` of what the change was to bring."""
+    """The `digest` of the desired config and Talos version when the change started."""
     replaces_talos: str = ""
     """The Talos version from before the change, if the change installs Talos."""
     installed_in: str = ""
-    """The id of the boot during which Talos was installed. The next boot starts that Talos."""
+    """The boot ID at the time Talos was installed. The next boot starts the new version."""
     may_need_reboot: bool = False
-    """Whether the node was down when it got a new config without a reboot."""
+    """Whether a config was applied without a reboot while the node was down."""
 
 
 def digest(wanted: WantedNode) -> str:
-    """Identify a config and a Talos system. Kubernetes versions move by their own upgrade."""
+    """Hash the desired config, Talos version and schematic.
+
+    Kubernetes image tags are excluded, because the Kubernetes upgrade changes them separately.
+    """
     parts = _KUBERNETES_TAG.sub(r"\1", wanted.config), wanted.talos_version, wanted.schematic_id
     return hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]
 
 
 def mark_of(node: KubeNode | None, server_id: str) -> Mark | None:
-    """Return the unfinished change of this server, if it has one."""
-    # Anyone who can edit nodes can edit the annotation.
+    """Return the unfinished change in the node's annotation, if it belongs to this server."""
+    # Ignore invalid content: anyone who can edit nodes can edit the annotation.
     with suppress(ValueError, TypeError):
         if node and (mark := Mark(**json.loads(node.change))).server == server_id:
             return mark
@@ -50,6 +52,6 @@ def mark_of(node: KubeNode | None, server_id: str) -> Mark | None:
 
 
 def set_mark(api: KubernetesApi, name: str, mark: Mark | None) -> None:
-    """Write or remove the annotation."""
+    """Write the annotation to the Node object, or remove it if `mark` is None."""
     text = json.dumps({key: one for key, one in asdict(mark).items() if one}) if mark else None
     api.patch_node(name, {"metadata": {"annotations": {CHANGING: text}}})

@@ -1,8 +1,7 @@
-"""
-What a node is meant to be: its machine config, server type and Talos.
+"""The `NodeConfig` resource: a node's desired machine config, server type and Talos version.
 
-This resource never contacts a node, and waits for no server. So a run knows and has validated what
-all nodes are meant to be before it changes anything, and can take broken nodes first.
+It never contacts a node or waits for a server. A run can therefore validate the desired state of
+all nodes before it changes anything, and can repair broken nodes first.
 """
 
 from collections.abc import Iterable, Sequence
@@ -25,23 +24,23 @@ from .mark import digest
 
 @record
 class NodeConfigProps(Properties):
-    """What one node is meant to be."""
+    """The desired state of one node."""
 
     cluster_name: str
     node_name: str
     role: str
     pool: str
     machine_configuration: Secret = ""
-    """Packed. Until Oxide 0.3, the output was the config that the node had reached."""
+    """The desired config, compressed. Up to Oxide 0.3, the output held the applied config."""
     server_type: str = ""
     fallback_types: Sequence[str] = ()
     image_id: str = ""
     talos_version: str = ""
     schematic_id: str = ""
     held: str = ""
-    """The setting for which the node keeps its Talos. Empty for none."""
+    """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
     pending: bool | None = None
-    """An output of Oxide 0.3 and older: whether the node had not reached its config."""
+    """Output of Oxide 0.3 and older: whether the config had not been applied yet."""
 
     @property
     def id(self) -> str:
@@ -65,12 +64,12 @@ class NodeConfigProps(Properties):
 
 
 class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
-    """Validates the config, and tells the run what the node is meant to be. It never updates."""
+    """Validates a node's config, and shares its desired state with the run's other resources."""
 
     tells_changes = True
 
     def check(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> Iterable[str]:
-        """Refuse new settings that Talos would accept and ignore. `Node` checks new nodes."""
+        """Reject new config fields that Talos would silently ignore. `Node` checks new nodes."""
         if not (is_known(news.cluster_name) and is_known(news.node_name)):
             return []
         wanted = news.wanted
@@ -95,7 +94,10 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return problems
 
     def diff(self, olds: NodeConfigProps, news: NodeConfigProps) -> bool:
-        """Hand the record of an older Oxide to `Node`. Pulumi records new inputs in any case."""
+        """Pass the outputs of Oxide 0.3 and older on to `Node`, and report no change.
+
+        Pulumi records the new inputs even without an update.
+        """
         if olds.machine_configuration:
             reached = olds.machine_configuration, bool(olds.pending)
             news.run.cluster(olds.cluster_name).older_records[olds.node_name] = reached
@@ -105,12 +107,12 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return replace(props, machine_configuration="")
 
     def update(self, olds: NodeConfigProps, _news: NodeConfigProps) -> NodeConfigProps:
-        """Pulumi calls this only after an update by an older Oxide has failed."""
+        """Do nothing. Pulumi calls this only after an update by an older Oxide has failed."""
         return olds
 
 
 class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
-    """The machine config, server type and Talos that one node is meant to have."""
+    """The desired machine config, server type and Talos version of one node."""
 
     node_name: pulumi.Output[str]
 
@@ -118,7 +120,7 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
     def of(
         cls, node: NodeInfo, cluster_name: str, system: WantedSystem, opts: pulumi.ResourceOptions
     ) -> "NodeConfig":
-        """Declare it for a node of a program."""
+        """Declare the resource for one node of a Pulumi program."""
         properties = NodeConfigProps(
             cluster_name=cluster_name,
             node_name=later(node["name"]),
@@ -136,6 +138,6 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
 
 
 def is_whole(wanted: WantedNode) -> bool:
-    """Whether a preview knows all that the node is meant to be."""
+    """Return whether the node's desired state is fully known, which it may not be in a preview."""
     values = wanted.config, wanted.server_type, wanted.talos_version, wanted.schematic_id
     return all(map(is_known, values))

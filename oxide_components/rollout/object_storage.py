@@ -1,4 +1,4 @@
-"""Object storage with the S3 protocol, such as Hetzner's: keeping a file there, and getting one back."""
+"""Upload, list and download files in S3-compatible object storage, such as Hetzner's."""
 
 import base64
 import hashlib
@@ -16,48 +16,53 @@ _ATTEMPTS = 3
 
 
 def keep(file: Path, bucket: Bucket) -> str:
-    """
-    Upload a file under its own name, make sure that the storage has all of it, and return its address, s3://BUCKET/KEY.
+    """Upload a file, verify its size, and return its URL, `s3://BUCKET/KEY`.
 
-    One request, so that the storage compares the checksum of the whole; it takes up to 5 GiB that way.
+    It uses a single request, so that the storage verifies a checksum of the whole file. This limits
+    the size to 5 GiB.
     """
     key = "/".join(part for part in (bucket["prefix"], file.name) if part)
     address = f"s3://{bucket['name']}/{key}"
     with _client(bucket, address) as client:
         size = file.stat().st_size
         with file.open("rb") as body:
-            # The protocol's checksum; it protects against accidents only.
+            # S3 requires MD5 here. It only detects accidental corruption.
             digest = hashlib.file_digest(body, lambda: hashlib.md5(usedforsecurity=False))
             checksum = base64.b64encode(digest.digest()).decode()
             body.seek(0)
             client.put_object(Bucket=bucket["name"], Key=key, Body=body, ContentMD5=checksum)
         found: dict[str, Any] = client.head_object(Bucket=bucket["name"], Key=key)
     if (arrived := found["ContentLength"]) != size:
-        raise OxideError(f"{address}: the storage has {arrived} bytes of {size}")
+        raise OxideError(
+            f"{address}: the upload is incomplete, {arrived} of {size} bytes were stored"
+        )
     return address
 
 
 def listed(address: str, bucket: Bucket) -> list[str]:
-    """Addresses of the objects in a folder, s3://BUCKET/FOLDER/, those that were uploaded last at the end. None is an error."""
+    """Return the object URLs under `s3://BUCKET/FOLDER/`, oldest first. Raise if there are none."""
     name, folder = _parts(address)
     with _client(bucket, address) as client:
         pages = client.get_paginator("list_objects_v2").paginate(Bucket=name, Prefix=folder)
         found = [one for page in pages for one in page.get("Contents", ())]
     if not found:
-        raise OxideError(f"{address}: nothing is there")
+        raise OxideError(f"{address}: no objects found")
     found.sort(key=lambda one: one["LastModified"])
     return [f"s3://{name}/{one['Key']}" for one in found]
 
 
 def fetch(address: str, bucket: Bucket, file: Path) -> None:
-    """Download the object at an address, s3://BUCKET/KEY."""
+    """Download the object at `s3://BUCKET/KEY` to a file."""
     name, key = _parts(address)
     with _client(bucket, address) as client:
         client.download_file(name, key, str(file))
 
 
 def identity(address: str, bucket: Bucket) -> str:
-    """What no other object has, not even a later one at this address. Without an answer, the address alone."""
+    """Return a cache key for an object: its endpoint, URL and modification time.
+
+    The time is omitted if the request fails.
+    """
     name, key = _parts(address)
     text = f"{bucket['endpoint']} {address}"
     with suppress(OxideError), _client(bucket, address) as client:
@@ -72,8 +77,8 @@ def _parts(address: str) -> tuple[str, str]:
 
 @contextmanager
 def _client(bucket: Bucket, address: str) -> Iterator[Any]:
-    """A client whose errors name the address, and never a key."""
-    # Half a second that only a run with an object storage has to spend.
+    """Yield an S3 client. Its errors become OxideErrors that name the URL but no credentials."""
+    # Import lazily: boto3 takes half a second to load.
     import boto3
     from botocore.config import Config
     from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
@@ -90,9 +95,9 @@ def _client(bucket: Bucket, address: str) -> Iterator[Any]:
                 connect_timeout=_CONNECT_TIMEOUT,
                 read_timeout=_READ_TIMEOUT,
                 retries={"mode": "standard", "total_max_attempts": _ATTEMPTS},
-                # Bucket names with dots match no certificate.
+                # Use path-style URLs: a bucket name with dots would not match the TLS certificate.
                 s3={"addressing_style": "path"},
-                # Checksums that came later than the protocol are not taken by every storage.
+                # Some S3 implementations do not support the newer checksum algorithms.
                 request_checksum_calculation="when_required",
                 response_checksum_validation="when_required",
             ),

@@ -1,4 +1,4 @@
-"""The order in which nodes are changed: those that are down, control planes one by one, workers."""
+"""Declare the order of a rolling update: broken nodes, control planes one by one, then workers."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -24,7 +24,7 @@ from .repairs import Repairs, RepairsProps
 
 @dataclass
 class DeferredRepairs:
-    """Lets a roster depend on `Repairs`, which needs the nodes and so is declared after it."""
+    """A placeholder that lets `Roster` depend on `Repairs`, which has to be declared later."""
 
     output: pulumi.Output[Any]
     declared: Repairs | None = None
@@ -32,7 +32,10 @@ class DeferredRepairs:
 
 @contextmanager
 def deferred_repairs() -> Iterator[DeferredRepairs]:
-    """Resolve the dependency at the end, also after an error: Pulumi would wait for it forever."""
+    """Yield a placeholder for `Repairs`, and resolve it on exit.
+
+    It is resolved after an error too, because Pulumi would otherwise wait forever.
+    """
     output: pulumi.Output[Any]
     resolve: Callable[[pulumi.Output[Any]], None]
     output, resolve = pulumi.deferred_output()
@@ -51,9 +54,10 @@ def broken_nodes_first(
     after: pulumi.Resource,
     scope: Scope,
 ) -> Repairs:
-    """Declare what each node is meant to be, and the repair of nodes that are down.
+    """Declare a `NodeConfig` for each node, and the `Repairs` resource for nodes that are down.
 
-    The roster has to depend on the result, so nothing here may wait for a server or for the API.
+    `Roster` must depend on the result, so nothing here may depend on a server or the Kubernetes
+    API.
     """
     options = scope.options()
     configs = [NodeConfig.of(node, rollout.cluster_name, system, options) for node in nodes]
@@ -75,17 +79,16 @@ def nodes_as_wanted(
     scope: Scope,
     leaves_with: tuple[Sequence[PlannedNode], pulumi.Resource] | None = None,
 ) -> list[pulumi.Resource]:
-    """
-    Declare the turn of each node, and return the resource that finishes the rolling update.
+    """Declare the rolling update of all nodes, and return its last resource.
 
-    First each node gets its server type, Talos and config. Then replaced workers leave, and then
-    Kubernetes is upgraded.
+    First each node gets its server type, Talos version and config. Then replaced workers are
+    removed, and finally Kubernetes is upgraded.
 
     Args:
         stages: The control planes, then the workers of each pool, in index order.
-        after: What has to be done before.
-        leaves_with: For a pool that its cluster outlives: its workers, which leave when the pool is deleted, and the resource
-            without which there is no cluster any more.
+        after: Resources that must be complete first.
+        leaves_with: For a pool that can be deleted on its own: the workers to remove with it, and
+            the resource whose deletion means that the whole cluster is deleted.
     """
     turns = _turns(stages, rollout.max_unavailable)
     nodes: dict[str, Node] = {}
@@ -126,21 +129,20 @@ def nodes_as_wanted(
 
 
 _Turn = tuple[NodeInfo, str | None]
-"""A node, and the name of the one whose place it takes."""
+"""A node, and the name of the node whose update it waits for."""
 
 
 def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Turn]) -> list[pulumi.Resource]:
-    """The resources that no later one waits for."""
+    """Return the node resources that no other node waits for."""
     followed = {before for _, before in turns}
     return [one for name, one in made.items() if name not in followed]
 
 
 def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Turn]:
-    """
-    Every node, in the order in which they are changed.
+    """Return all nodes in update order, each with the node that it waits for.
 
-    The control planes come one after another. Then as many workers as may be changed at once wait for the last of them, and each later
-    worker waits for the one whose place it takes.
+    Control planes are updated one at a time. The first `workers_at_once` workers wait for the last
+    control plane, and every later worker waits for the worker that many positions before it.
     """
     control_planes, *pools = stages
     workers = [node for pool in pools for node in pool]

@@ -1,9 +1,8 @@
-"""
-Nodes that are down get their turn first.
+"""Update nodes that are down before any healthy node.
 
-A setting that has broken a node must be revertible. Healthy nodes would wait for the broken one at
-their gates, and the roster and Cilium may need the API that it served. So a run repairs before it
-does anything else to the cluster, and again when a gate has to wait.
+This makes it possible to revert a setting that broke a node. Otherwise the healthy nodes would wait
+for the broken one, and `Roster` and Cilium may need the API server that it ran. Repairs run before
+any other change to the cluster, and again whenever a gate has to wait.
 """
 
 import hashlib
@@ -41,26 +40,30 @@ from .turn import Turn
 
 @record
 class RepairsProps(ChangeInputs):
-    """The nodes of one roster. The kubeconfig comes from Talos, because this runs before the API."""
+    """The nodes to check for repairs.
+
+    The kubeconfig is fetched from Talos, because this resource runs before `ApiGate`.
+    """
 
     nodes: Sequence[str] = ()
     wanted: str = ""
-    """A digest of what these nodes are meant to be. Empty if a preview does not know it."""
+    """A hash of the desired state of these nodes. Empty if it is unknown in a preview."""
     last_kubeconfig: Secret = ""
-    """An output, for when no control plane answers, as after a server type that does not boot."""
+    """Output: the last kubeconfig fetched. Used when no control plane responds, for example after a
+    change to a server type that does not boot.
+    """
     pending: bool | None = None
     """Whether a repair of a control plane has failed."""
     repair_ids: Mapping[str, str] | None = None
-    """
-    An id for the last repair of each node. Its `Node` gets a turn until it has recorded the id.
+    """The ID of each node's last repair. A `Node` is updated until it has recorded that ID.
 
-    A run can fail between a repair and that turn. The next run may then want what `Node` has
-    recorded, while the node has something else.
+    A run can fail between the repair and the `Node` update. Without the ID, the next run could find
+    that the settings match the state, although the node itself differs.
     """
 
 
 class RepairsLifeCycle(LifeCycle[RepairsProps]):
-    """Looks for nodes that are down whenever the settings of a node change."""
+    """Repairs nodes that are down whenever the desired state of any node changes."""
 
     tells_changes = True
     secret_outputs = ("last_kubeconfig",)
@@ -83,9 +86,10 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         return self.update(props, props)
 
     def update(self, olds: RepairsProps, news: RepairsProps) -> RepairsProps:
-        """Repair what can be repaired. The node's own turn reports what remains broken."""
+        """Repair the nodes that are down. Each `Node` later reports what is still broken."""
         is_done, kubeconfig = True, olds.last_kubeconfig
-        # That changes every config, which is no reason for a restart before the bootstrap.
+        # A new control plane count changes every config. Before the bootstrap, that must not
+        # restart any node.
         is_resized = len(olds.control_planes) != len(news.control_planes)
         try:
             servers = Project.of(news.run, news.cluster_name, LOOK).by_node()
@@ -107,7 +111,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
 def _with_removed(
     olds: RepairsProps, news: RepairsProps, servers: dict[str, BoundServer]
 ) -> RepairsProps:
-    """Add the control planes that the roster has yet to remove. They still vote."""
+    """Add the control planes that `Roster` has not removed yet, because they still vote in etcd."""
     left_out = {one.name for one in news.control_planes}
     left_out |= {name for name, server in servers.items() if server.status == "off"}
     removed = [one for one in olds.control_planes if one.name in servers.keys() - left_out]
@@ -128,11 +132,11 @@ class Repairs(
     life_cycle=RepairsLifeCycle,
     secret_outputs=RepairsLifeCycle.secret_outputs,
 ):
-    """Exists once the nodes that are down have got their new settings."""
+    """Applies new settings to nodes that are down, before the rest of the rolling update."""
 
 
 def _kubeconfig(talosctl: Talosctl, cluster: ChangeInputs, servers: dict[str, BoundServer]) -> str:
-    """Ask the control planes that have a running server. Empty if none answers."""
+    """Fetch a kubeconfig from a running control plane. Return an empty string if none responds."""
     ways = [one for one in cluster.control_planes if one.name in servers]
     for index, way in enumerate(ways):
         with suppress(TalosError):
@@ -145,14 +149,17 @@ def _kubeconfig(talosctl: Talosctl, cluster: ChangeInputs, servers: dict[str, Bo
 def _awaits_bootstrap(
     talosctl: Talosctl, last: RepairsProps, servers: dict[str, BoundServer]
 ) -> bool:
-    """Whether the first run has ended for lack of servers. Then no node is down: none was up."""
+    """Return whether the first run failed to create all servers and never bootstrapped etcd.
+
+    In that case no node counts as down, because none was ever up.
+    """
     there = [one for one in last.control_planes if one.name in servers]
     is_incomplete = any(name not in servers for name in last.nodes)
     return is_incomplete and bool(there) and not etcd.may_hold_data(talosctl, there)
 
 
 def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
-    """Repair the nodes that a node's gate may be waiting for. Control planes wait for no worker."""
+    """Repair the other nodes with the same role as `waiting`, which may be blocking its update."""
     declared = waiting.run.cluster(waiting.cluster_name).wanted
     names = [name for name, one in declared.items() if one.role == waiting.role]
     with suppress(ApiUnavailableError, TalosError):
@@ -163,7 +170,7 @@ def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
 
 @contextmanager
 def in_turn(node: NodeInputs) -> Iterator[None]:
-    """Keep repairs away from a node during its own turn, and wait for one that is under way."""
+    """Lock a node against repairs during its own update, after any running repair has finished."""
     lock = _lock(node, node.node_name)
     comes_true(lambda: lock.acquire(blocking=False), float("inf"))
     try:
@@ -177,7 +184,7 @@ def _lock(cluster: ChangeInputs, name: str) -> threading.Lock:
 
 
 def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
-    """Whether a removal has cordoned a control plane and taken its etcd member out."""
+    """Return whether an unfinished removal has cordoned the node and removed its etcd member."""
     if not (node.endpoint and observed.node and observed.node.is_taken_out) or node.mark:
         return False
     with suppress(TalosError):
@@ -187,7 +194,10 @@ def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
 
 
 class _Repair:
-    """One pass over some nodes. `is_first` means before the roster, and before new servers exist."""
+    """One repair pass over a set of nodes.
+
+    `is_first` marks the pass at the start of a run, before `Roster` and before new servers exist.
+    """
 
     def __init__(
         self,
@@ -203,14 +213,14 @@ class _Repair:
         self._failed: set[str] = set()
 
     def run(self, names: Sequence[str]) -> bool:
-        """Repair these nodes, and return whether no repair of a control plane has failed."""
+        """Repair the named nodes. Return False if the repair of a control plane failed."""
         left_out = {*self._cluster.skip_nodes}
         wanted = [
             self._run.wanted[name]
             for name in names
             if name in self._run.wanted and name in self._servers and name not in left_out
         ]
-        # The state of workers is unknown until the API is back.
+        # Control planes first: the state of workers is unknown until the Kubernetes API is back.
         control_planes = [one for one in wanted if one.role == ROLE_CONTROL_PLANE]
         self._repair(control_planes)
         is_done = not self._failed
@@ -226,25 +236,25 @@ class _Repair:
             listed = {node.name: node for node in api.list_nodes()}
         found = [self._observe(one, listed) for one in group]
         repaired = []
-        # A control plane that still votes can restart only after the others vote again.
+        # Repair non-voting members first: a voting member can only restart once they vote again.
         for turn in sorted(found, key=lambda one: bool(one.observed.is_voting)):
             with self._attempt(turn.node) as is_free:
                 if is_free and self._change(turn):
                     repaired.append(turn.node)
             if turn.node.was_awaited and turn.node.next_mark:
-                # It answered before its change and does not boot now. Neither might the others.
+                # Stop: the change left this node unable to boot, and could do the same to others.
                 break
-        # Only now, because one control plane may need another for its quorum.
+        # Wait only after all repairs, because a control plane may need another one for quorum.
         for node in repaired:
             with self._attempt(node) as is_free:
                 if is_free:
                     node.wait_until_back()
 
     def _observe(self, wanted: WantedNode, listed: dict[str, KubeNode] | None) -> Turn:
-        """Observe whether a node is down. That needs no request for a worker."""
+        """Find out whether a node is down. For a worker, this needs no extra request."""
         server = self._servers[wanted.name]
         node = ChangingNode(self._talosctl, self._inputs(wanted, server))
-        # Later in the run, a server that has not joined may be one that has just been created.
+        # Only in the first pass: later, a server that has not joined may simply be new.
         turn = Turn(node, replace(wanted, has_changed=wanted.has_changed and self._is_first))
         found = Observed(name=wanted.name, is_control_plane=node.is_control_plane)
         found = found.with_server(server)
@@ -252,23 +262,23 @@ class _Repair:
             found = found.with_node(listed.get(wanted.name))
             node.mark = mark_of(found.node, node.props.server_id)
         if node.mark and self._is_first:
-            # After a kill, the state may not know that this node needs a turn.
+            # Force an update of the node: a killed run may not have recorded it as unfinished.
             self._run.wanted[wanted.name] = replace(wanted, is_unfinished=True)
         turn.observed = found.with_control_plane(node.health) if found.power == Power.ON else found
         return turn
 
     def _change(self, turn: Turn) -> bool:
-        """Give a node that is down its steps, and return whether it had any."""
+        """Update the node if it is down, and return whether any step ran."""
         node, observed = turn.node, turn.observed
         if not observed.is_down:
             if observed.node and observed.node.is_taken_out:
-                # A failed run has left it cordoned. It would block the gates of the others.
+                # A failed run left the node cordoned, which would block the other nodes' gates.
                 node.put_back()
             return False
         if observed.power == Power.OFF and not self._may_start(node):
             return False
         if self._is_first and _was_removed_from_etcd(node, observed):
-            # No config brings it back. The roster rebuilds it.
+            # No config can repair this node. `Roster` rebuilds it.
             return False
         todo = [] if node.name in self._run.repaired else steps(turn.observe(), turn.wanted)
         if todo in ([], [Step.WAIT]) or not turn.stays_down():
@@ -276,20 +286,23 @@ class _Repair:
                 node.revive(turn.observed)
             return False
         self._run.repaired.add(node.name)
-        log_info(node.urn, f"{node.name} is down and goes first: {observed.down_reason}")
-        # Its own turn waits until it is healthy, and records it.
+        log_info(node.urn, f"{node.name} is down and is updated first: {observed.down_reason}")
+        # The `Node` resource later waits until the node is healthy, and records the result.
         self._run.wanted[node.name] = replace(turn.planned, is_unfinished=True)
         turn.take()
         return True
 
     def _may_start(self, node: ChangingNode) -> bool:
-        """Before the roster, a server may be off because its node was removed and wiped."""
+        """Return whether a powered-off server can safely be started.
+
+        Before `Roster` has run, a server may be off because its node was removed and wiped.
+        """
         is_never_removed = node.name == self._cluster.control_planes[0].name
         return not self._is_first or node.mark is not None or is_never_removed
 
     @contextmanager
     def _attempt(self, node: ChangingNode) -> Iterator[bool]:
-        """Yield whether no other thread works on the node, and turn a failure into a warning."""
+        """Try to lock the node, and yield whether that succeeded. Log errors as warnings."""
         lock = _lock(self._cluster, node.name)
         is_free = lock.acquire(blocking=False)
         try:

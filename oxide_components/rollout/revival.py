@@ -1,4 +1,4 @@
-"""Restarts what neither Talos nor Kubernetes starts again by itself."""
+"""Restart the services that Talos and Kubernetes do not restart by themselves."""
 
 import math
 import time
@@ -14,11 +14,11 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
 REGISTRATION_TIMEOUT = 20.0
-"""Seconds that the Node object of an existing node may be missing before its kubelet restarts."""
+"""Seconds to wait for a missing Node object before restarting the node's kubelet."""
 
 
 class Revival:
-    """The repairs of one node that need no change of its settings. `endpoint` is None for a worker."""
+    """Repairs one node without changing its settings. `endpoint` is None for a worker."""
 
     def __init__(
         self,
@@ -33,18 +33,17 @@ class Revival:
         self._missing_since: float | None = None
 
     def start_services(self) -> bool:
-        """
-        Start the services that Talos has given up, and return whether the node reboots for that.
+        """Restart the services that Talos has stopped retrying. Return whether the node reboots.
 
-        Only a boot starts etcd. That costs no vote, because the member is down. A node that still
-        runs pods is not rebooted.
+        etcd can only be restarted by a reboot. That does not affect quorum, because the member is
+        already down. A node that still runs pods is not rebooted.
         """
         with suppress(TalosError):
             revive_kubelet(self._machine, self._urn)
             if self._endpoint and (service := self._machine.service("etcd")).is_given_up:
                 if etcd.holds_data(self._talosctl, self._endpoint) and self._has_pods():
                     return False
-                log_warning(self._urn, f"{self._name} restarts for its etcd: {service.event}")
+                log_warning(self._urn, f"rebooting {self._name} to restart etcd: {service.event}")
                 self._machine.reboot()
                 return True
         return False
@@ -58,14 +57,14 @@ class Revival:
             self._missing_since = now
         elif now - self._missing_since >= REGISTRATION_TIMEOUT:
             self._machine.run("service", "kubelet", "restart")
-            done = "its kubelet was restarted, which creates one"
+            done = "its kubelet was restarted to register it again"
             log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {done}")
-            # Only once: a kubelet that does not register now has another problem.
+            # Restart only once: if the kubelet still does not register, the cause is elsewhere.
             self._missing_since = math.inf
         return found
 
     def _has_pods(self) -> bool:
-        """Whether pods may run on the node: Oxide has not drained it, and the API answers."""
+        """Return whether pods may be running on the node: it is not drained, and the API is up."""
         if is_api_down(self._api, self._name):
             return False
         with suppress(ApiUnavailableError):

@@ -1,4 +1,7 @@
-"""A different server type for an existing node. The provider would power every server off hard, and all of them together."""
+"""Change the server type of an existing node.
+
+The hcloud provider is not used for this, because it would cut the power of all servers at once.
+"""
 
 import time
 from contextlib import suppress
@@ -30,20 +33,24 @@ from .changing_node import STEP_TIMEOUT, ChangingNode
 from .inputs import NodeInputs
 
 SHUTDOWN_TIMEOUT = 180.0
-"""Seconds that a node may take to shut down by itself before its power is cut."""
+"""Seconds to wait for a graceful shutdown before cutting the server's power."""
 
 _CHANGE_TIME = 60
-"""Seconds within which Hetzner has changed most types."""
+"""Seconds within which Hetzner completes most server type changes."""
 
 PREVIEW_PATIENCE = 5.0
-"""Seconds that Hetzner may take to tell a preview whether a server can have a different type."""
+"""Timeout in seconds for the Hetzner requests that validate a new server type in a preview."""
 
 _SILENCE = 300.0
-"""Seconds for which previews do not ask Hetzner again after it has not answered."""
+"""Seconds for which a preview skips server type checks after Hetzner was unreachable."""
 
 
 def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | None:
-    """Why an existing server cannot have the wanted type, as its name tells; None if it can, or is yet to be created."""
+    """Return an error message if the desired type has a different CPU architecture, else None.
+
+    The architecture is derived from the type's name. A server that does not exist yet always
+    passes.
+    """
     if not (made_as and is_known(made_as) and is_known(wanted)):
         return None
     before, after = server_type_architecture(made_as), server_type_architecture(wanted)
@@ -52,28 +59,28 @@ def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | N
     if node.is_control_plane:
         key = "controlPlaneServerType"
         fix = (
-            f"use a type for {before}. Control planes for {after} come with a restore alone, which makes all of them anew from a "
-            "snapshot of etcd (docs/backups.md, 'All control planes are lost')"
+            f"use an {before} type. To move control planes to {after}, recreate all of them from "
+            "an etcd snapshot (docs/backups.md, 'All control planes are lost')"
         )
     else:
         is_default = node.pool == naming.DEFAULT_WORKER_POOL
         key = "workerServerType" if is_default else f"serverType of pool {node.pool}"
         fix = (
-            f"raise {_generation(node)} by one together with it: new workers of that type take over, then the old ones leave. Or set a type "
-            f"for {before}"
+            f"also increase {_generation(node)} by one, so that new workers of that type replace "
+            f"the old ones, or use an {before} type"
         )
-    reason = f"runs on {before}, and no server changes its architecture ({wanted} has {after})"
+    reason = f"runs on {before}, and a server cannot change its architecture ({wanted} is {after})"
     return f"{key}: {wanted}: {node.node_name} {reason}; {fix}"
 
 
 def _generation(node: NodeInputs) -> str:
-    """The setting that replaces the workers of a node's pool. Control planes have none."""
+    """Return the name of the setting that replaces all workers in the node's pool."""
     is_default = node.pool == naming.DEFAULT_WORKER_POOL
     return "rollout.workersGeneration" if is_default else "the pool's generation"
 
 
 def preview(client: Client, node: NodeInputs, wanted: str) -> None:
-    """Refuse a type that the server can never have. Warn of one that is listed as sold out."""
+    """Raise if the server can never have the desired type. Warn if the type is sold out."""
     cluster = node.run.cluster(node.cluster_name)
     if time.monotonic() < cluster.skip_type_checks_until:
         return
@@ -100,49 +107,65 @@ def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
 def _obstacles(
     client: Client, server: BoundServer, wanted: str, node: NodeInputs
 ) -> tuple[str, str]:
-    """Return why the server can never have this type, and a warning. Each can be empty."""
+    """Return an error if the server can never have this type, and a warning if it is sold out.
+
+    Each is an empty string if it does not apply.
+    """
     kind = client.server_types.get_by_name(wanted)
     if kind is None:
-        return f"Hetzner has no server type {wanted}; set another", ""
+        return f"Hetzner has no server type {wanted}; choose a different type", ""
     if kind.architecture != server.server_type.architecture:
-        return f"{wanted} has another architecture than {server.server_type.name}; set another", ""
+        return (
+            f"{wanted} has a different architecture than {server.server_type.name}; choose a "
+            "different type"
+        ), ""
     if (kind.disk or 0) < (server.primary_disk_size or 0):
         own = server.server_type.name
-        fix = f"set a type with that much, or keep {own} by listing it in fallbackServerTypes"
+        fix = (
+            f"choose a type with a large enough disk, or keep {own} by listing it in "
+            "fallbackServerTypes"
+        )
         if not node.is_control_plane:
-            fix += f", or raise {_generation(node)} by one as well, so that new workers take over"
-        sizes = f"a disk of {kind.disk} GB, and the server's has {server.primary_disk_size} GB"
-        return f"{wanted} has {sizes}, which never shrinks; {fix}", ""
+            fix += f", or also increase {_generation(node)} by one to replace the workers"
+        sizes = f"a disk of {kind.disk} GB, but the server's disk has {server.primary_disk_size} GB"
+        return f"{wanted} has {sizes} and cannot shrink; {fix}", ""
     here = server.location.name
     offer = next((one for one in kind.locations or () if one.location.name == here), None)
     if offer is None:
-        return f"{wanted} is not to be had in {here}; set another type", ""
+        return f"{wanted} is not available in {here}; choose a different type", ""
     end = offer.deprecation.unavailable_after if offer.deprecation else None
     if end is not None and end <= datetime.now(UTC):
-        return f"{wanted} is not to be had in {here} since {end:%Y-%m-%d}; set another type", ""
+        return (
+            f"{wanted} has not been available in {here} since {end:%Y-%m-%d}; choose a different "
+            "type"
+        ), ""
     if offer.available is False:
-        risk = f"If Hetzner refuses it, the node restarts as {server.server_type.name}"
-        return "", f"{wanted} is listed as sold out in {here}. {risk}, and the run ends"
+        risk = f"If Hetzner rejects the change, the node restarts as {server.server_type.name}"
+        return "", f"{wanted} is listed as sold out in {here}. {risk}, and the update fails"
     return "", ""
 
 
 @dataclass
 class TypeChange:
-    """The change of one server's type. The disk keeps its size, so that the change can be reverted."""
+    """Changes one server's type. The disk keeps its size, so that the change can be reverted."""
 
     node: ChangingNode
     server: BoundServer
     wanted: str
 
     def restart(self) -> None:
-        """Restart a node that is out of service with the wanted type."""
+        """Shut down a drained node, and start it with the desired type."""
         with explained(self.node.name):
-            # Refused, it runs on; if it went down all the same, the next run starts it.
+            # If the shutdown fails, the node keeps running. If it goes down anyway, the next run
+            # starts it.
             self._shut_down()
         self.change_and_start()
 
     def change_and_start(self) -> None:
-        """Change the type of a server that is off, and start it; with the old one where the new one is not to be had."""
+        """Change the type of a powered-off server and start it.
+
+        If Hetzner rejects the new type, start the server with its old type and raise.
+        """
         node, refused = self.node, (APIException, ActionFailedException)
 
         def back_in_service() -> None:
@@ -166,30 +189,35 @@ class TypeChange:
             return bool(server.status == "off")
 
         if not comes_true(is_off, SHUTDOWN_TIMEOUT):
-            text = f"has not shut down within {SHUTDOWN_TIMEOUT:.0f} s; its power is cut"
+            text = f"did not shut down within {SHUTDOWN_TIMEOUT:.0f} s; powering it off"
             log_warning(node.urn, f"{node.name} {text}")
             server.power_off().wait_until_finished()
 
     def _change(self) -> None:
-        """Ctrl-C is heard once a minute: most changes are through by then, and the server is off until it starts again."""
+        """Request the type change, and wait until Hetzner has finished it.
+
+        Ctrl-C is checked only once a minute. Most changes finish sooner, and stopping early would
+        leave the server powered off.
+        """
         action = self.server.change_type(ServerType(name=self.wanted), upgrade_disk=False)
         for _ in range(0, STEP_TIMEOUT, _CHANGE_TIME):
             with suppress(ActionTimeoutException):
-                # One poll in a second.
+                # The client polls once per second.
                 action.wait_until_finished(max_retries=_CHANGE_TIME)
                 return
             if is_interrupted():
                 raise OxideError(
-                    f"{self.node.name}: interrupted while Hetzner changes its type; it is off until the next `pulumi up`"
+                    f"{self.node.name}: interrupted while Hetzner was changing the server type; "
+                    "the server stays off until the next `pulumi up`"
                 )
-        # Nothing can be done with a server that Hetzner works on for longer.
+        # Give up. The server is locked while the action runs, so it cannot be started either.
         raise ActionTimeoutException(action)
 
 
 def start(node: ChangingNode, server: BoundServer) -> None:
-    """Start a server if it is off, and wait for its boot."""
+    """Power on the server if it is off, and wait until it has booted."""
     with explained(node.name):
-        # After a change of its type, Hetzner has started the server already.
+        # Hetzner starts the server by itself after a type change.
         server.reload()
         if server.status == "off":
             node.say("starting the server")
@@ -198,7 +226,10 @@ def start(node: ChangingNode, server: BoundServer) -> None:
 
 
 def prepare(node: ChangingNode, server: BoundServer, wanted: str) -> TypeChange:
-    """Refuse a type that the server cannot have. A server that is off then starts with its own."""
+    """Return the type change for a server, or raise if it cannot have the desired type.
+
+    Before raising, start a powered-off server with its current type.
+    """
     with explained(node.name):
         client = hetzner_api.client(node.props.run.account)
         obstacle, _ = _obstacles(client, server, wanted, node.props)

@@ -1,4 +1,4 @@
-"""The steps that bring a node from what is observed to what is wanted. A pure function."""
+"""Compute the steps that take a node from its observed to its desired state. No side effects."""
 
 from collections.abc import Sequence
 from enum import StrEnum
@@ -10,7 +10,7 @@ from oxide_components.talos.volume_changes import waits_for_boot
 
 
 class Step(StrEnum):
-    """One thing that the executor in `turn` does to a node."""
+    """One operation of a node update. The `turn` module executes it."""
 
     WAIT = "wait for the node to answer"
     START = "start the server"
@@ -25,13 +25,11 @@ class Step(StrEnum):
 
 
 def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) -> list[Step]:
-    """
-    Return the steps for a node, with at most one drain and one restart. Empty if it is as wanted.
+    """Return the steps that update a node, with at most one drain and one restart.
 
-    If the node does not answer, the steps only bring it up. The caller then observes it again.
-
-    Args:
-        was_reset: Whether the caller has tried `Step.RESET` already.
+    The list is empty if the node is up to date. If the node is unreachable, the steps only bring it
+    back up, and the caller must observe it again. Set `was_reset` if `Step.RESET` has already been
+    tried.
     """
     new_type = [Step.CHANGE_TYPE] if needs_type(observed, wanted) else []
     if observed.power == Power.OFF:
@@ -44,12 +42,12 @@ def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) ->
 
     keys = config_changes(observed, wanted)
     needs_reboot = bool(keys_for_reboot(keys, is_control_plane=observed.is_control_plane))
-    # An unfinished change may have staged a config. Only another config replaces that.
+    # Always send a config after an unfinished change, to overwrite any that it has staged.
     has_config = bool(keys) or wanted.is_unfinished
     install = [Step.INSTALL] if needs_system(observed, wanted) else []
     if not (needs_reboot or install or new_type):
         return [Step.APPLY] * has_config
-    # On a node that is down, the old config may be what keeps the installer from being pulled.
+    # If the node is down, apply the config first: the old one may prevent pulling the installer.
     is_applied = has_config and observed.is_down and not needs_reboot
     return [
         *[Step.APPLY] * is_applied,
@@ -61,7 +59,10 @@ def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) ->
 
 
 def _steps_for_silent(observed: Observed, wanted: WantedNode, *, was_reset: bool) -> list[Step]:
-    """Without the Talos API, only Hetzner can change a node. That needs proof that it is down."""
+    """Return the steps for a node whose Talos API is unreachable.
+
+    Only the Hetzner API can change such a node, and that is allowed only if it is known to be down.
+    """
     if observed.power != Power.ON or not observed.is_down:
         return [Step.WAIT]
     if needs_type(observed, wanted):
@@ -72,12 +73,12 @@ def _steps_for_silent(observed: Observed, wanted: WantedNode, *, was_reset: bool
 
 
 def needs_type(observed: Observed, wanted: WantedNode) -> bool:
-    """Whether the server is known to have a type that is neither wanted nor a fall-back."""
+    """Return whether the server's type is known and is neither the desired nor a fallback type."""
     return observed.server_type not in (None, wanted.server_type, *wanted.fallback_types)
 
 
 def needs_system(observed: Observed, wanted: WantedNode) -> bool:
-    """Whether the node is known to run another Talos version or schematic, and is not held."""
+    """Return whether the node needs a different Talos version or schematic, and is not paused."""
     if wanted.is_held:
         return False
     if observed.talos_version not in (None, wanted.talos_version):
@@ -86,7 +87,10 @@ def needs_system(observed: Observed, wanted: WantedNode) -> bool:
 
 
 def config_changes(observed: Observed, wanted: WantedNode) -> list[str]:
-    """Return the keys that are known to differ. Kubernetes versions move by their own upgrade."""
+    """Return the config keys that differ between the running and the desired config.
+
+    Kubernetes versions are ignored, because the Kubernetes upgrade changes them separately.
+    """
     live = observed.config
     if live is None or not wanted.config or live == wanted.config:
         return []
@@ -94,11 +98,10 @@ def config_changes(observed: Observed, wanted: WantedNode) -> list[str]:
 
 
 def keys_for_reboot(keys: Sequence[str], *, is_control_plane: bool) -> list[str]:
-    """
-    Return the keys that take effect with a reboot.
+    """Return the config keys that only take effect after a reboot.
 
-    Talos accepts changes of etcd and of volumes without one, but reads them only when it boots.
-    Since 1.14 it does the same with all other keys that need a reboot.
+    Talos accepts etcd and volume changes without a reboot, but reads them only at boot. Since 1.14,
+    it treats all other keys that need a reboot the same way.
     """
     found = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
     if is_control_plane:

@@ -1,4 +1,4 @@
-"""A snapshot of etcd that is encrypted or lies in an object storage: fetched, decrypted and checked before anything is restored from it."""
+"""Download, decrypt and verify an etcd snapshot before a restore."""
 
 import hashlib
 import re
@@ -24,14 +24,14 @@ from . import object_storage
 from .etcd_snapshot import make_directory
 
 _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
-"""How upgrades and scheduled backups name a snapshot: by the cluster and the time."""
+"""Matches the snapshot names of upgrades and scheduled backups: cluster name, then timestamp."""
 
 
 def snapshot_file(backup: BackupSettings) -> str | None:
-    """
-    The file that `backup.restoreFrom` stands for; None without that setting.
+    """Return the local snapshot file for `backup.restoreFrom`, or None if that is not set.
 
-    What comes from a storage or is encrypted is kept in `backup.directory`, or its default where that is empty, and fetched once.
+    A remote or encrypted snapshot is downloaded and decrypted once, and cached in
+    `backup.directory` (or the default directory if that setting is empty).
     """
     source, bucket = backup.restore_from, bucket_of(backup.bucket)
     if source is None:
@@ -44,10 +44,10 @@ def snapshot_file(backup: BackupSettings) -> str | None:
         if bucket and source.endswith(f"/{LATEST}"):
             source = _latest(source.removesuffix(LATEST), bucket)
         content = object_storage.identity(source, bucket).encode() if bucket else b""
-    # Another snapshot may have this name: of another cluster, or of another day.
+    # Add a hash to the file name: a snapshot from another cluster or day can have the same name.
     digest = hashlib.sha256(content).hexdigest()[:12]
     name = f"{source.rpartition('/')[2].removesuffix('.age')}-{digest}"
-    # Anywhere else git would see it.
+    # Fall back to the default directory, so that the file stays out of Git.
     directory = backup.directory or BackupSettings().directory
     file = Path(directory) / name
     if not file.exists():
@@ -62,7 +62,7 @@ def _fix() -> Iterator[None]:
         yield
     except OxideError as error:
         raise OxideError(
-            f"backup.restoreFrom: {error}; correct it or backup.bucket, or remove the setting"
+            f"backup.restoreFrom: {error}; correct this setting or backup.bucket, or remove it"
         ) from None
 
 
@@ -73,11 +73,12 @@ def _latest(folder: str, bucket: Bucket) -> str:
     clusters = {match[1] for match in named}
     if len(clusters) > 1:
         raise OxideError(
-            f"{folder}: snapshots of {', '.join(sorted(clusters))} are there, so name one instead of the latest"
+            f"{folder} contains snapshots of several clusters ({', '.join(sorted(clusters))}); "
+            "specify a snapshot instead of `latest`"
         )
     if not named:
         return found[-1]
-    # A copied object is as young as its copy.
+    # Compare the timestamps in the names: copying an object resets its modification time.
     return max(named, key=lambda match: re.sub("[-:]", "", match[2]))[0]
 
 
@@ -91,7 +92,7 @@ def _fetch(source: str, bucket: Bucket | None, key_file: str | None, file: Path)
         if snapshot_problem(str(fetched)) == ENCRYPTED:
             fetched = _decrypted(source, fetched, key_file)
         if reason := snapshot_problem(str(fetched)):
-            raise OxideError(f"{source} {reason}; name another one in backup.restoreFrom")
+            raise OxideError(f"{source} {reason}; set backup.restoreFrom to a different snapshot")
         fetched.chmod(0o600)
         fetched.rename(file)
 
@@ -106,23 +107,27 @@ def _download(source: str, bucket: Bucket, file: Path) -> None:
         except OxideError:
             raise error from None
         newest = f"{source}/{LATEST}"
-        raise OxideError(f"{source} is a folder, and {newest} its newest snapshot") from None
+        raise OxideError(f"{source} is a folder (use {newest} for its newest snapshot)") from None
 
 
 def _decrypted(source: str, encrypted: Path, key_file: str | None) -> Path:
     import pyrage
 
     if key_file is None:
-        raise OxideError(f"{source} is encrypted; name the private key's file in backup.ageKeyFile")
+        raise OxideError(
+            f"{source} is encrypted; set backup.ageKeyFile to the file with the private key"
+        )
     plain = encrypted.with_name("plain")
     try:
         keys = private_keys(key_file)
     except ValueError as error:
         raise OxideError(
-            f"backup.ageKeyFile: {key_file} {error}; name the file that `age-keygen` has written"
+            f"backup.ageKeyFile: {key_file} {error}; use the file that `age-keygen` created"
         ) from None
     try:
         pyrage.decrypt_file(str(encrypted), str(plain), keys)
     except (pyrage.DecryptError, OSError) as error:
-        raise OxideError(f"{source} cannot be opened with the key in {key_file}: {error}") from None
+        raise OxideError(
+            f"{source} cannot be decrypted with the key in {key_file}: {error}"
+        ) from None
     return plain

@@ -1,7 +1,6 @@
-"""
-The installation of another Talos version or schematic on an existing node.
+"""Install a different Talos version or schematic on an existing node.
 
-A control plane stays a member of etcd. The turn drains the node first, and restarts it afterwards.
+A control plane remains an etcd member. The caller drains the node before and restarts it after.
 """
 
 from collections.abc import Callable, Iterator
@@ -24,11 +23,11 @@ from .changing_node import STEP_TIMEOUT, ChangingNode
 from .gates import GATE_TIMEOUT
 
 _BUSY: Final = "another installation/upgrade is already in progress"
-"""Talos' answer while an installer runs."""
+"""The error that Talos returns while another installation is running."""
 
 
 class System(NamedTuple):
-    """What Talos installs and boots."""
+    """A Talos version together with its Image Factory schematic."""
 
     version: str
     schematic: str
@@ -36,11 +35,11 @@ class System(NamedTuple):
 
 @dataclass
 class TalosUpgrade:
-    """
-    Brings one node to the wanted system.
+    """Upgrades or downgrades Talos on one node.
 
-    A boot loader has two slots. An installation takes the one that is not to boot next, and where that does not boot, Talos falls back to
-    the other. No API tells what the slots hold, so where that is in doubt, the running system is installed again.
+    The boot loader has two slots. An installation overwrites the slot that is not set to boot next,
+    and Talos falls back to the other slot if the new one fails to boot. No API reports the slots'
+    contents, so when in doubt, the running version is installed again.
     """
 
     node: ChangingNode
@@ -48,31 +47,36 @@ class TalosUpgrade:
     running: str
     """The Talos version that the node runs."""
     boots_other: bool
-    """Whether the node may boot a different system than it runs. It is recorded after a failure, for the next run."""
+    """Whether the next boot may start a different Talos. Saved in the state after a failure."""
 
     def prepare(self, *, has_etcd: bool) -> None:
-        """Do all that needs no drain: pull the installer, prepare etcd and take its snapshot."""
+        """Before the drain: pull the installer image, prepare etcd and take an etcd snapshot."""
         node, version = self.node, self.wanted.version
         if problem := talosctl_problem(node.talosctl.client_version(), version):
             raise OxideError(problem)
         self._pull()
         if not (node.is_control_plane and has_etcd):
             return
-        # Not during an election, and not while a member is down.
+        # Do not touch etcd during a leader election or while a member is down.
         node.wait_for_others(goes_down=True)
-        # First, because on a downgrade etcd converts its data, which either version can be restored from then.
+        # Prepare etcd before the snapshot: a downgrade converts the data, so that both versions can
+        # restore the snapshot.
         what = f"etcd to be ready for Talos {version}"
         wait_for(what, node.urn, GATE_TIMEOUT, self.prepare_etcd_minor)
-        # The others are healthy. Where its own etcd does not run, a node would be silent for as long as a snapshot may take.
+        # Try the other control planes first, which are known to be healthy. If this node's etcd is
+        # down, the call would hang until the snapshot timeout.
         others_first = sorted(node.props.control_planes, key=lambda one: one.name == node.name)
         etcd_snapshot.take_once(node.talosctl, replace(node.props, control_planes=others_first))
 
     def run(self, restart: Callable[[], None]) -> None:
-        """Install the wanted system and restart. After a failure before that, keep the old one."""
+        """Install the desired Talos and call `restart`.
+
+        If an error occurs before the node goes down, reinstall the old version.
+        """
         old = self._running_system()
         self._install_over(old)
         try:
-            # An installation takes minutes, in which another node may have died.
+            # Check again: another node may have failed during the minutes of the installation.
             self.node.wait_for_others(goes_down=True)
             restart()
         except OxideError as error:
@@ -82,11 +86,13 @@ class TalosUpgrade:
         self.boots_other = False
 
     def revert_unbooted(self) -> None:
-        """Have the node boot the system that it runs, whatever an earlier run has installed."""
+        """Reinstall the running Talos if an earlier run may have installed another for next
+        boot.
+        """
         if not self.boots_other:
             return
         node = self.node
-        risk = f"{node.name} may start another Talos than {self.running} with its next reboot"
+        risk = f"{node.name} may boot a Talos version other than {self.running} on its next reboot"
         with node.put_back_on_failure(), self._installing_again(self.running, risk):
             self._install(self._running_system())
 
@@ -99,7 +105,7 @@ class TalosUpgrade:
             raise OxideError(f"{node.name} keeps Talos {self.running}: {error}") from None
 
     def _install_over(self, old: System) -> None:
-        """Install the wanted system; where that fails, the node keeps the old one."""
+        """Install the desired Talos. If that fails, the node keeps the old version."""
         node = self.node
         node.say(f"installing Talos {self.wanted.version} over {old.version}")
         node.note_boot()
@@ -107,14 +113,15 @@ class TalosUpgrade:
         node.write_mark(replaces_talos=came_from or old.version, installed_in=node.boot_id)
         try:
             if self.boots_other:
-                # If an earlier run has installed something that was never booted, the running system's slot would be overwritten.
+                # An earlier run installed a version that never booted. Reinstall the running
+                # version first, or its slot would be overwritten.
                 self._install(old)
                 self.boots_other = False
             self._install(self.wanted)
             self.boots_other = True
         except OxideError as error:
             reason = f"{node.name} keeps Talos {old.version}: {error}"
-            # After a lost answer or Ctrl-C, Talos continues by itself.
+            # After a lost connection or Ctrl-C, Talos continues the installation by itself.
             was_interrupted = not isinstance(error, TalosError)
             self.boots_other |= is_lost(error) or was_interrupted
             if is_lost(error):
@@ -124,14 +131,14 @@ class TalosUpgrade:
             raise OxideError(reason) from None
 
     def _revert(self, old: System, reason: str) -> None:
-        """Without this, the node's next restart, whatever it is for, would be the upgrade."""
+        """Reinstall the old Talos, so that an unrelated reboot does not complete the upgrade."""
         risk = f"Talos {self.wanted.version} may be installed and start with the next reboot of {self.node.name}"
         with self._installing_again(old.version, f"{reason}. {risk}"):
             self._install(old)
 
     def _note_reverted(self) -> None:
         self.boots_other = False
-        # If the mark stays, the next run only installs the running system once more.
+        # Ignore errors: a stale annotation only makes the next run reinstall the running Talos.
         with suppress(OxideError):
             self.node.write_mark(installed_in="")
 
@@ -145,7 +152,7 @@ class TalosUpgrade:
         self._note_reverted()
 
     def _install(self, system: System) -> None:
-        """Install what the node boots next."""
+        """Install a Talos version for the next boot, without rebooting."""
         node, image = self.node, installer_image(system.schematic, system.version)
 
         def reason() -> str | None:
@@ -153,7 +160,7 @@ class TalosUpgrade:
             try:
                 node.machine.run("upgrade", f"--image={image}", "--no-reboot", timeout=STEP_TIMEOUT)
             except TalosError as error:
-                # What a killed run has begun continues without it.
+                # An installation that a killed run started is still running. Wait for it.
                 if _BUSY in str(error) + error.output:
                     return _BUSY
                 raise
@@ -169,14 +176,20 @@ class TalosUpgrade:
         return System(self.running, self.node.machine.schematic() or self.wanted.schematic)
 
     def prepare_etcd_minor(self) -> str | None:
-        """Have etcd admit a control plane with the wanted version; why it does not yet."""
+        """Prepare etcd to accept a member with the desired Talos version.
+
+        Return why etcd is not ready yet, or None once it is.
+        """
         minor = etcd_of(self.wanted.version)
         if minor is None or not self.node.props.is_control_plane:
             return None
         return etcd.prepare_for_minor(self.node.talosctl, self.node.props.control_planes, minor)
 
     def refuse_old_etcd(self) -> None:
-        """Refuse a version whose etcd is too old for the node's data, as after a failed downgrade."""
+        """Raise if the desired Talos has an etcd that is too old for the node's data.
+
+        This can happen after a failed downgrade.
+        """
         node, version, running = self.node, self.wanted.version, self.running
         needed = etcd.left_behind_by(node.talosctl, node.endpoint) if node.endpoint else None
         brings = etcd_of(version)
@@ -186,6 +199,6 @@ class TalosUpgrade:
         if newer := talos_with_etcd(needed):
             fix = f"Run {set_command('talosVersion', newer)}"
         raise OxideError(
-            f"etcd of {node.name} does not start: its data belongs to etcd {needed}, and Talos {running} has an older one. "
-            f"{fix} and `pulumi up`; from there {version} can be reached"
+            f"etcd on {node.name} cannot start: its data needs etcd {needed}, and Talos {running} "
+            f"has an older version. {fix} and `pulumi up`; after that, you can change to {version}"
         )

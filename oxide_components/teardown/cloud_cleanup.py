@@ -245,7 +245,7 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
 
     def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
         """Tell what a destroy would clear."""
-        # A refresh has to work with a broken cluster, too.
+        # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             Leftovers(Project.for_preview(props.run, props.cluster_name), props).announce()
         return props

@@ -30,7 +30,7 @@ class DestroyGuardProps(ClusterNetwork):
     """Where to look, and what is the stack's own."""
 
     pools: Sequence[str]
-    """Names of the cluster's own pools, which no other pool may have."""
+    """Names of the cluster's own pools. A separate pool cannot reuse one of these names."""
     stack: str
     """Label of the stack's servers."""
     own_network: bool = False
@@ -120,7 +120,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
 
     def read(self, props: DestroyGuardProps) -> DestroyGuardProps:
         """Tell what a destroy would be refused for: its own preview asks the plugin for nothing."""
-        # A refresh has to work with a broken cluster, too.
+        # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             project = Project.for_preview(props.run, props.cluster_name)
             for line in obstacles(project, props):

@@ -38,7 +38,7 @@ def test_the_next_outdated_node_is_not_cordoned_while_a_condition_fails(pool: Po
 
 def test_the_removal_of_a_pool_stops_and_returns_its_other_nodes_to_service(pool: Pool) -> None:
     pool.serves = [GROUP]
-    with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* restore the pool"):
+    with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* add the pool back"):
         ByText(AutoscaledPoolLifeCycle()).delete("demo", _props(pool))
 
     assert len(pool.servers) == 2

@@ -369,7 +369,7 @@ def test_a_kubelet_that_talos_has_given_up_is_started_for_the_first_api_server(
     ByText(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("start") == ["10.0.0.11 service kubelet start"]
-    assert said == [f"demo-cp-1: its kubelet is started again: {NO_IMAGE}"]
+    assert said == [f"demo-cp-1: restarting its kubelet: {NO_IMAGE}"]
 
 
 def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(

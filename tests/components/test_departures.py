@@ -30,7 +30,7 @@ def _delete() -> None:
 
 
 def _refused() -> None:
-    with pytest.raises(OxideError, match=f"{GONE} has not left the cluster"):
+    with pytest.raises(OxideError, match=f"{GONE} has not been removed from the cluster"):
         _delete()
 
 

@@ -378,7 +378,7 @@ def test_a_node_whose_node_object_was_deleted_gets_its_kubelet_restarted(
 
     assert restarted == [name]
     assert living.said == [
-        f"{name} had no Node object in Kubernetes; its kubelet was restarted, which creates one"
+        f"{name} had no Node object in Kubernetes; its kubelet was restarted to register it again"
     ]
 
 
@@ -421,7 +421,7 @@ def test_a_kubelet_that_talos_has_given_up_is_started_again(living: Living, name
     _finish(living, name, 300, is_new=True)
 
     assert living.cluster.done == [f"start kubelet {name}"]
-    assert living.said == [f"{name}: its kubelet is started again: {NO_IMAGE}"]
+    assert living.said == [f"{name}: restarting its kubelet: {NO_IMAGE}"]
 
 
 def test_the_kubelet_of_another_control_plane_is_started_again_before_a_node_is_touched(
@@ -461,7 +461,7 @@ def test_a_control_plane_whose_etcd_talos_has_given_up_restarts_unless_pods_run_
     cluster.done.clear()
     if restarts:
         _finish(living, name, 300, "boot-1")
-        assert living.said == [f"{name} restarts for its etcd: {NO_IMAGE}"]
+        assert living.said == [f"rebooting {name} to restart etcd: {NO_IMAGE}"]
     else:
         with pytest.raises(OxideError, match="demo-cp-3 after 300 s: HTTP 500"):
             _finish(living, name, 300, "boot-1")

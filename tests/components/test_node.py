@@ -104,8 +104,12 @@ def test_a_node_is_asked_only_about_what_it_may_have_noticed(
 @pytest.mark.parametrize(
     ("node", "wanted", "fix"),
     [
-        ("demo-worker-1", "cax21", "workerServerType: .* raise rollout.workersGeneration"),
-        ("demo-cp-1", "cax21", "controlPlaneServerType: .* with a restore alone"),
+        ("demo-worker-1", "cax21", "workerServerType: .* increase rollout.workersGeneration"),
+        (
+            "demo-cp-1",
+            "cax21",
+            "controlPlaneServerType: .* recreate all of them from an etcd snapshot",
+        ),
     ],
 )
 def test_another_architecture_is_refused_before_anything_happens(

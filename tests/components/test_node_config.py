@@ -84,7 +84,7 @@ def test_the_preview_tells_that_talos_updates_no_manifest(living: Living) -> Non
     news = living.props(name, machine_configuration=yaml.safe_dump_all([main, hostname]))
 
     assert living.preview(Owner(), living.props(name), news)
-    assert "`kubectl apply` changes those that exist" in living.said[0]
+    assert "use `kubectl apply` to update existing ones" in living.said[0]
 
 
 def test_the_preview_tells_that_etcd_takes_its_settings_with_a_reboot(living: Living) -> None:
@@ -294,7 +294,7 @@ def test_what_talos_ignores_of_volumes_that_exist_is_refused(
     refusal = _refused(living, olds, news)
     assert said in refusal
     assert bool(refusal) == bool(said)
-    assert ("raise the pool's generation" in refusal) == bool(said)
+    assert ("increase the pool's generation" in refusal) == bool(said)
     # New servers have nothing on their disks.
     assert not _refused(living, olds, {**news, "server_id": "10"})
 

@@ -501,7 +501,7 @@ def test_more_than_two_are_refused_with_the_steps_to_take() -> None:
     (reason,) = _refusals(roster_props(7, 3), roster_props(1, 3))
 
     assert "6 of 7 control planes" in reason
-    assert "Go 7 -> 5 -> 3 -> 1" in reason
+    assert "Scale 7 -> 5 -> 3 -> 1" in reason
 
 
 def test_a_cluster_without_any_of_its_control_planes_is_refused() -> None:
@@ -543,11 +543,11 @@ def test_leavers_are_announced_in_the_order_of_leaving(announced: list[str]) -> 
         is True
     )
 
-    assert [text.partition(" leaves: ")[0] for text in announced] == [
+    assert [text.partition(" will be removed: ")[0] for text in announced] == [
         *("demo-worker-2", "demo-cp-3", "demo-cp-2"),
     ]
-    assert "leaves etcd" in announced[-1]
-    assert "leaves etcd" not in announced[0]
+    assert "removed from etcd" in announced[-1]
+    assert "removed from etcd" not in announced[0]
 
 
 def test_destroying_makes_no_call(cluster: FakeCluster) -> None:
@@ -562,7 +562,7 @@ def test_a_pool_beside_a_cluster_cannot_take_the_name_of_one_of_its_own() -> Non
     news = {"nodes": [node], "taken_pools": ["worker", "db"]}
 
     (failure,) = ByText(RosterLifeCycle()).check({}, news).failures
-    assert failure.reason.startswith("The cluster has a pool worker already")
+    assert failure.reason.startswith("The cluster already has a pool worker")
     assert not ByText(RosterLifeCycle()).check({}, {**news, "taken_pools": ["db"]}).failures
 
 
@@ -572,7 +572,7 @@ def test_a_pool_stays_fixed_or_autoscaled() -> None:
 
     for olds, news, kind in ((fixed, scaled, "fixed"), (scaled, fixed, "autoscaled")):
         (failure,) = ByText(RosterLifeCycle()).check(olds, news).failures
-        assert failure.reason.startswith(f"Pool batch is {kind} and stays so")
+        assert failure.reason.startswith(f"Pool batch is {kind} and cannot be converted")
     assert not ByText(RosterLifeCycle()).check(scaled, scaled).failures
 
 

@@ -61,7 +61,7 @@ def test_replaced_workers_stay_until_the_new_ones_are_there(
     assert cluster.cordoned() == []
     assert _names(outs["superseded"]) == ["demo-worker-1", "demo-worker-2"]
     assert [text.partition(": ")[0] for text in announced] == [
-        f"demo-worker-{i} leaves once the new workers are Ready" for i in (2, 1)
+        f"demo-worker-{i} will be removed once the new workers are Ready" for i in (2, 1)
     ]
 
 
@@ -149,7 +149,7 @@ def test_a_cluster_that_does_not_answer_fails_no_preview(
 
     assert ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 2)).changes
     assert said == [
-        "the run finds out whether their pods find a place: https://192.0.2.1:6443: timed out"
+        "could not check whether the pods can be rescheduled, so the update will check: https://192.0.2.1:6443: timed out"
     ]
 
 
@@ -181,7 +181,7 @@ def test_workers_whose_successors_were_never_made_stay_through_the_next_change(
     assert cluster.cordoned() == []
     assert _names(outs["superseded"])[:3] == old
     once_relieved = [text for text in announced if "once the new workers are Ready" in text]
-    assert {text.split(" leaves")[0] for text in once_relieved} >= set(old)
+    assert {text.split(" will be removed")[0] for text in once_relieved} >= set(old)
 
 
 def test_replaced_workers_whose_servers_are_deleted_are_forgotten(
@@ -336,7 +336,7 @@ def test_nodes_whose_servers_are_deleted_are_made_anew(
 def test_too_many_control_planes_are_refused_after_a_failed_run_as_well(
     cluster: FakeCluster,
 ) -> None:
-    with pytest.raises(OxideError, match="4 of 5 control planes would leave at once"):
+    with pytest.raises(OxideError, match="4 of 5 control planes would be removed at once"):
         update_roster(roster_props(5, 1), roster_props(1, 1))
 
     assert cluster.done == []
@@ -348,7 +348,7 @@ def test_another_location_is_refused_with_the_generation_as_the_way() -> None:
 
     assert "pool worker run in fsn1" in reason
     assert "cannot move to nbg1" in reason
-    assert "Raise rollout.workersGeneration by one" in reason
+    assert "Increase rollout.workersGeneration by one" in reason
     assert _refusals(here, _generation(roster_props(3, 2), 2, "nbg1")) == []
 
 
@@ -380,7 +380,7 @@ def test_control_planes_cannot_move_and_the_way_out_is_told() -> None:
         node["location"] = "nbg1"
     (reason,) = _refusals(here, there)
 
-    assert "demo-cp-1 has its server or its address in fsn1 and cannot move to nbg1" in reason
+    assert "demo-cp-1 has its server or primary IP in fsn1 and cannot move to nbg1" in reason
     assert "`pulumi config set controlPlaneLocations fsn1,fsn1,fsn1`" in reason
 
 
@@ -391,7 +391,7 @@ def test_nodes_without_a_server_can_move(cluster: FakeCluster) -> None:
         node["location"] = "nbg1"
     del cluster.addresses["demo-cp-3"], cluster.addresses["demo-worker-1"]
     # The primary IP has to move with a control plane.
-    assert "demo-cp-3 has its server or its address in fsn1" in _refusals(here, there)[0]
+    assert "demo-cp-3 has its server or primary IP in fsn1" in _refusals(here, there)[0]
 
     there["control_planes"][2]["public_address"] = "198.51.100.99"
     assert _refusals(here, there) == []
@@ -408,7 +408,7 @@ def test_control_planes_to_come_may_stand_elsewhere() -> None:
     assert _refusals(here, there) == []
     # The last one would move.
     (reason,) = _refusals(there, _generation(roster_props(3, 1), 1))
-    assert "demo-cp-2 has its server or its address in nbg1 and cannot move to fsn1" in reason
+    assert "demo-cp-2 has its server or primary IP in nbg1 and cannot move to fsn1" in reason
 
 
 def test_locations_that_are_not_known_yet_are_no_move() -> None:

@@ -68,7 +68,7 @@ def test_a_node_that_does_not_shut_down_loses_its_power_with_a_warning(
 
     assert f"power off {NAME}" in living.cluster.done
     assert server.server_type.name == "cpx31"
-    assert [text for text in living.said if "its power is cut" in text]
+    assert [text for text in living.said if "; powering it off" in text]
 
 
 @pytest.mark.parametrize("error", [refused(), failed()])
@@ -130,7 +130,10 @@ def test_ctrl_c_ends_a_change_that_takes_long_and_the_next_run_starts_the_server
     with monkeypatch.context() as during:
         during.setattr(server, "wait_until_finished", lasts)
         during.setattr(server_type, "is_interrupted", lambda: len(waits) == 3)
-        outs = _failed(living, f"{NAME}: interrupted while Hetzner changes its type; it is off")
+        outs = _failed(
+            living,
+            f"{NAME}: interrupted while Hetzner was changing the server type; the server stays off",
+        )
     assert waits == [60, 60, 60]
     assert server.status == "off"
     assert living.cluster.cordoned() == [NAME]
@@ -266,7 +269,7 @@ def test_a_preview_gives_a_control_plane_no_way_out_that_only_workers_have(
     server.offers.disk = 20
     for name, has_generations in (("demo-cp-1", False), (NAME, True)):
         olds = living.props(name)
-        with pytest.raises(OxideError, match="which never shrinks") as refused:
+        with pytest.raises(OxideError, match="and cannot shrink") as refused:
             living.preview(Owner(), olds, {**olds, "server_type": "cpx11"})
         assert ("generation" in str(refused.value).lower()) is has_generations
 

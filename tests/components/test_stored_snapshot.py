@@ -109,18 +109,18 @@ def test_the_latest_is_the_one_whose_name_says_so(storage: ObjectStorage) -> Non
 @pytest.mark.parametrize(
     ("source", "key_file", "reason"),
     [
-        ("s3://backups/lost/latest", "key.txt", "s3://backups/lost/: nothing is there"),
+        ("s3://backups/lost/latest", "key.txt", "s3://backups/lost/: no objects found"),
         ("s3://backups/prod/lost.age", "key.txt", "NoSuchKey"),
-        ("s3://backups/prod", "key.txt", "is a folder, and s3://backups/prod/latest its newest"),
-        ("s3://backups/shared/latest", "key.txt", "snapshots of a-1, b are there, so name one"),
-        ("s3://backups/prod/latest", None, "name the private key's file in backup.ageKeyFile"),
-        ("s3://backups/prod/latest", "other.txt", "cannot be opened with the key in other.txt"),
+        ("s3://backups/prod", "key.txt", "use s3://backups/prod/latest for its newest"),
+        ("s3://backups/shared/latest", "key.txt", "of several clusters (a-1, b); specify a"),
+        ("s3://backups/prod/latest", None, "set backup.ageKeyFile to the file"),
+        ("s3://backups/prod/latest", "other.txt", "cannot be decrypted with the key in other.txt"),
         ("s3://backups/prod/latest", "text.txt", "text.txt holds no private key of age"),
-        ("s3://backups/bad/cut.age", "key.txt", "cannot be opened"),
+        ("s3://backups/bad/cut.age", "key.txt", "cannot be decrypted"),
         (
             "s3://backups/bad/damaged.db",
             "key.txt",
-            "is damaged: its checksum differs; name another",
+            "is damaged: its checksum differs; set backup.restoreFrom to a different",
         ),
     ],
 )

@@ -73,7 +73,7 @@ def test_a_pod_without_a_controller_is_named_and_not_evicted_for_a_restart(
     _upgrade(living, "demo-worker-1", **NEW)
 
     assert evicted == []
-    assert any("shop/debug will end with the restart" in text for text in living.said)
+    assert any("shop/debug will be lost in the restart" in text for text in living.said)
 
 
 def test_the_new_talos_boots_with_the_new_config(living: Living) -> None:
@@ -137,7 +137,7 @@ def test_a_node_of_which_nobody_knows_what_it_boots_next_stays_unfinished(living
     living.cluster.images_missing = True
     outs, reason = _failed(living, name, living.props(name, pending=True))
 
-    assert f"{name} may start another Talos than v1.13.9" in reason
+    assert f"{name} may boot a Talos version other than v1.13.9" in reason
     assert living.cluster.cordoned() == []
     assert outs["pending"] is True
 
@@ -399,7 +399,7 @@ def test_an_etcd_that_is_left_behind_is_named_with_the_talos_that_brings_it_back
     olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True)
     _, reason = _failed(newer, "demo-cp-1", olds, **alone, **OLD)
 
-    assert "its data belongs to etcd 3.7, and Talos v1.13.9 has an older one" in reason
+    assert "its data needs etcd 3.7, and Talos v1.13.9 has an older version" in reason
     assert "`pulumi config set talosVersion v1.14.8` and `pulumi up`" in reason
 
 

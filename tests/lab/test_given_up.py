@@ -31,9 +31,9 @@ def test_services_whose_images_no_registry_had_are_started_again(pulls: Stack) -
     api.plan_fault(pulls.lab, {"kind": "service_image_not_found", "server": "*", "count": 6})
     text = pulls.up().text
 
-    assert "pulls-cp-1: its kubelet is started again: Failed to run pre stage" in text
+    assert "pulls-cp-1: restarting its kubelet: Failed to run pre stage" in text
     for name in ("pulls-cp-2", "pulls-cp-3"):
-        assert f"{name} restarts for its etcd: Failed to run pre stage" in text
+        assert f"rebooting {name} to restart etcd: Failed to run pre stage" in text
     assert pulls.agreed() == ["pulls-cp-1", "pulls-cp-2", "pulls-cp-3"]
     assert pulls.up().changes == {}
 

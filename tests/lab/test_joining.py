@@ -126,7 +126,10 @@ def test_a_pool_of_another_program_joins_shrinks_and_leaves(cluster: Stack, pool
     run_application(cluster, replicas=8, budget=8)
     # The engine goes on with deletions then, whatever has failed before them.
     blocked = pool.run("up", "--yes", "--skip-preview", "--continue-on-error")
-    assert "demo-batch-2 has not left the cluster, so that its server stays" in blocked.text
+    assert (
+        "demo-batch-2 has not been removed from the cluster, so its server was not deleted"
+        in blocked.text
+    )
     assert cluster.ready_nodes() == ["demo-batch-1", "demo-batch-2", *others]
     cluster.kubectl("delete", "poddisruptionbudgets", "--all")
     pool.up()

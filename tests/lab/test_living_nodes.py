@@ -89,7 +89,7 @@ def test_a_change_that_needs_a_reboot_is_rolled_one_by_one_and_pods_keep_their_b
     # Nothing makes it anew, so its log and its status stay.
     shown = "jsonpath={.metadata.uid} {.status.phase}"
     assert live.kubectl("get", "pod/lone", "-o", shown) == f"{lone} Succeeded"
-    assert "default/lone will end with the restart" in re.sub(r"\s+", " ", run.text)
+    assert "default/lone will be lost in the restart" in re.sub(r"\s+", " ", run.text)
 
 
 def test_labels_and_taints_of_one_pool_reach_its_nodes_and_nobody_else(live: Stack) -> None:
@@ -230,7 +230,9 @@ def test_a_pool_does_not_move_away_from_its_volumes(live: Stack) -> None:
 
     (command,) = set(re.findall(r"`kubectl (drain live-extra-g2-1 [^`]+)`", run.text))
     live.kubectl(*command.split())
-    assert "No node will reach the volumes of claims default/data" in live.ok("preview").text
+    assert (
+        "No remaining node can attach the volumes of PVCs default/data" in live.ok("preview").text
+    )
     live.up()
     assert "live-extra-g2-1" not in live.agreed()
 

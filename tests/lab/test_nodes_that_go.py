@@ -185,11 +185,17 @@ def test_the_preview_says_who_leaves_and_how(down: Stack) -> None:
     down.set("workers", "1")
     run = down.ok("preview")
 
-    announced = [line for line in run.text.splitlines() if " leaves: drained, reset" in line]
-    third = [number for number, line in enumerate(announced) if "down-worker-3 leaves" in line]
-    second = [number for number, line in enumerate(announced) if "down-worker-2 leaves" in line]
+    announced = [
+        line for line in run.text.splitlines() if " will be removed: drained, reset" in line
+    ]
+    third = [
+        number for number, line in enumerate(announced) if "down-worker-3 will be removed" in line
+    ]
+    second = [
+        number for number, line in enumerate(announced) if "down-worker-2 will be removed" in line
+    ]
     assert third[0] < second[0]
-    assert not any("down-worker-1 leaves" in line for line in announced)
+    assert not any("down-worker-1 will be removed" in line for line in announced)
 
 
 def test_a_budget_that_cannot_be_met_fails_the_run_and_costs_no_server(down: Stack) -> None:

@@ -174,7 +174,7 @@ def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(hands: Stack) ->
     assert "would be erased" in hands.run("preview").text
     hands.kubectl(*delete.split())
     hands.kubectl("wait", "pv/local", "--for=jsonpath={.status.phase}=Released")
-    assert f"{WORKER} leaves" in hands.ok("preview").text
+    assert f"{WORKER} will be removed" in hands.ok("preview").text
 
     hands.set("workers", 1)
     hands.kubectl("uncordon", WORKER)
@@ -375,8 +375,8 @@ def test_what_people_take_away_of_oxides_own_comes_back(hands: Stack) -> None:
 def test_another_architecture_is_refused_in_the_preview_and_taken_back(hands: Stack) -> None:
     before = last_order(hands.lab)
     for key, fix in (
-        ("workerServerType", "raise rollout.workersGeneration by one"),
-        ("controlPlaneServerType", "with a restore alone"),
+        ("workerServerType", "increase rollout.workersGeneration by one"),
+        ("controlPlaneServerType", "recreate all of them from an etcd snapshot"),
     ):
         hands.set(key, "cax21")
         for command in (("preview",), UP):

@@ -86,7 +86,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "nobody leaves": (
         lambda patch: patch.setattr(roster, "who_leaves", lambda *_: ([], [])),
         _SCALE_DOWN,
-        "has not left the cluster",
+        "has not been removed from the cluster",
     ),
     "too many control planes leave": (
         lambda patch: patch.setattr(roster, "quorum_refusal", lambda *_: None),

@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 
 _MOST_RUNS = 10
 _CAN_BE_BAD = (*PATCHES, "control_plane_type", "type", "talos", "extensions")
-_IN_STEPS = re.compile(r"Go \d+ -> (\d+) -> \d+ in separate runs")
+_IN_STEPS = re.compile(r"Scale \d+ -> (\d+) -> \d+ in separate runs")
 _NO_SERVER = re.compile(f"{NO_STOCK}|{LIMIT}|sold out")
 _REVERT_FIRST = "If a setting is the cause, revert it. Otherwise"
-_OLD_NUMBER = "If the cluster never came up, set the old number back"
+_OLD_NUMBER = "If the cluster never came up, restore the previous node count"
 
 
 def corrected(wish: Wish, good: Wish) -> Wish:

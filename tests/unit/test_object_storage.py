@@ -77,7 +77,7 @@ def test_an_upload_that_has_not_arrived_whole_is_an_error(
 ) -> None:
     storage.loses = 1
 
-    assert "the storage has 1199999 bytes of 1200000" in _failed(file, _bucket(storage))
+    assert "1199999 of 1200000 bytes were stored" in _failed(file, _bucket(storage))
 
 
 @pytest.mark.parametrize(

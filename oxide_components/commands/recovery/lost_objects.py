@@ -45,7 +45,7 @@ class View:
 
     @cached_property
     def servers_of_nodes(self) -> dict[str, Any]:
-        """The cluster's servers by the names of their nodes."""
+        """The cluster's Hetzner servers, by node name."""
         return by_node(self._client.servers.get_all(), dict.fromkeys(self._names), self._server_ids)
 
     @cached_property
