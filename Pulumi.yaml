@@ -89,7 +89,7 @@ config:
     description: 'What is open beside the APIs. Its keys: workerPorts, rules, metadataAccess.'
   talos:
     default: {}
-    description: 'Image and machine configs of the nodes. Its keys: image, extensions, schematicId, patches.'
+    description: 'Image and machine configs of the nodes. Its keys: image, extensions, schematicId, diskEncryption, workloadIsolation, filesystemTrim, signedKubeletCertificates, patches.'
   rollout:
     default: {}
     description: 'How changes reach existing nodes. Its keys: maxUnavailable, skipNodes, canary, pause, drainTimeout, nodeTimeout, waitFor, untestedVersions, workersGeneration.'

@@ -99,6 +99,8 @@ class Problem:
     """Prefix of the key, where it is not that of the cluster's settings."""
     is_erasable: bool = False
     """Whether any `pulumi config set` removes the evidence from the stack file."""
+    replacement: str = ""
+    """The corrected value, which follows the fix. It is left out for a secret setting."""
 
     def as_argument(self, *, in_python: bool = True) -> Self:
         """The same about the argument of a program, which no command sets."""
@@ -109,6 +111,7 @@ class Problem:
         """The line that is shown, under the project's configuration namespace."""
         first = f"{remove_command(self.remove)}, then " if self.remove else ""
         command = f": {first}{set_command(*self.correction)}" if self.correction else ""
+        command = command or (self.replacement and f": {self.replacement}")
         # With escapes or placeholders in it, the command would set something else.
         if not command.isprintable() or without_credentials(command) != command:
             command = ""

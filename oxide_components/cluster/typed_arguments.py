@@ -216,6 +216,14 @@ class TalosDict(TypedDict, total=False):
     """Official system extensions of all nodes, such as `[siderolabs/iscsi-tools]`. A change drains the nodes."""
     schematic_id: str | None
     """Schematic of Talos' Image Factory for the nodes' images. Default: the one with `talos.extensions`. A change drains the nodes."""
+    disk_encryption: bool | None
+    """Encrypts the partitions STATE and EPHEMERAL, with a key from the server's UUID. An existing node follows with `oxide replace`. For new nodes only. Default: `false`."""
+    workload_isolation: bool | None
+    """Runs the kubelet and all pods in their own PID and mount namespaces, apart from Talos' services. Needs Talos 1.14. A change drains the nodes. Default: `false`."""
+    filesystem_trim: bool | None
+    """Discards the unused blocks of each node's filesystems once a week. Needs Talos 1.14. A change may drain the nodes. Default: `false`."""
+    signed_kubelet_certificates: bool | None
+    """Gives kubelets serving certificates from the cluster's CA, and installs an approver for them. `addons.metrics_server` implies it. Default: `false`."""
     patches: PatchDict | None
     """Talos' strategic merge patches of machine configs."""
 

@@ -1,4 +1,4 @@
-"""The text of a machine config patch: as Talos reads it, however an editor, a web page or Windows has left it."""
+"""Reads the text of a machine config patch, and repairs what editors and web pages do to it."""
 
 import json
 import re
@@ -11,22 +11,25 @@ import yaml
 from . import go_yaml
 
 _BLANKS: Final = "\u00a0\u1680\u2000-\u200b\u202f\u205f\u3000\ufeff"
-"""Blanks of web pages and text processors, as a part of a pattern. To YAML they are letters."""
+"""
+Unicode spaces from web pages and word processors, for a character class. YAML reads them as
+letters.
+"""
 
 _QUOTES: Final = "\u2018-\u201f\u00ab\u00bb"
-"""Typographic quotes, as a part of a pattern. To YAML they are letters, too."""
+"""Typographic quotes, for a character class. YAML reads them as letters."""
 
 _AROUND_VALUES: Final = re.compile(
     rf"^[ \t{_BLANKS}]*(?:-[ \t{_BLANKS}]+)*(?:[\w./-]+:(?=[ \t{_BLANKS}]))?[ \t{_BLANKS}]*|[{_BLANKS}]+$",
     re.M,
 )
-"""What stands in a line before its value and behind it: only there blanks are part of the structure."""
+"""The parts of a line before and after its value. Only there are spaces part of the structure."""
 
 _BLOCK: Final = re.compile(r"[|>][-+0-9]*[ \t]*(?:#.*)?$", re.M)
-"""Begins a text of several lines, whose blanks are its own."""
+"""The start of a block scalar, whose spaces are content."""
 
 _PART: Final = re.compile(rf"(?:-|[\w./-]+:)[{_BLANKS}]")
-"""Begins a value that was meant to be an entry."""
+"""The start of a value that was meant as a list or mapping entry, but has a Unicode space."""
 
 _SLASH: Final = re.compile(r"(?<!\\)(?:\\\\)*\\/")
 
@@ -36,19 +39,19 @@ _FIXED_PROBLEM: Final = re.compile(
     r"|found (?:unknown escape character|unexpected end of stream)"
     r"|found character that cannot start any token"
 )
-"""Messages of the parser that contain nothing of the text."""
+"""Parser messages that quote nothing from the text."""
 
 _CAUSES: Final = (
-    ("[\0\ufffd]", "was saved in another encoding", "save it as UTF-8"),
+    ("[\0\ufffd]", "is not encoded as UTF-8", "save it as UTF-8"),
     (rf"^[ {_BLANKS}]*\t", "begins with a tab", "indent with spaces"),
-    (f"[{_BLANKS}]", "has a blank that is no plain one, as web pages do", "type it anew"),
-    (f"[{_QUOTES}]", "has typographic quotes", "write plain ones"),
+    (f"[{_BLANKS}]", "has a Unicode space, as text from web pages often does", "retype the line"),
+    (f"[{_QUOTES}]", "has typographic quotes", "use ASCII quotes"),
 )
-"""Patterns of what Talos stumbles over, with what to say about their line, and the fix."""
+"""Patterns of characters that Talos cannot parse, each with the reason and the fix."""
 
 
 def patch_text(patch: object) -> str | None:
-    """A patch as the YAML text that Talos gets; None if it is neither text nor a mapping."""
+    """Return a patch as the YAML that Talos gets. None if it is neither a string nor a mapping."""
     if isinstance(patch, Mapping):
         return go_yaml.dump(patch)
     if not isinstance(patch, str):
@@ -58,7 +61,7 @@ def patch_text(patch: object) -> str | None:
 
 
 def flaw(text: str) -> tuple[str, str, str] | None:
-    """The line of a text that Talos refuses, or reads as part of another, with the reason and the fix; None if there is none."""
+    """Return position, reason and fix if Talos would reject or misread the text, else None."""
     try:
         documents = go_yaml.compose_all(text)
         go_yaml.load_all(text)
@@ -70,13 +73,13 @@ def flaw(text: str) -> tuple[str, str, str] | None:
         if mark is None:
             return _cause(text, 0, last) or ("the text", "is not YAML", "correct it")
         line = min(mark.line + 1, last)
-        # What stands at the end of a line often shows in the next one.
+        # The parser often reports a mistake at the end of a line in the next line.
         return _cause(text, line - 2, line) or (f"line {line}", *_parser_reason(error))
     return next((one for node in go_yaml.nodes(documents) for one in _flaws(text, node)), None)
 
 
 def _parser_reason(error: Exception) -> tuple[str, str]:
-    """Reason and fix of a parser's error. They never quote the text, which may be a secret."""
+    """Return reason and fix of a parser error, without quoting the text: it may be a secret."""
     problem = f"{getattr(error, 'context', None) or ''} {getattr(error, 'problem', None) or ''}"
     if twice := re.search("the key (.*) is there twice", problem, re.DOTALL):
         key = f"the key {twice[1]}" if twice[1] in ("machine", "cluster") else "this line's key"
@@ -88,7 +91,7 @@ def _parser_reason(error: Exception) -> tuple[str, str]:
 
 
 def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
-    """The same for one part of a text that is YAML."""
+    """Yield the result of `flaw` for one YAML node."""
     start = node.start_mark
     line = f"line {start.line + 1}"
     if isinstance(node, yaml.MappingNode):
@@ -96,17 +99,17 @@ def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
             if re.search(f"[{_BLANKS}\ufffd]", str(key.value)):
                 yield _cause(text, key.start_mark.line, key.start_mark.line + 1)
     elif node.tag == go_yaml.TIMESTAMP:
-        yield line, "has a date, and Talos takes texts", "put it in quotes"
+        yield line, "has a date where Talos expects a string", "put it in quotes"
     elif isinstance(node, yaml.ScalarNode):
         before = text[start.index - start.column : start.index]
         if node.style == '"' and _SLASH.search(text[start.index : node.end_mark.index]):
-            yield line, "has a backslash before a slash, which YAML does not know", "remove it"
+            yield line, "has a backslash before a slash, which is not a YAML escape", "remove it"
         if not node.style and _PART.match(node.value) and not before.strip(" -"):
             yield _cause(text, start.line, start.line + 1)
 
 
 def doubts(text: str) -> Iterator[tuple[str, str, str]]:
-    """What Talos reads in a text without a flaw, and nobody means: the line, the reason and the fix."""
+    """Yield line, reason and fix for valid YAML that is almost certainly a mistake."""
     for node in go_yaml.nodes(go_yaml.compose_all(text)):
         if isinstance(node, yaml.MappingNode):
             yield from _mapping_doubts(text, node)
@@ -114,11 +117,11 @@ def doubts(text: str) -> Iterator[tuple[str, str, str]]:
             continue
         line = f"line {node.start_mark.line + 1}"
         if not node.style and re.fullmatch(f"[{_QUOTES}].*[{_QUOTES}]", node.value):
-            yield line, "has typographic quotes, which YAML takes for letters", "write plain ones"
+            yield line, "has typographic quotes, which YAML reads as letters", "use ASCII quotes"
         elif not node.style and re.search(f"^[{_BLANKS}]|[{_BLANKS}]$", node.value):
-            yield line, "has a blank that is no plain one, as web pages do", "remove it"
+            yield line, "has a Unicode space, as text from web pages often does", "remove it"
         elif "\ufffd" in node.value or _is_garbled(node.value):
-            yield line, "has letters that were lost in another encoding", "save it as UTF-8"
+            yield line, "has characters that a wrong encoding has garbled", "save it as UTF-8"
 
 
 def _mapping_doubts(text: str, node: yaml.MappingNode) -> Iterator[tuple[str, str, str]]:
@@ -132,7 +135,7 @@ def _mapping_doubts(text: str, node: yaml.MappingNode) -> Iterator[tuple[str, st
 
 
 def _is_garbled(text: str) -> bool:
-    """Whether a text is UTF-8 that was read as the code page of Windows."""
+    """Whether a string is UTF-8 that was decoded as Windows-1252."""
     try:
         return text.encode("cp1252").decode() != text
     except UnicodeError:
@@ -140,7 +143,7 @@ def _is_garbled(text: str) -> bool:
 
 
 def _cause(text: str, first: int, end: int) -> tuple[str, str, str] | None:
-    """The line among some in which Talos stumbles over a letter, with what `flaw` says about it."""
+    """Return the result of `flaw` for the first line in a range that matches one of `_CAUSES`."""
     lines = re.split("\r\n|[\r\n\x85\u2028\u2029]", text)
     for number in range(max(first, 0), min(end, len(lines))):
         for pattern, reason, fix in _CAUSES:
@@ -150,16 +153,16 @@ def _cause(text: str, first: int, end: int) -> tuple[str, str, str] | None:
 
 
 def _readings(text: str) -> Iterator[str]:
-    """The text as it is, and then written well, where there is one way to read it."""
+    """Yield the text, then each repair of it that is unambiguous."""
     yield text
     with suppress(ValueError, RecursionError):
-        # JSON has escapes that YAML has not.
+        # JSON has escapes that YAML lacks.
         if isinstance(found := json.loads(text), dict):
             yield go_yaml.dump(found)
     text = re.sub("\r\n?", "\n", text.replace("\0", "").lstrip("\ufffd\ufeff"))
     text = re.sub(r"^\s*```.*\n|\n\s*```\s*$", "", text)
     yield _dates_quoted(text)
-    # How many blanks a tab stands for beside others is anybody's guess, and those inside a block are meant.
+    # The width of a tab is unknown in mixed indentation, and spaces in a block are content.
     indents = re.findall(r"^([^\S\n]+)\S", text, re.M)
     mixed = any("\t" in one for one in indents) and any(one.strip("\t") for one in indents)
     if not mixed and not _BLOCK.search(text):
@@ -171,7 +174,7 @@ def _with_plain_blanks(found: re.Match[str]) -> str:
 
 
 def _dates_quoted(text: str) -> str:
-    """The text with plain dates as the texts that they are meant to be."""
+    """Return the text with unquoted dates in quotes, so that Talos reads them as strings."""
     try:
         documents = go_yaml.compose_all(text)
     except go_yaml.YAMLError:

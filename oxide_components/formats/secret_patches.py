@@ -1,4 +1,6 @@
-"""Messages about secret patches: they name the entry, the line and a fixed reason, and no text."""
+"""
+Messages about secret patches. They name the entry, the line and a fixed reason, never content.
+"""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -8,9 +10,9 @@ from oxide_components.errors import SECRET_TEXT, Problem, redacted, unknown_keys
 
 from . import go_yaml
 
-_POSITION: Final = re.compile(r"line [0-9]+|the text|the key")
+_POSITION: Final = re.compile(r"line [0-9]+|the text|the key|the document")
 _CHECKED_PATH: Final = re.compile(r" (?:machine|cluster)(?:\.[\w-]+)+")
-"""The path that a check looks at. Keys that the user has chosen follow it in brackets."""
+"""The path that a check is about. Keys that the user has chosen follow it in brackets."""
 
 _TALOS_REASONS: Final = {
     "unknown keys found": "has an unknown key, or a comma in a value without quotes",
@@ -39,7 +41,7 @@ class SecretPatch(str):
         return patch
 
     def without_text(self, problem: Problem) -> Problem:
-        """A problem of this patch, with a line number in place of the patch's keys and values."""
+        """Return the problem with a line number in place of the patch's keys and values."""
         path = problem.setting.removeprefix(self.entry)
         checked = found[0] if (found := _CHECKED_PATH.match(path)) else ""
         value = problem.value
@@ -55,7 +57,7 @@ class SecretPatch(str):
         return Problem(self.entry + checked, value, reason, fix, level=problem.level)
 
     def _line_of(self, path: str) -> int | None:
-        """The line of the longest path of keys that a problem's path begins with."""
+        """Return the line of the longest key path in the patch that is a prefix of `path`."""
         words = re.findall(r"\w+", path)
         lines: dict[int, int] = {}
         for keys, node, is_key in go_yaml.scalars(self if self.has_lines else ""):
@@ -66,7 +68,7 @@ class SecretPatch(str):
 
 
 def talos_reason(message: str, patches: Sequence[str]) -> str:
-    """What can be shown of Talos' message about a machine config with these patches."""
+    """Return the part of Talos' message that is safe to show for a config with these patches."""
     places = list(_places(message, patches)) or [(patch, 0) for patch in patches]
     secret = [
         f"{patch.entry} line {line}" if line and patch.has_lines else patch.entry
@@ -80,18 +82,18 @@ def talos_reason(message: str, patches: Sequence[str]) -> str:
 
 
 def fixed_reason(message: str) -> str:
-    """The kind of error that Talos reports, in words that contain nothing of the config."""
+    """Return the kind of error that Talos reports, in words that contain nothing of the config."""
     return next(text for pattern, text in _TALOS_REASONS.items() if re.search(pattern, message))
 
 
 def lines_of(message: str, patch: str) -> str:
-    """The lines of a patch that Talos' message quotes, such as `line 3`. Empty if it quotes none."""
+    """Return the lines of a patch that Talos' message quotes, such as `line 3`. May be empty."""
     lines = list(dict.fromkeys(str(line) for _, line in _places(message, [patch])))
     return f"line {' or '.join(lines[:5])}" if lines else ""
 
 
 def _places(message: str, patches: Sequence[str]) -> Iterator[tuple[str, int]]:
-    """The patches and lines that match what Talos' message quotes."""
+    """Yield each patch and line that matches what Talos' message quotes."""
     unknown = {path for path, _ in unknown_keys(message)}
     quoted = re.search(r"""["`]([^"`\\]+?)(?:\.\.\.)?["`\\]""", message)
     number = re.search(r"line ([0-9]+): ", message)

@@ -24,7 +24,11 @@ def split_keys(path: str, values: Any) -> Iterator[Problem]:
         return
     known = next((keys for end, keys in _MAPS.items() if re.search(f"{end}$", path)), None)
     for key, value in values.items():
-        if known is None:
+        if key == "params" and values.get("kind") in ("SysctlConfig", "SysfsConfig"):
+            entries = value.items() if isinstance(value, Mapping) else ()
+            inner = inside(path, key)
+            yield from (split_key(inner, str(a), b) for a, b in entries if not _is_entry(b, ()))
+        elif known is None:
             yield from split_keys(inside(path, str(key)), value)
         elif not _is_entry(value, known):
             yield split_key(path, str(key), value, known)

@@ -18,10 +18,12 @@ from typing import Any, Final, TypeVar
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import Properties, Secret, is_known, load, record
-from oxide_components.errors import WARNING, Level, Problem, listed, without_values
+from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, listed, without_values
+from oxide_components.facts.document_kinds import CONFLICTING_KINDS, NEWER_KINDS, PROVIDER_KINDS
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.formats import go_yaml
 from oxide_components.formats.secret_patches import fixed_reason, lines_of
+from oxide_components.settings.checks.combined_patches import documents_of
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
 
@@ -44,7 +46,7 @@ _FIXES: Final = {
 """Constant parts of Talos' messages about common mistakes, and the fix for each."""
 
 _NOISE: Final = re.compile(r"WARNING: .*|generating PKI.*|.*\b\d+ errors? occurred:|\|.*|")
-"""Lines of talosctl that name no error. Those with a bar repeat an expression of the config."""
+"""Lines of talosctl's output that are not errors. A line with a bar quotes the config."""
 
 _DECODING: Final = re.compile(r"error (decoding|parsing)|failed to (generate|load)")
 _POSITION: Final = re.compile(r"error parsing config JSON patch: | \(line \d+\)|line \d+: ")
@@ -66,12 +68,12 @@ _P = TypeVar("_P", bound=ValidatedProps)
 
 
 def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
-    """The profiles as the value of `node_profiles`."""
+    """Return the profiles as the value of `node_profiles`."""
     return pack(json.dumps([asdict(profile) for profile in profiles]))
 
 
 def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
-    """The inputs with `awaits_talosctl` set, so that a later run catches up on the validation."""
+    """Return the inputs with `awaits_talosctl` set if a later run has to validate them."""
     if _is_due(olds, news) and client_problem(news.talos_version):
         return replace(news, awaits_talosctl=True)
     return news
@@ -85,9 +87,9 @@ def config_refusals(
     warn: bool = False,
 ) -> list[str]:
     """
-    Messages about the profiles' new problems. Problems that are in the state already are warnings.
+    Return messages about new problems. Problems that the state already has are logged as warnings.
 
-    `warn` also logs the warnings of Oxide's own checks, for callers without settings that do so.
+    `warn` also logs the warnings of Oxide's own checks, for callers whose settings have not.
     """
     if not _is_due(olds, news):
         return []
@@ -130,7 +132,7 @@ def _profiles(props: ValidatedProps | None) -> list[NodeProfile]:
 def _own_problems(
     olds: ValidatedProps | None, news: ValidatedProps
 ) -> tuple[list[Problem], list[Problem]]:
-    """The problems that Oxide's own checks reject, and those that they only warn of."""
+    """Return the errors and the warnings of Oxide's own checks."""
 
     def problems(props: ValidatedProps) -> Iterator[tuple[tuple[str, ...], Problem]]:
         for profile in _profiles(props):
@@ -148,13 +150,13 @@ def _own_problems(
     found = list(problems(news))
     # An earlier release recorded no profiles, so the cluster may have any of these.
     before = [] if olds is None else problems(olds) if olds.node_profiles else found
-    known = {key for key, one in before if one.level != WARNING}
+    known = {key for key, one in before if one.level == ONLY_NEW}
     refused = [one for key, one in found if one.level != WARNING and key not in known]
     return refused, [one for _, one in found if one not in refused]
 
 
 def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[Problem]:
-    """What talosctl rejects, with one problem for all pools that have the same error."""
+    """Return talosctl's errors, with one problem for all pools that have the same error."""
     validated = _validated(olds, news)
     changed = [
         one
@@ -168,7 +170,7 @@ def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[P
         results = zip(changed, threads.map(validator.rejections, changed), strict=True)
         rejected = [(profile, rejections) for profile, rejections in results if rejections]
         if not rejected:
-            return []
+            return _unjudged(changed, talosctl, news.talos_version)
         client = talosctl.client_version()
         is_same_minor = _minor(client) == _minor(news.talos_version)
         pools: dict[tuple[str, str, Level], list[NodeProfile]] = {}
@@ -197,8 +199,22 @@ def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[P
     ]
 
 
+def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str) -> list[Problem]:
+    """Reject kinds that Oxide does not know if talosctl may know more kinds than the nodes do."""
+    unknown = [
+        document
+        for profile in profiles
+        for document in documents_of(profile.patches)
+        if document.kind not in (None, *PROVIDER_KINDS, *NEWER_KINDS, *CONFLICTING_KINDS)
+    ]
+    if not unknown or _minor(client := talosctl.client_version()) == _minor(version):
+        return []
+    reason = f"is unknown to Oxide, and talosctl {client} cannot check it for Talos {version}"
+    return [one.problem("kind", one.kind, reason, f"use talosctl {version}") for one in unknown]
+
+
 def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, NodeProfile]:
-    """The recorded profiles by pool, if they were validated for the same minor of Talos."""
+    """Return the recorded profiles by pool, if they were validated for the same Talos minor."""
     if not olds or olds.awaits_talosctl or _minor(olds.talos_version) != _minor(news.talos_version):
         return {}
     return {profile.pool: profile for profile in _profiles(olds)}
@@ -219,7 +235,7 @@ def _nodes(profiles: Sequence[NodeProfile]) -> str:
 
 
 def _shown(error: str, patch: Patch, patches: Sequence[Patch]) -> str:
-    """Talos' error without any value of the user's patches."""
+    """Return Talos' error without any value from the user's patches."""
     if constant := next((text for text in _FIXES if text in error), None):
         return constant
     values = go_yaml.values(*(one.text for one in patches if one.setting))
@@ -240,7 +256,7 @@ class _Validator:
         self._secrets = json.dumps(_as_secrets_file(throwaway_secrets()))
 
     def rejections(self, profile: NodeProfile) -> dict[str, Patch]:
-        """Each error of a profile's config, with the patch that introduces it."""
+        """Return each error in a profile's config, with the patch that introduces it."""
 
         @cache
         def errors_up_to(index: int) -> list[str]:
@@ -254,7 +270,7 @@ class _Validator:
         return {error: origin(error) for error in errors_up_to(last)}
 
     def errors(self, profile: NodeProfile) -> list[str]:
-        """Talos' errors about a profile's config. They may quote secrets."""
+        """Return Talos' errors about a profile's config. They may quote secrets."""
         role = "worker" if profile.is_worker else "control-plane"
         with ExitStack() as files:
 
@@ -282,7 +298,7 @@ class _Validator:
 
 
 def _parsed(output: str) -> list[str]:
-    """The errors that talosctl has printed."""
+    """Return the errors in talosctl's output."""
     if decoding := _DECODING.search(output):
         # A single error, which may list unknown keys as YAML. Its line numbers are not the patch's.
         return [_POSITION.sub("", output[decoding.start() :]).strip()]
@@ -291,7 +307,7 @@ def _parsed(output: str) -> list[str]:
 
 
 def _as_secrets_file(value: Any) -> Any:
-    """Machine secrets of the Talos provider, with the keys of talosctl's secrets.yaml."""
+    """Convert the provider's machine secrets to the keys of talosctl's secrets.yaml."""
     if not isinstance(value, Mapping):
         return value
     return {

@@ -1,11 +1,11 @@
 """
-Machine-config documents: what Oxide adds to the configuration that Talos generates.
+The documents that Oxide adds to the machine config that Talos generates.
 
-Pure functions that return documents. `to_patch` turns them into one strategic merge patch;
-JSON patches are no option, because Talos generates several documents since 1.12.
+`to_patch` turns them into one strategic merge patch. Talos rejects JSON patches for a config with
+several documents.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NotRequired
 
@@ -23,49 +23,63 @@ from oxide_components.settings.schema.settings import Settings
 
 Document = dict[str, Any]
 
-# The private lease may bring the same route, with metric 1024; if it came first, it would keep one of equal metric out.
+# The private link's DHCP lease may add the same route with metric 1024, which would block a route
+# with an equal metric.
 METADATA_ROUTE = {"destination": "169.254.169.254/32", "gateway": "172.31.1.1", "metric": 512}
-"""Keeps Hetzner's metadata service on the public link; the private one must never capture it."""
+"""Routes Hetzner's metadata service over the public link, never over the private one."""
 
 MASK_SIZE_FLAG = "node-cidr-mask-size-ipv4"
-"""The flag that Talos gives the controller manager since 1.14. A config can change it."""
+"""The controller manager's flag for the size of a node's pod CIDR, as Talos 1.14 names it."""
 
 RESOLVERS = ("185.12.64.1", "185.12.64.2")
-"""Hetzner's own recursive name servers."""
+"""Hetzner's recursive name servers."""
 
 ETCD_BACKUP_ROLE = "os:etcd:backup"
-"""Role in Talos that may take snapshots of etcd, and see its members."""
+"""The Talos role that may take etcd snapshots and list etcd members."""
 
 
 class ClusterFacts(Ranges):
-    """What every machine config of one cluster has in common."""
+    """The values that all machine configs of a cluster share."""
 
     name: str
-    """Name of the cluster: prefix of server names, part of the endpoint's name."""
+    """Name of the cluster. It is the prefix of server names, and a part of the cluster endpoint."""
     control_plane_addresses: Sequence[str]
-    """Private addresses of the control planes, in index order."""
+    """Private IP addresses of the control planes, in index order."""
     talos_version: pulumi.Input[str]
-    """Talos version that nodes are to run, for example v1.13.9."""
+    """Desired Talos version, for example v1.13.9."""
     schematic_id: str
     """Image Factory schematic of the nodes."""
     api_hostname: NotRequired[str | None]
     """Public DNS name of the Kubernetes API, for its certificates. Default: none."""
     network_gateway: NotRequired[str]
-    """Gateway of the network, its first address; needed by nodes without public addresses. Default: none."""
+    """
+    The network's gateway (its first IP address), for nodes without public IP addresses. Default:
+    none.
+    """
     schedulable_control_planes: NotRequired[bool]
-    """Let control planes take ordinary pods. Default: false."""
+    """Allow ordinary pods on control planes. Default: false."""
     external_cloud_provider: NotRequired[bool]
-    """Let a cloud controller initialise the nodes; without one they take no pods. Default: false."""
+    """
+    Let a cloud controller initialize the nodes. They run no ordinary pods until it has. Default:
+    false.
+    """
     kubelet_serving_certificates: NotRequired[bool]
-    """Let kubelets ask for serving certificates, which the cluster has to approve. Default: false."""
+    """Let kubelets request serving certificates, which need an approver. Default: false."""
+    disk_encryption: NotRequired[bool]
+    """Encrypt the partitions STATE and EPHEMERAL of new servers. Default: false."""
+    workload_isolation: NotRequired[bool]
+    """Run the kubelet and pods apart from Talos' services. Needs Talos 1.14. Default: false."""
+    filesystem_trim: NotRequired[bool]
+    """Trim the filesystems once a week. Needs Talos 1.14. Default: false."""
 
 
 def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFacts:
-    """What the settings of a stack tell all machine configs."""
+    """Return the values that all machine configs take from a stack's settings."""
     plan = settings.address_plan
     addresses = plan.control_plane_addresses(settings.control_planes)
-    return {
-        **plan.texts,
+    # mypy does not know that the ranges lack the optional keys.
+    facts: ClusterFacts = {
+        **plan.texts,  # type: ignore[typeddict-item]
         "name": settings.cluster_name,
         "control_plane_addresses": [str(address) for address in addresses],
         "talos_version": talos_version,
@@ -74,35 +88,43 @@ def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFac
         "network_gateway": str(plan.gateway),
         "schedulable_control_planes": settings.worker_count == 0,
         "external_cloud_provider": settings.addons.cloud_controller is not None,
-        "kubelet_serving_certificates": settings.addons.metrics_server is not None,
+        "kubelet_serving_certificates": settings.signs_kubelet_certificates,
     }
+    # Only if enabled, so that the output `join` of other stacks does not change.
+    if settings.talos.disk_encryption:
+        facts["disk_encryption"] = True
+    if settings.talos.workload_isolation:
+        facts["workload_isolation"] = True
+    if settings.talos.filesystem_trim:
+        facts["filesystem_trim"] = True
+    return facts
 
 
 @dataclass(frozen=True, kw_only=True)
 class NodeFacts:
-    """What one node adds."""
+    """The values that differ between the machine configs of a cluster."""
 
     name: str
-    """Server name, hostname and Kubernetes node name. Empty for the one that Hetzner tells the node."""
+    """Server name, hostname and node name. If empty, the node takes it from Hetzner's metadata."""
     pool: str
     public: bool = True
-    """Whether it has public addresses."""
+    """Whether the node has public IP addresses."""
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     taints: Sequence[Mapping[str, str]] = ()
-    """Those of a worker, each with key, value and effect."""
+    """A worker's taints, each with key, value and effect."""
 
 
 def cluster_endpoint(cluster_name: str) -> str:
-    """Cluster endpoint in every machine config: token issuer and certificates hang on it."""
+    """Return the cluster endpoint. The token issuer and certificates depend on it."""
     return f"https://{api_hostname(cluster_name)}:{KUBERNETES_API_PORT}"
 
 
 def control_plane_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
-    """Documents for one control plane, the main one first."""
+    """Return the documents of a control plane, the main one first."""
     machine = _machine(cluster, node)
     if cluster.get("schedulable_control_planes"):
-        # The only nodes there are: load balancers must be allowed to send traffic to them.
+        # There are no workers, so load balancers must be allowed to target control planes.
         machine["nodeLabels"][NOT_A_LOAD_BALANCER_TARGET] = {"$patch": "delete"}
     return _documents(
         cluster,
@@ -111,19 +133,19 @@ def control_plane_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Docu
         allowSchedulingOnControlPlanes=bool(cluster.get("schedulable_control_planes")),
         proxy={"disabled": True},
         controllerManager={"extraArgs": {MASK_SIZE_FLAG: str(int(cluster["node_cidr_mask_size"]))}},
-        # The firewall drops node-to-node traffic on public addresses.
+        # The firewall drops traffic between nodes on public IP addresses.
         etcd={"advertisedSubnets": [cluster["control_subnet_cidr"]]},
         apiServer={"certSANs": _certificate_names(cluster)},
     )
 
 
 def api_certificate_patch(names: Sequence[str]) -> str:
-    """Patch that adds names and addresses to the certificate of the Kubernetes API."""
+    """Return a patch that adds names and IP addresses to the API server's certificate."""
     return to_patch([{"cluster": {"apiServer": {"certSANs": list(names)}}}])
 
 
 def etcd_backup_patch(namespace: str) -> str:
-    """Patch of a control plane that lets pods of one namespace take snapshots of etcd, and do nothing else with Talos."""
+    """Return a control plane patch that lets the pods of one namespace take etcd snapshots."""
     access = {
         "enabled": True,
         "allowedRoles": [ETCD_BACKUP_ROLE],
@@ -133,7 +155,7 @@ def etcd_backup_patch(namespace: str) -> str:
 
 
 def worker_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
-    """Documents for one worker, the main one first."""
+    """Return the documents of a worker, the main one first."""
     machine = _machine(cluster, node)
     if node.taints:
         # A worker's kubelet may set taints only while it registers (NodeRestriction).
@@ -142,12 +164,12 @@ def worker_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
 
 
 def to_patch(documents: Sequence[Document]) -> str:
-    """One strategic merge patch of all documents; the same documents give the same text."""
+    """Return the documents as one strategic merge patch. Equal documents give equal text."""
     return go_yaml.dump_all(documents, sort_keys=True)
 
 
 def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts) -> NodeProfile:
-    """The profile with the documents of one of its nodes before its other patches."""
+    """Return the profile with Oxide's documents for one of its nodes as the first patch."""
     documents = worker_documents if profile.is_worker else control_plane_documents
     # The version is only the installer's tag. A fixed one keeps the profile the same in upgrades.
     text = to_patch(documents({**cluster, "talos_version": "v1.0.0"}, node))
@@ -160,7 +182,7 @@ def _machine(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:
     machine: dict[str, Any] = {
         "certSANs": _certificate_names(cluster),
         "install": {"image": image},
-        # Without it a kubelet may register the public address, which its peers cannot reach.
+        # Without nodeIP, a kubelet may register its public IP address, which peers cannot reach.
         "kubelet": {"nodeIP": {"validSubnets": subnets}},
         "nodeLabels": {POOL_NODE_LABEL: node.pool, **node.labels},
         "features": {
@@ -177,14 +199,16 @@ def _machine(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:
 
 
 def _certificate_names(cluster: ClusterFacts) -> list[str]:
-    # Talos adds each node's own addresses; these are the names that no node carries.
+    # Talos adds each node's own IP addresses, but not these names.
     return list(filter(None, (api_hostname(cluster["name"]), cluster.get("api_hostname"))))
 
 
 def _documents(
     cluster: ClusterFacts, node: NodeFacts, machine: dict[str, Any], **of_role: Any
 ) -> list[Document]:
-    """All documents of a node; `of_role` is what only its role has in the section `cluster`."""
+    """
+    Return all documents of a node. `of_role` has the keys of its role in the section `cluster`.
+    """
     network = {
         "cni": {"name": "none"},
         "podSubnets": [cluster["pod_cidr"]],
@@ -202,17 +226,32 @@ def _documents(
             for address in cluster["control_plane_addresses"]
         ),
         *_links(cluster, node),
+        *_optional_documents(cluster),
     ]
 
 
+def _optional_documents(cluster: ClusterFacts) -> Iterator[Document]:
+    if cluster.get("disk_encryption"):
+        encryption = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}
+        yield _document("VolumeConfig", name="STATE", encryption=encryption)
+        # Talos trims an encrypted volume only if it passes discards to the disk.
+        discards = {"allowDiscards": True} if cluster.get("filesystem_trim") else {}
+        yield _document("VolumeConfig", name="EPHEMERAL", encryption={**encryption, **discards})
+    if cluster.get("workload_isolation"):
+        yield _document("SecurityProfileConfig", workloadIsolation=True)
+    if cluster.get("filesystem_trim"):
+        # In the form in which Talos writes it back, so that it never shows up as drift.
+        yield _document("FilesystemTrimConfig", interval="168h0m0s")
+
+
 def _links(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
-    """One explicit link document switches Talos' default DHCP off for every link, so all are given."""
+    """Return documents for all links: the first one disables Talos' default DHCP on every link."""
     if node.public:
         return [*_link("eth0", routes=[METADATA_ROUTE]), *_link("eth1", mtu=PRIVATE_NETWORK_MTU)]
     default_route = {"gateway": cluster.get("network_gateway")}
     return [
         *_link("eth0", mtu=PRIVATE_NETWORK_MTU, routes=[default_route]),
-        # Hetzner names resolvers on public interfaces only.
+        # Hetzner's DHCP announces resolvers only on public interfaces.
         _document("ResolverConfig", nameservers=[{"address": one} for one in RESOLVERS]),
     ]
 

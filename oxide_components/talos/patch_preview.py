@@ -1,7 +1,7 @@
 """
-Lets the Talos provider read the patches of a new cluster in the first preview.
+Lets the Talos provider parse the patches of a new cluster in the first preview.
 
-`config_validation` asks talosctl, which can be newer than the provider and know more keys.
+`config_validation` uses talosctl, which can be newer than the provider and accept more keys.
 """
 
 from collections.abc import Collection, Sequence
@@ -21,9 +21,10 @@ def preview_patches(
     parent: pulumi.Resource,
 ) -> None:
     """
-    Have Talos refuse now what it would refuse when half of the cluster is there.
+    Fail in the preview on patches that the provider would reject halfway through the creation.
 
-    `patches` has the machine type and the patches of each kind of node. Where the secrets are known, the preview has the configs themselves.
+    `patches` has the machine type and the patches of each kind of node. If the secrets are known,
+    the preview generates the real configs instead.
     """
 
     async def read(machine_type: str, texts: Sequence[str]) -> str | None:
@@ -34,7 +35,8 @@ def preview_patches(
             cluster_name="preview",
             cluster_endpoint="https://preview:6443",
             machine_secrets=throwaway_secrets(),
-            # Pulumi calls no function with outputs of a resource that is yet to be made, known or not.
+            # Pulumi skips an invoke with outputs of a resource that does not exist yet, even known
+            # ones.
             config_contract=str(await config_contract.future()),
             kubernetes_version=str(await kubernetes_version.future()),
             patches=texts,
@@ -42,5 +44,5 @@ def preview_patches(
         ).future()
 
     for machine_type, texts in patches if pulumi.runtime.is_dry_run() else ():
-        # An output's error ends the program, whoever asks for the output.
+        # An output's error ends the program, even if nothing uses the output.
         _: pulumi.Output[str | None] = pulumi.Output.from_input(read(machine_type, texts))

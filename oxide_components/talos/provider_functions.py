@@ -1,7 +1,8 @@
 """
-Calls into the Talos provider, in the only form that works from Python.
+Invokes of the Talos provider.
 
-The SDK does not translate the snake_case keys of the provider's outputs when they become arguments of its functions, which refuse them.
+The SDK returns the provider's outputs with snake_case keys, and does not convert them back when
+they are arguments of an invoke, which rejects them.
 """
 
 import re
@@ -13,6 +14,7 @@ from pulumiverse_talos import client, machine
 
 from oxide_components.engine.component import computed, with_explanation, without_skipped
 from oxide_components.engine.dependencies import fact
+from oxide_components.formats.newer_documents import split_patches, with_documents
 
 MachineSecrets = Mapping[str, Any]
 """Machine secrets as TalosSecrets returns them."""
@@ -32,12 +34,14 @@ def machine_configuration(
     patches: pulumi.Input[Sequence[str]],
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
-    """The whole machine config of one node as YAML (secret)."""
+    """Return the whole machine config of one node as YAML (secret)."""
     known: list[str] = []
+    newer: list[str] = []
 
-    def remembered(texts: Sequence[str]) -> Sequence[str]:
-        known.extend(texts)
-        return texts
+    def for_provider(texts: Sequence[str]) -> Sequence[str]:
+        known[:] = texts
+        older, newer[:] = split_patches(texts)
+        return older
 
     generated = machine.get_configuration_output(
         cluster_name=cluster_name,
@@ -46,7 +50,7 @@ def machine_configuration(
         machine_secrets=computed(_with_provider_names, machine_secrets),
         talos_version=config_contract,
         kubernetes_version=kubernetes_version,
-        config_patches=computed(remembered, patches),
+        config_patches=computed(for_provider, patches),
         # Comments would only use up Hetzner's 32 KiB of user_data.
         docs=False,
         examples=False,
@@ -58,7 +62,8 @@ def machine_configuration(
         "correct talos.patches or the pool's configPatches",
         known,
     )
-    return pulumi.Output.secret(result.machine_configuration)
+    config = result.apply(lambda one: with_documents(one.machine_configuration, newer))
+    return pulumi.Output.secret(config)
 
 
 def talosconfig(
@@ -69,7 +74,9 @@ def talosconfig(
     nodes: Sequence[pulumi.Input[str]],
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
-    """Configuration of talosctl (secret): public addresses as endpoints, private ones as nodes."""
+    """
+    Return a talosconfig (secret), with public IP addresses as endpoints and private ones as nodes.
+    """
     result = client.get_configuration_output(
         cluster_name=cluster_name,
         client_configuration=computed(_with_provider_names, client_configuration),
@@ -82,7 +89,7 @@ def talosconfig(
 
 
 def _with_provider_names(value: Any) -> Any:
-    """The same with the keys of the provider: k8sAggregator for k8s_aggregator."""
+    """Convert the keys of a mapping to the provider's, such as k8s_aggregator to k8sAggregator."""
     if not isinstance(value, Mapping):
         return value
     return {

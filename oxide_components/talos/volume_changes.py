@@ -1,23 +1,27 @@
 """
-Changes of volumes that Talos ignores, or fails over, because the volume is on the node's disk already.
+Changes of volumes that Talos ignores, or fails over, because the volume is on the node's disk
+already.
 
-Talos looks a volume up by its label before it reads how to create one (internal/app/machined/pkg/controllers/block of siderolabs/talos,
-the same in 1.13 and 1.14). Of a volume that it finds it honours a larger size alone, and only with the next boot.
+Talos looks a volume up by its label before it reads how to create one
+(internal/app/machined/pkg/controllers/block of siderolabs/talos, the same in 1.13 and 1.14). Of a
+volume that it finds it honours a larger size alone, and only with the next boot.
 """
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, cast
 
+from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
+from oxide_components.formats import go_yaml
 from oxide_components.formats.paths import value_at
 from oxide_components.settings.checks.combined_patches import DIRECTORY_VOLUMES
 
-from .config_diff import documents_by_name
+from .config_diff import documents_by_name, load_documents, with_versions_of
 
 _SYSTEM: Final = "VolumeConfig"
 """Kind of the documents about Talos' own volumes."""
 
-_ON_EVERY_NODE: Final = (f"{_SYSTEM}/EPHEMERAL", f"{_SYSTEM}/STATE")
+_ON_EVERY_NODE: Final = tuple(f"{_SYSTEM}/{name}" for name in SYSTEM_VOLUMES)
 _OTHERS: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
 """Kinds of the documents that each describe a further volume."""
 
@@ -32,7 +36,7 @@ _LEAST: Final = "provisioning.minSize"
 _MOST: Final = "provisioning.maxSize"
 
 _WITH_THE_NEXT_BOOT: Final = re.compile(
-    rf"{_SYSTEM}/.*|({'|'.join(_OTHERS)})/[^.]+\.(provisioning|encryption)\b.*"
+    rf"{_SYSTEM}/(?![^.]+\.(trim|scrub)\b).*|({'|'.join(_OTHERS)})/[^.]+\.(provisioning|encryption)\b.*"
 )
 _ON_THE_SYSTEM_DISK: Final = re.compile(r"(?<!!)\bsystem_disk\b")
 
@@ -41,12 +45,60 @@ _PREFIXES: Final = ("", "k", "m", "g", "t", "p")
 
 
 def waits_for_boot(key: str) -> bool:
-    """Whether a changed key, as `changed_keys` names it, is about a volume in use, which Talos leaves alone until the next boot."""
+    """
+    Whether a changed key, as `changed_keys` names it, is about a volume in use, which Talos leaves
+    alone until the next boot.
+    """
     return _WITH_THE_NEXT_BOOT.fullmatch(key) is not None
 
 
+def encrypted_volumes(config: str) -> set[str]:
+    """Return the partitions of the system disk that a config encrypts."""
+    if "ncryption" not in config:
+        return set()
+    return _encrypted(documents_by_name(config), {})
+
+
+def with_encryption_of(live: str, wanted: str) -> str:
+    """
+    Return the wanted config with the system disk encrypted, or not, as in the live one.
+
+    Talos encrypts only empty partitions, and does not boot if its config disagrees with the disk.
+    """
+    if "systemDiskEncryption" in live + wanted or "luks2" not in live + wanted:
+        return wanted
+    changed = encrypted_volumes(live) ^ encrypted_volumes(wanted)
+    if not changed:
+        return wanted
+    documents, running = load_documents(wanted), load_documents(live)
+    for name in sorted(changed):
+        volume = _volume(documents, name)
+        if volume.pop("encryption", None) is None:
+            volume["encryption"] = _volume(running, name)["encryption"]
+        elif volume.keys() == {"apiVersion", "kind", "name"}:
+            documents.remove(volume)
+    return go_yaml.dump_all(documents)
+
+
+def _volume(documents: list[Any], name: str) -> dict[str, Any]:
+    """Return the document of a system volume. A missing one is added."""
+    for document in documents:
+        if (value_at(document, "kind"), value_at(document, "name")) == (_SYSTEM, name):
+            return cast(dict[str, Any], document)
+    documents.append(added := {"apiVersion": "v1alpha1", "kind": _SYSTEM, "name": name})
+    return added
+
+
+def for_running_node(live: str, wanted: str) -> str:
+    """Return the wanted config as a node gets it that runs with the live one."""
+    return with_encryption_of(live, with_versions_of(live, wanted))
+
+
 def fixed_changes(before: str, after: str) -> Iterator[str]:
-    """What cannot change about the volumes of a node that has run with the first config, and why. Raises as `changed_keys` does."""
+    """
+    What cannot change about the volumes of a node that has run with the first config, and why.
+    Raises as `changed_keys` does.
+    """
     old, new = documents_by_name(before), documents_by_name(after)
     if changed := _encrypted(old, new) ^ _encrypted(new, old):
         volumes = " and ".join(sorted(changed))
@@ -66,7 +118,9 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
 
 
 def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
-    """Volumes that a config encrypts; of the further ones those that the other config has as well."""
+    """
+    Volumes that a config encrypts; of the further ones those that the other config has as well.
+    """
     main = value_at(config.get(""), "machine.systemDiskEncryption") or {}
     documents = {
         name.partition("/")[2]
@@ -105,7 +159,10 @@ def _no_room(volume: str, new: Mapping[str, Any], system: Mapping[str, Any]) -> 
 
 
 def _is_larger(size: object, other: object) -> bool:
-    """Whether a size is known to be larger than another: bytes and shares of a disk cannot be compared."""
+    """
+    Whether a size is known to be larger than another: bytes and shares of a disk cannot be
+    compared.
+    """
     (unit, value), (other_unit, other_value) = _parsed(size), _parsed(other)
     return value > other_value and (unit == other_unit or not other_value)
 

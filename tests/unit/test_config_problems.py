@@ -1776,12 +1776,12 @@ BAD = [
         "JSON patch",
         "strategic merge patch",
     ),
-    Bad(patch("machin: {}"), "talos.patches.all[0] machin", "the key", "no section", "machine?"),
+    Bad(patch("machin: {}"), "talos.patches.all[0] machin", "the key", "not a section", "machine?"),
     Bad(
         patch({"cluster": {"network": {"cni": {"name": "flannel"}}}}),
         "talos.patches.all[0]",
         "flannel",
-        "Cilium is the network",
+        "Cilium is the CNI",
         "cilium.values",
     ),
     Bad(
@@ -1795,7 +1795,7 @@ BAD = [
         patch("machine: {features: {kubePrism: {enabled: false}}}"),
         "machine.features.kubePrism",
         "false",
-        "wired to Cilium",
+        "Cilium connects to it",
         "remove it",
     ),
     Bad(
@@ -1842,10 +1842,10 @@ BAD = [
     ),
     Bad(
         patch("apiVersion: v1alpha1\nkind: KubePrismConfig\nport: 1"),
-        "talos.patches.all[0] kind",
-        "KubePrismConfig",
-        "Talos 1.14",
-        "machine or cluster section",
+        "talos.patches.all[0] KubePrismConfig",
+        '{"port": 1}',
+        "Cilium connects to it",
+        "remove it",
     ),
     Bad(
         patch("kind: LinkConfig\nname: eth2"),
@@ -1922,7 +1922,7 @@ BAD = [
         patch("cluster: {network: {$patch: delete}}"),
         "cluster.network.cni",
         "delete",
-        "Cilium is the network",
+        "Cilium is the CNI",
         "cilium.values",
     ),
     Bad(
@@ -1969,7 +1969,7 @@ BAD = [
                 "machine: {nodeTaints: {dedicated: 'db:NoSchedule'}}",
                 "machine.nodeTaints[dedicated]",
                 "db:NoSchedule",
-                "cost workers all their labels",
+                "remove all labels of workers",
                 "taints of workerPools",
             ),
             (
@@ -2001,7 +2001,7 @@ BAD = [
                 "machine: {install: {disk: /dev/sdb}}",
                 "machine.install.disk",
                 "/dev/sdb",
-                "boot from an image that has it",
+                "boot from an installed image",
                 "remove it",
             ),
             (
@@ -2009,7 +2009,7 @@ BAD = [
                 "machine: {install: {extraKernelArgs: [quiet]}}",
                 "machine.install.extraKernelArgs",
                 "quiet",
-                "next upgrade of Talos, and not before",
+                "before the next Talos upgrade",
                 "talos.schematicId",
             ),
             (

@@ -83,7 +83,7 @@ def test_blanks_that_are_part_of_a_text_stay(text: str) -> None:
         (PATCH.replace("    a", "\ta"), "line 3", "begins with a tab"),
         (PATCH.replace("  ", "\t") + "\tfiles: [{content: |\n\t\t\tx", "line 2", "with a tab"),
         (PATCH + 'machine: {a: "hush"}', "line 7", "the key machine is there twice"),
-        (PATCH.replace("sys", "s\ufffds"), "line 2", "another encoding"),
+        (PATCH.replace("sys", "s\ufffds"), "line 2", "UTF-8"),
         (PATCH.replace('"1"', '"a\\/b"'), "line 3", "a backslash before a slash"),
         (PATCH.replace('"1"', "hush: x"), "line 3", "mapping values are not allowed"),
         (PATCH.replace('"1"', "!hush"), "line 3", "is not YAML"),
@@ -107,9 +107,9 @@ def test_what_talos_refuses_is_refused_with_the_cause(text: str, line: str, reas
     [
         ("\u201c1\u201d", "typographic quotes"),
         ("\u201e1\u201c", "typographic quotes"),
-        ("b\u00a0", "no plain one"),
-        ("M\ufffdnchen", "another encoding"),
-        ("M\u00c3\u00bcnchen", "another encoding"),
+        ("b\u00a0", "Unicode space"),
+        ("M\ufffdnchen", "wrong encoding"),
+        ("M\u00c3\u00bcnchen", "wrong encoding"),
     ],
 )
 def test_what_talos_takes_and_nobody_means_is_told(value: str, reason: str) -> None:

@@ -27,8 +27,8 @@ def _problems(values: dict[str, Any]) -> tuple[str, ...]:
         (AUTH.format("{password: a,hush}"), "line 5 has a comma in a value without quotes"),
         (AUTH.format("{password: a,hush,hush}"), "line 5 is not YAML: this line's key is there"),
         (AUTH.format('{password: "a\\hush"}'), "line 5 is not YAML: found unknown escape"),
-        (HARMLESS + "hush: a\n", "the key in line 4 is no section"),
-        (HARMLESS + "  nodeTaints:\n    hush: a:NoSchedule\n", "[secret] in line 5 would cost"),
+        (HARMLESS + "hush: a\n", "the key in line 4 is not a section"),
+        (HARMLESS + "  nodeTaints:\n    hush: a:NoSchedule\n", "[secret] in line 5 would remove"),
         (HARMLESS + "    hush: {hush: a}\n", "[secret] in line 4 is no text"),
         (HARMLESS + "cluster:\n  clusterName: hush\n", "cluster.clusterName: [secret] in line 5"),
         (

@@ -183,7 +183,7 @@ def _with(path: str, value: object) -> str:
         ("$ANSIBLE_VAULT;1.1;AES256\n6162", "is encrypted"),
         (SECRETS_FILE.replace("  id", "\tid"), "line 2 begins with a tab"),
         (SECRETS_FILE + "cluster: {id: hush}\n", "the key cluster is there twice"),
-        (SECRETS_FILE.replace("  id", "\u00a0\u00a0id"), "line 2 has a blank that is no plain one"),
+        (SECRETS_FILE.replace("  id", "\u00a0\u00a0id"), "line 2 has a Unicode space"),
     ],
 )
 def test_what_holds_no_machine_secrets_is_refused_with_the_cause(

@@ -9,13 +9,16 @@ from ipaddress import IPv4Network
 from math import inf
 from string import digits
 
-from oxide_components.errors import WARNING, Level, Problem, listed
+from oxide_components.errors import WARNING, Level, Problem, listed, show
+from oxide_components.facts.document_kinds import NEWER_TALOS
 from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, alternatives
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
 from oxide_components.settings.groups import Group, groups
 from oxide_components.settings.schema.settings import Settings
 from oxide_components.settings.schema.unread import UnreadError, check
+
+from .talos import needs_newer_talos
 
 _ELSEWHERE = "choose a free part of the network"
 _NAMED = 6
@@ -186,6 +189,10 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
     image, image_id = catalogue.image, settings.talos.image_id
     # Servers that exist outlive their image.
     wanted = {group.pool.architecture for group in _new_groups(settings, catalogue)}
+    if settings.talos.image and wanted and needs_newer_talos(settings):
+        reason = f"must have Talos {NEWER_TALOS} or newer, or new servers cannot read their config"
+        fix = "check its version, or remove the setting, and Oxide creates the image"
+        yield Problem("talos.image", show(settings.talos.image), reason, fix, level=WARNING)
     if image_id is None or not wanted:
         return
     if image is None:

@@ -5,13 +5,16 @@ The checks read the documents of all patches of a node in order. Sources in side
 pkg/machinery/config/merge, and the controllers and services in internal/app/machined.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from posixpath import dirname
 from typing import Any, Final
 
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, WARNING, Level, Problem, show
+from oxide_components.facts.document_kinds import NEWER_KEYS, NEWER_KINDS, NEWER_TALOS
 from oxide_components.facts.versions import Minor
+from oxide_components.formats.newer_documents import newer_part
 from oxide_components.formats.paths import value_at
 
 from .machine_config_patches import documents
@@ -27,20 +30,20 @@ class Document:
 
     @property
     def kind(self) -> object:
-        """None for the main document."""
+        """The document's kind. None for the main document."""
         return self.content.get("kind")
 
     def at(self, path: str) -> Any:
         return value_at(self.content, path)
 
     def entries(self, path: str) -> list[Any]:
-        """The entries of a list; none if the path holds something else."""
+        """Return the entries of a list. Empty if the path holds something else."""
         return found if isinstance(found := self.at(path), list) else []
 
     def problem(
         self, path: str, value: object, reason: str, fix: str, level: Level = ONLY_NEW
     ) -> Problem:
-        """A problem with a value of this document. Only `value` may come from the patch."""
+        """Return a problem with this document. Only `value` may come from the patch."""
         shown = SECRET_TEXT if self.patch.is_secret else show(value)
         return Problem(f"{self.patch.setting} {path}".strip(), shown, reason, fix, level=level)
 
@@ -87,9 +90,18 @@ _DENIED_ARGUMENTS: Final = {
 DIRECTORY_VOLUMES: Final = ("ETCD", "CRI", "KUBELET", "LOG")
 """Directories on EPHEMERAL that a `VolumeConfig` with `provisioning` turns into partitions."""
 
-_PARTITIONS_SINCE: Final = Minor(1, 14)
 _HETZNER_VOLUME: Final = "/dev/disk/by-id/scsi-0HC_Volume_"
 _USER_VOLUME: Final = "use a UserVolumeConfig document (docs/talos.md)"
+
+_CLAIMS_DISKS: Final = ("LVMVolumeGroupConfig", "RAIDArrayConfig")
+"""Kinds that add every matching disk to a group, also one that is attached later."""
+_SAFE_SELECTOR: Final = re.compile(rf"{_HETZNER_VOLUME}[0-9]|partition_label")
+
+_SETTING_OF: Final = {
+    "SecurityProfileConfig": "talos.workloadIsolation",
+    "FilesystemTrimConfig": "talos.filesystemTrim",
+}
+"""The setting behind each of Oxide's own documents that need Talos 1.14."""
 
 
 def documents_of(patches: Iterable[Patch]) -> list[Document]:
@@ -99,7 +111,7 @@ def documents_of(patches: Iterable[Patch]) -> list[Document]:
 def startup_problems(
     config: Sequence[Document], *, is_worker: bool, talos: Minor | None
 ) -> Iterator[Problem]:
-    """Problems of all documents of a node. `talos` is None where the version is unknown."""
+    """Yield the problems of all documents of a node. `talos` is None if it is unknown."""
     main = [document for document in config if document.kind is None]
     for path in _UNIQUE:
         if not (is_worker and path.startswith("cluster.")):
@@ -112,6 +124,29 @@ def startup_problems(
     for document in config:
         if document.kind == "VolumeConfig" and document.at("name") in DIRECTORY_VOLUMES:
             yield from _volume_problems(document, talos, is_worker=is_worker)
+        yield from _selector_problems(document)
+        yield from _version_problems(document, talos)
+
+
+def _version_problems(document: Document, talos: Minor | None) -> Iterator[Problem]:
+    if not talos or talos >= NEWER_TALOS or (part := newer_part(document.content)) is None:
+        return
+    reason = f"needs Talos {NEWER_TALOS} or newer, and talosVersion is {talos}"
+    if document.patch.setting:
+        if document.kind not in (*NEWER_KINDS, *NEWER_KEYS):
+            reason = f"is not a kind of document that Talos {talos} knows"
+        fix = f"remove it, or use Talos {NEWER_TALOS}"
+        yield document.problem("kind", part, reason, fix, "refused")
+    elif setting := _SETTING_OF.get(part):
+        yield Problem(setting, "true", reason, "disable it", (setting, "false"))
+
+
+def _selector_problems(document: Document) -> Iterator[Problem]:
+    selector = document.at(path := "provisioning.volumeSelector.match")
+    if document.kind in _CLAIMS_DISKS and selector and not _SAFE_SELECTOR.search(str(selector)):
+        reason = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
+        fix = f"select each disk by its id: '{_HETZNER_VOLUME}ID' in disk.symlinks"
+        yield document.problem(f"{document.kind}.{path}", selector, reason, fix, WARNING)
 
 
 def _deletes(document: Document, path: str) -> bool:
@@ -125,7 +160,7 @@ def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
     seen: set[str] = set()
     for document in main:
         entries = [entry for entry in document.entries(path) if isinstance(entry, Mapping)]
-        # The deletion of an entry may select it by another key than ours.
+        # The deletion of an entry may select it by a key that is not in `keys`.
         if _deletes(document, path) or any("$patch" in entry for entry in entries):
             seen.clear()
         for entry in (entry for entry in entries if "$patch" not in entry):
@@ -207,8 +242,8 @@ def _volume_problems(
     name = document.at("name")
     if "$patch" in document.content:
         return
-    if talos and talos < _PARTITIONS_SINCE:
-        reason = f"is a volume of Talos {_PARTITIONS_SINCE}, and Talos {talos} rejects the config"
+    if talos and talos < NEWER_TALOS:
+        reason = f"is a volume of Talos {NEWER_TALOS}, and Talos {talos} rejects the config"
         yield document.problem("VolumeConfig", name, reason, "remove it, or upgrade Talos first")
     elif name == "ETCD" and document.at("provisioning") and not is_worker:
         reason = (

@@ -1,14 +1,18 @@
-"""Checks users' machine config patches: strategic merge patches that leave alone what Oxide owns, and do what they say.
+"""
+Checks each of the user's machine config patches on its own.
 
-What Talos takes although it does nothing on a node, or costs the node its labels, existing clusters may have. There it is no more than a
-warning; what is new of it, the node's own resource refuses.
+A patch must be a strategic merge patch, and must not change what Oxide manages. An existing cluster
+may have a patch that Talos accepts and ignores. The settings only warn about it there, and
+`NodeConfig` rejects it if it is new.
 """
 
 import difflib
+import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import reduce
 from typing import Any, Final
 
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, Problem, set_command, show
@@ -20,10 +24,12 @@ from oxide_components.formats.paths import as_text
 from oxide_components.formats.secret_patches import SecretPatch
 from oxide_components.formats.split_keys import split_keys
 
+from .conflicting_kinds import combined, is_conflicting, main_path, translations
+
 _DELETE: Final = {"$patch": "delete"}
 _SECTIONS: Final = ("version", "debug", "persist", "machine", "cluster")
 
-_FROM_VERSION: Final = ("follows from the version", "use kubernetesVersion")
+_FROM_VERSION: Final = ("is set from the Kubernetes version", "use kubernetesVersion")
 
 _SET_FROM: Final = {
     "cluster.network.podSubnets": "podCidr",
@@ -36,25 +42,25 @@ _SET_FROM: Final = {
 
 OWNED_PATHS: Final = {
     **{path: (f"is set from {key}", f"use {key}") for path, key in _SET_FROM.items()},
-    "cluster.network.cni": ("is fixed to none, because Cilium is the network", "use cilium.values"),
-    "cluster.proxy": ("is off, because Cilium replaces kube-proxy", "remove it"),
+    "cluster.network.cni": ("is fixed to none, because Cilium is the CNI", "use cilium.values"),
+    "cluster.proxy": ("is disabled, because Cilium replaces kube-proxy", "remove it"),
     "cluster.controlPlane": (
-        "is fixed, because tokens and certificates hang on the cluster's endpoint",
-        "use apiHostname to name the API for people",
+        "is fixed, because tokens and certificates depend on the cluster endpoint",
+        "use apiHostname to give the API a DNS name",
     ),
     "machine.kubelet.nodeIP": (
-        "is set from the subnets, because the firewall drops node traffic elsewhere",
+        "is set from the subnets, because the firewall drops node traffic on other IP addresses",
         "use network.controlPlaneSubnet and network.workerSubnet",
     ),
-    "machine.features.kubePrism": ("is wired to Cilium", "remove it"),
-    "machine.network.hostname": ("is the server's name", "use clusterName and pool names"),
+    "machine.features.kubePrism": ("is fixed, because Cilium connects to it", "remove it"),
+    "machine.network.hostname": ("is set from the server's name", "use clusterName and pool names"),
     "machine.network.interfaces": (
         "conflicts with the LinkConfig documents of eth0 and eth1",
         "write a LinkConfig document",
     ),
-    "machine.type": ("follows from the server's role", "remove it"),
+    "machine.type": ("is set from the server's role", "remove it"),
     "machine.install.image": (
-        "follows from the version",
+        "is set from the Talos version",
         "use talosVersion, and talos.extensions or talos.schematicId",
     ),
     "machine.install.extensions": (
@@ -66,7 +72,7 @@ OWNED_PATHS: Final = {
     "cluster.controllerManager.image": _FROM_VERSION,
     "cluster.scheduler.image": _FROM_VERSION,
 }
-"""Paths of the main document that patches must not touch: the reason and the setting to use instead."""
+"""Paths of the main document that patches must not change, each with the reason and the fix."""
 
 SECRET_PATHS: Final = (
     "machine.token",
@@ -85,28 +91,11 @@ SECRET_PATHS: Final = (
 
 _MAX_PODS: Final = ("machine.kubelet.extraArgs.max-pods", "machine.kubelet.extraConfig.maxPods")
 
-_NEWER_KINDS: Final = """
-    BGPInstanceConfig CRIBaseRuntimeSpecConfig CRICustomizationConfig ContainerConfig DiscoveryIdentityConfig DiscoveryServiceConfig
-    EtcFileConfig FilesystemScrubConfig FilesystemTrimConfig HTTPProbeConfig ImageCacheConfig KernelModuleConfig KubeAPIServerCAConfig
-    KubeAPIServerConfig KubeAdmissionControlConfig KubeAggregatorCAConfig KubeAuditPolicyConfig KubeAuthenticationConfig
-    KubeAuthorizerConfig KubeClusterConfig KubeControllerManagerConfig KubeCoreDNSConfig KubeCredentialProviderConfig
-    KubeEtcdEncryptionConfig KubeExternalManifestConfig KubeFlannelCNIConfig KubeInlineManifestConfig KubeNetworkConfig KubeNodeConfig
-    KubePrismConfig KubeProxyConfig KubeSchedulerConfig KubeServiceAccountConfig KubeStaticPodConfig KubeTalosAPIAccessConfig
-    KubeletConfig LVMLogicalVolumeConfig LVMVolumeGroupConfig RAIDArrayConfig SecurityProfileConfig SysctlConfig SysfsConfig
-    UdevRulesConfig UnattendedInstallConfig VethConfig
-"""
-"""Documents of Talos 1.14 that the Talos provider cannot read yet.
-
-Source: what pkg/machinery/config/types of siderolabs/talos registers beyond the library of the provider (machinery 1.13).
-"""
-
-_INSTALLED: Final = "is read while Talos is installed, and servers boot from an image that has it"
-_NEXT_UPGRADE: Final = "reaches a node with its next upgrade of Talos, and not before"
-_RENAMES: Final = "would rename nodes, whose names are their servers' names"
+_INSTALLED: Final = "only applies to an installation, and servers boot from an installed image"
+_NEXT_UPGRADE: Final = "has no effect before the next Talos upgrade"
+_RENAMES: Final = "would rename nodes, which are named after their servers"
 _KEEPS_OUT: Final = "would keep nodes out of the cluster"
-_COSTS_LABELS: Final = (
-    "would cost workers all their labels, because no kubelet may change its taints"
-)
+_COSTS_LABELS: Final = "would remove all labels of workers, because kubelets may not change taints"
 
 _INEFFECTIVE: Final = {
     "machine.install.disk": ("/dev/sda", _INSTALLED, "remove it"),
@@ -117,36 +106,37 @@ _INEFFECTIVE: Final = {
     "machine.install.grubUseUKICmdline": (
         True,
         _NEXT_UPGRADE,
-        "remove it; arguments of the kernel belong into the schematic (talos.schematicId)",
+        "remove it, and put kernel arguments in the schematic (talos.schematicId)",
     ),
     "machine.install.extraKernelArgs": (
         None,
         _NEXT_UPGRADE,
-        "make a schematic with these arguments at factory.talos.dev, and set talos.schematicId",
+        "create a schematic with these arguments at factory.talos.dev, and set talos.schematicId",
     ),
     "machine.kubelet.registerWithFQDN": (False, _RENAMES, "remove it"),
     "machine.kubelet.extraArgs.hostname-override": (None, _RENAMES, "remove it"),
     "machine.kubelet.skipNodeRegistration": (False, _KEEPS_OUT, "remove it"),
     "machine.kubelet.extraArgs.register-node": ("true", _KEEPS_OUT, "remove it"),
 }
-"""Paths of the main document: the value that every node has, what is wrong with others, and the fix."""
+"""Paths of the main document, each with its only allowed value, the reason and the fix."""
 
-# Talos writes all labels, annotations and taints of a node at once. On a worker it does so as the kubelet, and the NodeRestriction
-# admission plugin refuses all of them for one that kubelets may not set: the node then lacks even the label of its pool.
-_WRITTEN_BY_TALOS: Final = {
-    None: ("machine.nodeLabels", "machine.nodeTaints"),
-    "KubeNodeConfig": ("labels", "taints"),
+_UNTRANSLATABLE: Final = {
+    "KubeAuthenticationConfig": (
+        "is ignored by Talos in a config that has cluster.apiServer",
+        "set the oidc flags in cluster.apiServer.extraArgs (docs/access.md)",
+    ),
+    "UnattendedInstallConfig": (
+        _INSTALLED,
+        "remove it; talosVersion and talos.extensions or talos.schematicId choose the image",
+    ),
 }
-"""Paths of labels and of taints by the kind of a document."""
-
-_OF_THE_KUBELET: Final = {None: "machine.kubelet.extraArgs", "KubeletConfig": "extraArgs"}
-"""Path of the arguments with which a kubelet registers by the kind of a document."""
+_NO_EQUIVALENT: Final = ("has no equivalent in the config format that Oxide generates", "remove it")
 
 
 def user_patch_problems(
     path: str, patches: Sequence[str], cluster_name: str, *, worker: bool = True
 ) -> Iterator[Problem]:
-    """What Talos refuses or ignores of a list of patches, or touches what Oxide owns; `worker` is whether workers get them."""
+    """Yield the problems of a list of patches. `worker` is whether workers get them."""
     for index, patch in enumerate(patches):
         entry = f"{path}[{index}]"
         if patch.startswith("@"):
@@ -154,35 +144,38 @@ def user_patch_problems(
             command = set_command(entry, secret=is_secret, file="FILE" if is_secret else patch[1:])
             fix = f"put the patch itself there: {command}"
             yield Problem(entry, show(patch), "names a file, and files are not read", fix)
-        elif refused := patch_problems(patch, cluster_name):
-            for found in refused:
-                yield replace(found, setting=f"{entry} {found.setting}".rstrip())
+        elif rejected := patch_problems(patch, cluster_name, worker=worker):
+            for problem in rejected:
+                yield replace(problem, setting=f"{entry} {problem.setting}".rstrip())
         else:
             for document in documents(patch):
                 yield from split_keys(entry, document)
-            for found in ineffective_patch(patch, worker=worker):
-                yield replace(found, setting=f"{entry} {found.setting}".rstrip(), level=ONLY_NEW)
+            for problem in ineffective_patch(patch, worker=worker):
+                setting = f"{entry} {problem.setting}".rstrip()
+                yield replace(problem, setting=setting, level=ONLY_NEW)
 
 
 def documents(patch: str) -> list[Mapping[str, Any]]:
-    """The documents of a patch that are mappings; none where it cannot be read."""
+    """Return the documents of a patch that are mappings. Empty if the patch is not valid YAML."""
     with suppress(go_yaml.YAMLError):
         return [one for one in go_yaml.load_all(patch) if isinstance(one, Mapping)]
     return []
 
 
-def patch_problems(patch: str, cluster_name: str) -> list[Problem]:
-    """Everything that is wrong with one entry of a list of patches."""
-    if found := flaw(patch):
-        return [Problem("", *found)]
-    whole = [document for document in go_yaml.load_all(patch) if document is not None]
-    if not whole:
+def patch_problems(patch: str, cluster_name: str, *, worker: bool = True) -> list[Problem]:
+    """Return the problems for which a patch is rejected in every cluster."""
+    if syntax_error := flaw(patch):
+        return [Problem("", *syntax_error)]
+    parsed = [document for document in go_yaml.load_all(patch) if document is not None]
+    if not parsed:
         return [Problem("", show(patch), "is empty")]
-    return [one for document in whole for one in _document_problems(document, cluster_name)]
+    problems = [one for document in parsed for one in _document_problems(document, cluster_name)]
+    mappings = [document for document in parsed if isinstance(document, dict)]
+    return [*problems, *_conflict_problems(mappings, worker=worker)]
 
 
 def max_pods(patch: str) -> Iterator[tuple[str, int]]:
-    """Paths and values with which a patch says how many pods a kubelet may run."""
+    """Yield path and value of each limit that a patch sets on the number of a kubelet's pods."""
     for document in documents(patch):
         for path, value in _touched(document, _MAX_PODS):
             if re.fullmatch("[0-9]{1,9}", str(value)):
@@ -192,7 +185,7 @@ def max_pods(patch: str) -> Iterator[tuple[str, int]]:
 def _document_problems(document: object, cluster_name: str) -> Iterator[Problem]:
     part = "the part of the config to change, as a mapping"
     if isinstance(document, list):
-        reason = "is a JSON patch, which Talos refuses for configs of several documents"
+        reason = "is a JSON patch, which Talos rejects for configs with several documents"
         yield Problem("", "the text", reason, f"write a strategic merge patch: {part}")
     elif not isinstance(document, dict):
         yield Problem("", "the text", "is not a patch", f"write {part}")
@@ -207,66 +200,113 @@ def _kind_problems(document: Mapping[str, Any], cluster_name: str) -> Iterator[P
     hosts, own_host = document.get("hostnames"), api_hostname(cluster_name)
     for key in ("apiVersion", "kind"):
         if not isinstance(document.get(key), str):
-            yield Problem(key, show(document.get(key)), "is missing", "give apiVersion and kind")
+            yield Problem(key, show(document.get(key)), "is missing", "set apiVersion and kind")
     if kind == "HostnameConfig":
         value = show(document.get("hostname", document.get("auto")))
         yield Problem(kind, value, _RENAMES, "use clusterName and pool names")
-    elif kind in _NEWER_KINDS.split():
-        reason = "is a document of Talos 1.14 that the Talos provider cannot read yet"
-        yield Problem("kind", kind, reason, "patch the machine or cluster section instead")
     elif kind == "StaticHostConfig" and isinstance(hosts, list) and own_host in hosts:
         reason = "already names the control planes"
         yield Problem(f"{kind} {name}", own_host, reason, "use another host name")
     elif document.get("$patch") == "delete" and name in ("eth0", "eth1"):
-        yield Problem(f"{kind} {name}", "delete", "would take a link away that every node needs")
+        yield Problem(f"{kind} {name}", "delete", "would remove a link that every node needs")
 
 
 def _main_document_problems(document: Mapping[str, Any]) -> Iterator[Problem]:
     for key in (key for key in document if key not in (*_SECTIONS, "$patch")):
         nearest = difflib.get_close_matches(str(key), _SECTIONS, n=1)
         fix = f"did you mean {nearest[0]}?" if nearest else "patch machine or cluster"
-        yield Problem(str(key), "the key", "is no section of a machine config", fix)
+        yield Problem(str(key), "the key", "is not a section of a machine config", fix)
     for path, value in _touched(document, OWNED_PATHS):
         yield Problem(path, show(value), *OWNED_PATHS[path])
     for path, _ in _touched(document, SECRET_PATHS):
-        reason = "is one of the cluster's secrets, which are made once and kept"
-        yield Problem(path, SECRET_TEXT, reason)
+        yield Problem(path, SECRET_TEXT, "is one of the cluster's secrets, which Oxide manages")
     for path, value in _touched(document, ["machine.features.hostDNS.forwardKubeDNSToHost"]):
         if value is not False:
             yield Problem(path, show(value), "breaks CoreDNS behind Cilium's masquerading")
 
 
+def _conflict_problems(patch: Sequence[Mapping[str, Any]], *, worker: bool) -> Iterator[Problem]:
+    """Reject the documents that conflict with the main document, and offer their translation."""
+    main = [document for document in patch if "kind" not in document]
+    translated: list[Mapping[str, Any]] = []
+    paths: dict[str, str] = {}
+    for document in filter(is_conflicting, patch):
+        kind, count = str(document["kind"]), len(translated)
+        problems = []
+        for key, part in translations(document):
+            own = _translation_problems(kind, part, worker=worker)
+            path, name = main_path(kind, key), f"{kind}.{key}".rstrip(".")
+            problems += [replace(one, setting=name + one.setting.partition(path)[2]) for one in own]
+            if part and not own:
+                translated.append(part)
+                paths.setdefault(path, kind)
+        if not problems and len(translated) == count:
+            problems = [Problem("kind", kind, "changes nothing")]
+        yield from problems
+    if not translated:
+        return
+    kinds = " and ".join(dict.fromkeys(paths.values()))
+    new_main = reduce(combined, [*main, *(part for part in translated if "kind" not in part)])
+    rest = [part for part in translated if "kind" in part]
+    # A patch can have only one document without a kind.
+    target = "the document without a kind" if main else "a document without a kind"
+    yield Problem(
+        "kind",
+        kinds,
+        "is in a format of Talos 1.14 that conflicts with the config that Oxide generates",
+        f"set {', '.join(paths)} in {target} instead",
+        replacement=" and ".join(json.dumps(one, default=str) for one in (new_main, *rest)),
+    )
+
+
+def _translation_problems(
+    kind: str, part: Mapping[str, Any] | None, *, worker: bool
+) -> list[Problem]:
+    if part is None:
+        value = "the document" if kind in _UNTRANSLATABLE else "the key"
+        return [Problem("", value, *_UNTRANSLATABLE.get(kind, _NO_EQUIVALENT))]
+    if "kind" in part:
+        return []
+    return [*_main_document_problems(part), *_ineffective_in_patch(part, worker=worker)]
+
+
 def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:
-    """What of a patch, which is right otherwise, would do nothing or harm a node; `worker` is whether it is for workers, too."""
+    """Yield what Talos accepts in a patch, although it has no effect or harms a node."""
     yield from (Problem("", *doubt) for doubt in doubts(patch))
     for document in documents(patch):
-        value = _at(document, "machine.nodeLabels").get(POOL_NODE_LABEL)
-        if value is not None:
-            path = f"machine.nodeLabels[{POOL_NODE_LABEL}]"
-            yield Problem(path, show(value), "is set from the pool's name")
-        yield from ineffective(document, worker=worker)
+        yield from _ineffective_in_patch(document, worker=worker)
+
+
+def _ineffective_in_patch(document: Mapping[str, Any], *, worker: bool) -> Iterator[Problem]:
+    if (value := _at(document, "machine.nodeLabels").get(POOL_NODE_LABEL)) is not None:
+        path = f"machine.nodeLabels[{POOL_NODE_LABEL}]"
+        yield Problem(path, show(value), "is set from the pool's name")
+    yield from ineffective(document, worker=worker)
 
 
 def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Problem]:
-    """The same of one document of a node's whole machine config."""
-    kind = document.get("kind")
-    for path, value in _touched(document, _INEFFECTIVE if kind is None else ()):
-        usual, reason, fix = _INEFFECTIVE[path]
-        # A kubelet's arguments are texts: "true" and true are one value.
-        if value not in (None, _DELETE) and as_text(value) != as_text(usual):
+    """Yield what has no effect or harms a node in one document of a whole machine config."""
+    if document.get("kind") is not None:
+        return
+    for path, value in _touched(document, _INEFFECTIVE):
+        allowed, reason, fix = _INEFFECTIVE[path]
+        # Kubelet arguments are strings, so "true" equals true.
+        if value not in (None, _DELETE) and as_text(value) != as_text(allowed):
             yield Problem(path, show(value), reason, fix)
-    if worker and kind in _WRITTEN_BY_TALOS:
-        labels, taints = _WRITTEN_BY_TALOS[kind]
-        for key, value in _entries(document, labels):
-            yield from _label_problem(labels, key, value)
-        for key, value in _entries(document, taints):
+    if worker:
+        # Talos writes a worker's labels, annotations and taints in one request, as the kubelet.
+        # NodeRestriction rejects the whole request for one entry that kubelets may not set.
+        for key, value in _entries(document, "machine.nodeLabels"):
+            yield from _label_problem("machine.nodeLabels", key, value)
+        for key, value in _entries(document, "machine.nodeTaints"):
             fix = "use the taints of workerPools, or talos.patches.controlPlanes"
-            yield Problem(f"{taints}[{key}]", show(value), _COSTS_LABELS, fix)
-    if section := _OF_THE_KUBELET.get(kind):
-        yield from _registration_problems(section, _at(document, section))
+            yield Problem(f"machine.nodeTaints[{key}]", show(value), _COSTS_LABELS, fix)
+    yield from _registration_problems(document)
 
 
-def _registration_problems(section: str, arguments: Mapping[str, Any]) -> Iterator[Problem]:
+def _registration_problems(document: Mapping[str, Any]) -> Iterator[Problem]:
+    section = "machine.kubelet.extraArgs"
+    arguments = _at(document, section)
     for entry in syntax.argument_entries(arguments.get("node-labels")):
         key, _, value = entry.partition("=")
         yield from _label_problem(f"{section}.node-labels", key, value)
@@ -282,7 +322,7 @@ def _label_problem(section: str, key: str, value: object) -> Iterator[Problem]:
 
 
 def _touched(document: Mapping[str, Any], paths: Iterable[str]) -> Iterator[tuple[str, Any]]:
-    """Those of some paths that a patch touches, also by deleting something above them, and with what."""
+    """Yield each path that a patch sets, with its value. Deleting a parent sets a path too."""
     for path in paths:
         value: Any = document
         for part in path.split("."):
@@ -302,6 +342,6 @@ def _at(document: Mapping[str, Any], path: str) -> Mapping[str, Any]:
 
 
 def _entries(document: Mapping[str, Any], path: str) -> list[tuple[str, object]]:
-    """Keys with their values, without those that a patch takes away."""
+    """Return the keys and values of a mapping, except for those that the patch deletes."""
     entries = _at(document, path).items()
     return [(str(key), one) for key, one in entries if key != "$patch" and one != _DELETE]

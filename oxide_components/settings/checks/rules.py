@@ -61,6 +61,7 @@ def problems(
         addons.node_address_problems,
         addons.cloud_controller_problems,
         talos.patch_problems,
+        talos.encryption_problems,
         node_problems,
         addons.scheduling_problems,
         groups.long_name_problems,

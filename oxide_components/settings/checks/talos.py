@@ -1,17 +1,20 @@
 """Talos in a stack's configuration: the image of the nodes, and what all patches of a node come to."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
 from oxide_components.errors import WARNING, Problem, show
 from oxide_components.facts import hetzner_limits
 from oxide_components.facts.addressing import KUBELET_MAX_PODS
+from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.facts.image_factory import schematic_id, schematic_of
+from oxide_components.formats.newer_documents import newer_parts
+from oxide_components.formats.paths import value_at
 from oxide_components.settings.schema.settings import Settings
 from oxide_components.settings.schema.unread import UNREAD, UnreadError
 
-from .machine_config_patches import max_pods, user_patch_problems
+from .machine_config_patches import documents, max_pods, user_patch_problems
 
 _CONTROL_PLANE: Final = 14 * 1024, 10 * 1024
 _WORKER: Final = 6 * 1024, 4 * 1024
@@ -56,6 +59,32 @@ def patch_problems(settings: Settings) -> Iterator[Problem]:
     for path, texts in _patches(settings).items():
         is_for_workers = path != "talos.patches.controlPlanes"
         yield from user_patch_problems(path, texts, cluster, worker=is_for_workers)
+
+
+def encryption_problems(settings: Settings) -> Iterator[Problem]:
+    """Reject patches that add keys to `talos.diskEncryption`, whose own key would still work."""
+    if not settings.talos.disk_encryption:
+        return
+    key = "talos.diskEncryption"
+    for path, texts in _patches(settings).items():
+        for index, text in enumerate(texts):
+            if any(map(_encrypts_system_disk, documents(text))):
+                reason = f"conflicts with {path}[{index}], which also encrypts the system disk"
+                fix = "remove the encryption from that patch, or disable the setting"
+                yield Problem(key, "true", reason, fix, (key, "false"))
+
+
+def _encrypts_system_disk(document: Mapping[str, Any]) -> bool:
+    if document.get("kind") == "VolumeConfig" and document.get("name") in SYSTEM_VOLUMES:
+        return bool(value_at(document, "encryption.keys"))
+    return bool(value_at(document, "machine.systemDiskEncryption"))
+
+
+def needs_newer_talos(settings: Settings) -> bool:
+    """Whether a machine config has documents that Talos 1.13 cannot read."""
+    has_own = settings.talos.workload_isolation or settings.talos.filesystem_trim
+    texts = (text for texts in _patches(settings).values() for text in texts)
+    return has_own or any(map(newer_parts, texts))
 
 
 def pod_problems(settings: Settings) -> Iterator[Problem]:

@@ -58,6 +58,7 @@ class Report:
             value=SECRET_TEXT if is_hidden else problem.value,
             correction=None if remove is None else problem.correction,
             remove=remove or problem.remove,
+            replacement="" if self.is_secret(problem.setting) else problem.replacement,
         )
         self._found[shown] = None
 

@@ -135,6 +135,14 @@ class TalosSettings(Part):
     """Official system extensions of all nodes, such as `[siderolabs/iscsi-tools]`. A change drains the nodes."""
     schematic_id: kinds.Schematic = ""
     """Schematic of Talos' Image Factory for the nodes' images. Default: the one with `talos.extensions`. A change drains the nodes."""
+    disk_encryption: bool = False
+    """Encrypts the partitions STATE and EPHEMERAL, with a key from the server's UUID. An existing node follows with `oxide replace` (docs/talos.md). For new nodes only."""
+    workload_isolation: bool = False
+    """Runs the kubelet and all pods in their own PID and mount namespaces, apart from Talos' services. Needs Talos 1.14. A change drains the nodes."""
+    filesystem_trim: bool = False
+    """Discards the unused blocks of each node's filesystems once a week. Needs Talos 1.14. A change may drain the nodes."""
+    signed_kubelet_certificates: bool = False
+    """Gives kubelets serving certificates from the cluster's CA, and installs an approver for them. `addons.metricsServer` implies it."""
     patches: PatchSettings = PatchSettings()
     """Talos' strategic merge patches of machine configs."""
 
@@ -291,6 +299,10 @@ class Settings(Part):
     def allows_current(self) -> bool:
         """Whether each update allows the address of the machine that runs it."""
         return CURRENT in (self.admin_cidrs or ())
+
+    @property
+    def signs_kubelet_certificates(self) -> bool:
+        return self.talos.signed_kubelet_certificates or self.addons.metrics_server is not None
 
     @property
     def worker_count(self) -> int:

@@ -1,0 +1,139 @@
+"""
+The kinds of machine config documents, by the Talos version that introduces them.
+
+Source: pkg/machinery/config of siderolabs/talos at v1.13.0, which is the library inside the Talos
+provider, and at v1.14.1.
+"""
+
+from typing import Final
+
+from .versions import Minor
+
+NEWER_TALOS: Final = Minor(1, 14)
+"""The first Talos that reads documents which the provider does not."""
+
+SYSTEM_VOLUMES: Final = ("STATE", "EPHEMERAL")
+"""The partitions of every node: one for its machine config, and one for all other data."""
+
+PROVIDER_KINDS: Final = frozenset(
+    """
+    BlackholeRouteConfig BondConfig BridgeConfig DHCPv4Config DHCPv6Config DummyLinkConfig
+    EnvironmentConfig EthernetConfig EventSinkConfig ExistingVolumeConfig ExtensionServiceConfig
+    ExternalVolumeConfig HCloudVIPConfig HostnameConfig ImageVerificationConfig KmsgLogConfig
+    KubeSpanConfig KubeSpanEndpointsConfig Layer2VIPConfig LinkAliasConfig LinkConfig
+    NetworkDefaultActionConfig NetworkRuleConfig OOMConfig PCIDriverRebindConfig RawVolumeConfig
+    RegistryAuthConfig RegistryMirrorConfig RegistryTLSConfig ResolverConfig RoutingRuleConfig
+    SideroLinkConfig StaticHostConfig SwapVolumeConfig TCPProbeConfig TimeSyncConfig
+    TrustedRootsConfig UserVolumeConfig VLANConfig VRFConfig VolumeConfig WatchdogTimerConfig
+    WireguardConfig ZswapConfig
+    """.split()  # noqa: SIM905
+)
+"""Kinds that the provider and Talos 1.13 read."""
+
+NEWER_KEYS: Final = {
+    "DHCPv4Config": ("ignoreRoutes",),
+    "ExistingVolumeConfig": ("scrub", "trim"),
+    "OOMConfig": ("strictCgroupClassOrdering",),
+    "RawVolumeConfig": ("encryption.allowDiscards",),
+    "ResolverConfig": ("hostDNS", "nameservers.protocol", "nameservers.tlsServerName"),
+    "SwapVolumeConfig": ("encryption.allowDiscards",),
+    "TimeSyncConfig": ("ntp.useNTS",),
+    "UserVolumeConfig": (
+        "encryption.allowDiscards",
+        "filesystem.type=btrfs",
+        "filesystem.xfs",
+        "scrub",
+        "trim",
+    ),
+    "VolumeConfig": (
+        "encryption.allowDiscards",
+        "filesystem",
+        "mount.disableAccessTime",
+        "scrub",
+        "trim",
+    ),
+}
+"""Keys and values that Talos 1.14 adds to these kinds. A path continues in each entry of a list."""
+
+NEWER_KINDS: Final = frozenset(
+    """
+    BGPInstanceConfig CRIBaseRuntimeSpecConfig CRICustomizationConfig ContainerConfig EtcFileConfig
+    FilesystemScrubConfig FilesystemTrimConfig HTTPProbeConfig ImageCacheConfig KernelModuleConfig
+    KubeCoreDNSConfig KubeExternalManifestConfig KubeInlineManifestConfig KubeStaticPodConfig
+    LVMLogicalVolumeConfig LVMVolumeGroupConfig RAIDArrayConfig SecurityProfileConfig SysctlConfig
+    SysfsConfig UdevRulesConfig VethConfig
+    """.split()  # noqa: SIM905
+)
+"""Kinds of Talos 1.14 that conflict with nothing in Oxide's machine configs."""
+
+REPLACED_FIELDS: Final = {
+    "CRIBaseRuntimeSpecConfig": ("overrides",),
+    "BGPInstanceConfig": ("advertise", "importRoutes", "neighbors"),
+    "KubeStaticPodConfig": ("pod",),
+    "ResolverConfig": ("searchDomains.domains",),
+}
+"""Lists and mappings that a patch replaces instead of extending: `merge:"replace"` in Talos."""
+
+
+def _below(section: str, keys: str, **renamed: str) -> dict[str, str]:
+    names = {key: key for key in keys.split()} | renamed
+    return {key: f"{section}.{name}" for key, name in names.items()}
+
+
+_OF_A_COMPONENT: Final = "image extraArgs env resources"
+
+CONFLICTING_KINDS: Final[dict[str, str | dict[str, str]]] = {
+    "DiscoveryIdentityConfig": "cluster.id",
+    "DiscoveryServiceConfig": {"endpoint": "cluster.discovery.registries.service.endpoint"},
+    "KubeAPIServerCAConfig": "cluster.ca",
+    "KubeAPIServerConfig": {
+        **_below("cluster.apiServer", _OF_A_COMPONENT, certExtraSANs="certSANs"),
+        "apiPort": "cluster.controlPlane.localAPIServerPort",
+    },
+    "KubeAdmissionControlConfig": "cluster.apiServer.admissionControl",
+    "KubeAggregatorCAConfig": "cluster.aggregatorCA",
+    "KubeAuditPolicyConfig": {"configuration": "cluster.apiServer.auditPolicy"},
+    "KubeAuthenticationConfig": {},
+    "KubeAuthorizerConfig": "cluster.apiServer.authorizationConfig",
+    "KubeClusterConfig": {
+        "clusterName": "cluster.clusterName",
+        "endpoint": "cluster.controlPlane.endpoint",
+    },
+    "KubeControllerManagerConfig": {
+        **_below("cluster.controllerManager", _OF_A_COMPONENT),
+        "enabled": "machine.controlPlane.controllerManager.disabled",
+    },
+    "KubeCredentialProviderConfig": {"configuration": "machine.kubelet.credentialProviderConfig"},
+    "KubeEtcdEncryptionConfig": "cluster.secretboxEncryptionSecret",
+    "KubeFlannelCNIConfig": "cluster.network.cni",
+    "KubeNetworkConfig": {
+        **_below("cluster.network", "dnsDomain podSubnets serviceSubnets"),
+        "nodeCIDRMaskSizeIPv4": "cluster.controllerManager.extraArgs.node-cidr-mask-size-ipv4",
+    },
+    "KubeNodeConfig": {
+        **_below("machine.kubelet", "skipNodeRegistration registerWithFQDN nodeIP"),
+        **_below(
+            "machine", "", labels="nodeLabels", annotations="nodeAnnotations", taints="nodeTaints"
+        ),
+    },
+    "KubePrismConfig": "machine.features.kubePrism",
+    "KubeProxyConfig": "cluster.proxy",
+    "KubeSchedulerConfig": {
+        **_below("cluster.scheduler", f"{_OF_A_COMPONENT} config"),
+        "enabled": "machine.controlPlane.scheduler.disabled",
+    },
+    "KubeServiceAccountConfig": "cluster.serviceAccount",
+    "KubeTalosAPIAccessConfig": "machine.features.kubernetesTalosAPIAccess",
+    "KubeletConfig": _below(
+        "machine.kubelet",
+        "image extraArgs clusterDNS defaultRuntimeSeccompProfileEnabled",
+        config="extraConfig",
+    ),
+    "UnattendedInstallConfig": {},
+}
+"""
+Kinds of Talos 1.14 that replace a part of the main document which Oxide's machine configs have.
+
+Talos rejects a config with both forms, or ignores the document. Each kind has the path of that
+part, or one path for each of its keys that the main document can express.
+"""

@@ -1,0 +1,168 @@
+"""
+Documents that the Talos provider cannot read: kinds and keys that are newer than its library.
+
+They are taken out of the patches and added to the config that the provider generates. talosctl
+could merge them, but its output differs between versions, and an autoscaled pool replaces its nodes
+when the text of its config changes.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any, Final
+
+from oxide_components.facts.document_kinds import (
+    CONFLICTING_KINDS,
+    NEWER_KEYS,
+    NEWER_TALOS,
+    PROVIDER_KINDS,
+    REPLACED_FIELDS,
+)
+from oxide_components.facts.versions import parse_talos
+
+from . import go_yaml
+
+_MARKER: Final = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
+_PATCH: Final = "$patch"
+
+_Identity = tuple[str, str]
+
+
+def newer_part(document: Mapping[str, Any]) -> str | None:
+    """Return the kind, or the kind and key, that Talos 1.13 cannot read. None if it reads all."""
+    kind = document.get("kind")
+    if not isinstance(kind, str) or kind in CONFLICTING_KINDS:
+        return None
+    if kind not in PROVIDER_KINDS:
+        return kind
+    for entry in NEWER_KEYS.get(kind, ()):
+        path, _, value = entry.partition("=")
+        if any(not value or found == value for found in _values(document, path.split("."))):
+            return f"{kind}.{entry}"
+    return None
+
+
+def newer_parts(config: str) -> list[str]:
+    """Return `newer_part` of each document of a config that has one, without duplicates."""
+    parts = (_classified(text)[1] for text in _texts(config))
+    return list(dict.fromkeys(filter(None, parts)))
+
+
+def unreadable_parts(config: str, talos_version: str | None) -> list[str]:
+    """Return the `newer_parts` of a config if this version of Talos is too old for them."""
+    version = parse_talos(talos_version or "")
+    return newer_parts(config) if version and version.series < NEWER_TALOS else []
+
+
+def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Return the patches for the provider, and the documents for `with_documents`."""
+    for_provider: list[str] = []
+    newer: list[str] = []
+    moved: set[_Identity | None] = set()
+    for patch in patches:
+        kept = []
+        for text in (texts := _texts(patch)):
+            identity, part = _classified(text)
+            # Later patches of a moved document follow it, to keep their order.
+            if part or identity in moved:
+                moved.add(identity)
+                newer.append(text)
+            else:
+                kept.append(text)
+        if len(kept) == len(texts):
+            for_provider.append(patch)
+        elif not all(map(_is_empty, kept)):
+            for_provider.append("".join(text for text in kept if not _is_empty(text)))
+    return for_provider, newer
+
+
+def with_documents(config: str, documents: Sequence[str]) -> str:
+    """
+    Apply single documents to a config as strategic merge patches.
+
+    A document that is not merged keeps its text, because Talos reads `1.10` in a string field as it
+    is written.
+    """
+    if not documents:
+        return config
+    main, *others = _texts(config)
+    texts = {_classified(text)[0] or index: text for index, text in enumerate(others)}
+    for text in documents:
+        identity = _identity(patch := go_yaml.load(text))
+        if _is_deletion(patch):
+            texts.pop(identity, None)
+        elif identity in texts or _PATCH in text:
+            before = go_yaml.load(texts.get(identity, "{}"))
+            replaced = REPLACED_FIELDS.get(identity[0], ())
+            texts[identity] = go_yaml.dump(_merged(before, patch, replaced))
+        else:
+            texts[identity] = text
+    marked = (text if _MARKER.match(text) else f"---\n{text}" for text in texts.values())
+    return "".join(text if text.endswith("\n") else f"{text}\n" for text in (main, *marked))
+
+
+def _merged(old: Any, patch: Any, replaced: Sequence[str] = (), path: str = "") -> Any:
+    """Merge two values as Talos does: mappings by key, and lists by appending."""
+    if isinstance(patch, Mapping):
+        result = dict(old) if isinstance(old, Mapping) and path not in replaced else {}
+        for key, value in patch.items():
+            if _is_deletion(value):
+                result.pop(key, None)
+            elif key not in result or value not in (None, ""):
+                result[key] = _merged(result.get(key), value, replaced, f"{path}.{key}".lstrip("."))
+        return result
+    if not isinstance(patch, list):
+        return patch
+    entries = list(old) if isinstance(old, list) and path not in replaced else []
+    for deletion in filter(_is_deletion, patch):
+        # Talos deletes the first entry that matches the deletion's first key.
+        key, value = next((one for one in deletion.items() if one[0] != _PATCH), (None, None))
+        matches = [one for one in entries if isinstance(one, Mapping) and one.get(key) == value]
+        if matches:
+            entries.remove(matches[0])
+    return entries + [entry for entry in patch if not _is_deletion(entry)]
+
+
+def _identity(document: Mapping[str, Any]) -> _Identity:
+    return str(document["kind"]), str(document.get("name", ""))
+
+
+def _is_deletion(value: object) -> bool:
+    return isinstance(value, Mapping) and value.get(_PATCH) == "delete"
+
+
+def _values(value: Any, path: Sequence[str]) -> Iterator[Any]:
+    if not path:
+        yield value
+    elif isinstance(value, list):
+        for entry in value:
+            yield from _values(entry, path)
+    elif isinstance(value, Mapping) and path[0] in value:
+        yield from _values(value[path[0]], path[1:])
+
+
+def _texts(text: str) -> list[str]:
+    """Split a text into its documents. In YAML, `---` at the start of a line is always a marker."""
+    return [part for part in _MARKER.split(text) if part]
+
+
+def _is_empty(text: str) -> bool:
+    return not re.sub(r"(?m)^---|#.*", "", text).strip()
+
+
+def _classified(text: str) -> tuple[_Identity | None, str | None]:
+    """Return kind and name of a document, and its `newer_part`. The main document has neither."""
+    # Each preview passes here for every node, and the main document is the slowest to parse.
+    if "kind" not in text or text.startswith("version: v1alpha1\n"):
+        return None, None
+    return _parsed(text)
+
+
+@lru_cache(maxsize=512)
+def _parsed(text: str) -> tuple[_Identity | None, str | None]:
+    # The provider reports what cannot be parsed.
+    with suppress(go_yaml.YAMLError):
+        if isinstance(document := go_yaml.load(text), Mapping) and "kind" in document:
+            return _identity(document), newer_part(document)
+    return None, None
