@@ -4,7 +4,9 @@ from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.places import Answer, Change, placement
+from oxide_components.kubernetes.scheduling import CORDON
 from oxide_components.nodes.conditions import warn_of_conditions
 
 from .inputs import NodeInputs
@@ -55,6 +57,12 @@ def foresee_restart(node: NodeInputs) -> None:
     pods = found.pods(Answer.NOT_NOW)
     if any(pod.blocked_by.keys() <= lasting for pod in pods):
         raise OxideError(f"{node.node_name} cannot be drained. {reason}")
-    taken_out = {name for name, one in others.items() if one.is_taken_out}
-    if any(taken_out.isdisjoint(pod.blocked_by) for pod in pods):
+    returning = {name for name, one in others.items() if one.is_taken_out or _was_uncordoned(one)}
+    if any(returning.isdisjoint(pod.blocked_by) for pod in pods):
         log_warning(node.urn, f"The drain of {node.node_name} will wait. {reason}")
+
+
+def _was_uncordoned(node: KubeNode) -> bool:
+    """Return whether a node still has the taint that Kubernetes removes just after an uncordon."""
+    has_taint = any(taint["key"] == CORDON["key"] for taint in node.taints)
+    return has_taint and node.is_ready and not node.is_cordoned
