@@ -12,7 +12,6 @@ from oxide_components.engine.properties import dump, load
 from oxide_components.engine.run import Run
 
 _RUN = [Run()]
-_hints = cache(get_type_hints)
 
 
 def this_run() -> Run:
@@ -39,15 +38,16 @@ class Outs(dict[str, Any]):
 
 def whole(kind: type[Any], given: Mapping[str, Any]) -> dict[str, Any]:
     """These properties, and something in place of others that every state has and a test does not care about."""
-    hints = _hints(kind)
-    missing = (
-        one.name
-        for one in fields(kind)
-        if one.default is MISSING and one.default_factory is MISSING and one.name not in given
-    )
+    return {**_required(kind), **given}
+
+
+@cache
+def _required(kind: type[Any]) -> dict[str, Any]:
+    hints = get_type_hints(kind)
     return {
-        **{name: {int: 0, bool: False, str: ""}.get(hints[name], []) for name in missing},
-        **given,
+        one.name: {int: 0, bool: False, str: ""}.get(hints[one.name], [])
+        for one in fields(kind)
+        if one.default is MISSING and one.default_factory is MISSING
     }
 
 

@@ -97,6 +97,8 @@ def dump(value: object) -> Any:
 
     Inside of a property, what has its default is left out.
     """
+    if value is None or isinstance(value, str | int | float):
+        return value
     if isinstance(value, Mapping):
         return {key: dump(entry) for key, entry in value.items()}
     if isinstance(value, list | tuple):
@@ -151,13 +153,18 @@ def _declarations(kind: Any) -> Sequence[tuple[str, Any, bool]]:
     return [(one.name, hints[one.name], _FLAT in one.metadata) for one in fields(kind)]
 
 
+@cache
+def _parts(hint: Any) -> tuple[Any, tuple[Any, ...], bool]:
+    return get_origin(hint), get_args(hint), is_dataclass(hint)
+
+
 def _loaded(hint: Any, value: Any) -> Any:
-    if isinstance(value, Unknown | pulumi.Output):
+    if hint is str or hint is bool or isinstance(value, Unknown | pulumi.Output):
         return value
-    origin, inner = get_origin(hint), get_args(hint)
+    origin, inner, is_record = _parts(hint)
     if origin in (Union, UnionType):
         return _loaded(inner[0], value)
-    if is_dataclass(hint) and isinstance(value, Mapping):
+    if is_record and isinstance(value, Mapping):
         return load(cast(type, hint), value)
     if origin is not None and isinstance(value, Mapping):
         return {key: _loaded(inner[1], entry) for key, entry in value.items()}

@@ -61,6 +61,7 @@ def in_place(world: World) -> Iterator[None]:
         id(image_builder.is_gone): lambda _account, image, *_: image not in world.images,
         id(image_builder.remove_snapshots): lambda *_, **_options: None,
         id(recover.end_orphans): list,
+        id(recover.remove_leftovers): lambda *_, **_options: None,
         id(client_problem): lambda _talos_version: None,
     }
     kept: list[tuple[Any, str, Any]] = []

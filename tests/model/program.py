@@ -19,7 +19,7 @@ from pulumi.output import UNKNOWN
 from pulumi.runtime import mocks
 
 from oxide_components.components.cluster import Cluster
-from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.compression import PACKED, pack, unpack
 from oxide_components.hetzner import server
 from oxide_components.nodes import workers
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -39,6 +39,7 @@ _MAKERS = (SERVER_TYPES, RUNNING_KUBERNETES, SERVER, PRIMARY_IP, ROSTER, IMAGE)
 """Types whose outputs are tokens."""
 
 _TOKEN = re.compile(r"<<([\w-]+\.[\w.]+)>>")
+_pack, _unpack = map(functools.lru_cache(maxsize=4096), (pack, unpack))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,8 +79,10 @@ def forget() -> None:
 def filled(value: Any, known: Callable[[str], Any]) -> Any:
     """`value` with its tokens replaced by what `known` says about `<resource>.<output>`; None leaves a token."""
     if isinstance(value, str):
-        if (text := unpack(value)) != value:
-            return pack(filled(text, known))
+        if value.startswith(PACKED):
+            return _pack(filled(_unpack(value), known))
+        if "<<" not in value:
+            return value
         if (whole := _TOKEN.fullmatch(value)) is not None:
             said = known(whole.group(1))
             return value if said is None else said
@@ -88,7 +91,7 @@ def filled(value: Any, known: Callable[[str], Any]) -> Any:
             said = known(found.group(1))
             return found.group() if said is None else str(said)
 
-        return _TOKEN.sub(replacement, value) if "<<" in value else value
+        return _TOKEN.sub(replacement, value)
     if isinstance(value, dict):
         return {key: filled(entry, known) for key, entry in value.items()}
     if isinstance(value, list):
@@ -99,7 +102,7 @@ def filled(value: Any, known: Callable[[str], Any]) -> Any:
 def is_known(value: Any) -> bool:
     """Whether no token is left in a value."""
     if isinstance(value, str):
-        return _TOKEN.search(unpack(value)) is None
+        return _TOKEN.search(_unpack(value)) is None
     if isinstance(value, dict):
         return all(map(is_known, value.values()))
     if isinstance(value, list):

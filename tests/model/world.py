@@ -101,17 +101,21 @@ class World:
 
     def settle(self) -> None:
         """What goes on by itself: members join, kubelets register, pods end and start."""
-        for server in list(self.servers.values()):
+        running = {}
+        for server in self.servers.values():
             if not self.is_up(server):
                 continue
             if server.is_control_plane:
                 self._join_etcd(server)
                 self._start_api(server)
-            if not server.registered and self.runs_kubelet(server) and self.api_serves():
+            if self.is_broken(server, "kubelet"):
+                continue
+            if not server.registered and self.api_serves():
                 self._register(server)
+            if server.registered:
+                running[server.name] = server
         for name, node in self.nodes.items():
-            runs = self.server_named(name)
-            if runs is None or not (self.runs_kubelet(runs) and runs.registered):
+            if (runs := running.get(name)) is None:
                 continue
             node.last_sign = self.now
             node.pods = {
@@ -133,7 +137,10 @@ class World:
 
     def is_broken(self, server: Server, *parts: Part) -> bool:
         """Whether a bad value breaks one of these parts of it now."""
-        return bool(self.flaws) and any(f.part in parts and f.breaks(server) for f in self.flaws)
+        for flaw in self.flaws:  # noqa: SIM110  `any` would be a tenth of a life's time
+            if flaw.part in parts and flaw.breaks(server):
+                return True
+        return False
 
     def is_bad_image(self, server: Server, version: str, schematic: str, part: Part) -> bool:
         """Whether this server fails to pull a Talos image, or to boot it after an upgrade."""
