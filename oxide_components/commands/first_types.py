@@ -74,10 +74,10 @@ def _unavailable(settings: Settings, catalogue: Catalogue) -> dict[str, list[Gro
     found: dict[str, list[Group]] = {}
     for group in groups(settings):
         pool = group.pool
-        others = (x for x in pool.fallback_types if catalogue.can_stand_in(x, pool.server_type))
+        usable = catalogue.orderable(pool.server_type, pool.fallback_types, pool.location)
         if group.entry or not group.names or pool.location != settings.location:
             continue
-        if not any(catalogue.is_available(x, pool.location) for x in (pool.server_type, *others)):
+        if not any(catalogue.is_available(x, pool.location) for x in usable):
             found.setdefault(pool.server_type, []).append(group)
     return found
 

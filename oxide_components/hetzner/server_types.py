@@ -8,12 +8,10 @@ order is free. An accepted one is billed for an hour.
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
 from typing import Final
 
 import pulumi
 from hcloud import APIException
-from hcloud.server_types import BoundServerType
 from hcloud.servers import BoundServer, CreateServerResponse
 from hcloud.ssh_keys import SSHKey
 
@@ -24,6 +22,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
+from oxide_components.settings.catalogue import catalogue_of
 
 from .api import LOOK, PATIENCE, cleaner, explained
 from .ownership import with_uid
@@ -118,7 +117,7 @@ class _Trial:
     def __init__(self, props: ServerTypesProps) -> None:
         self._props = props
         self._hetzner = Project.of(props.run, props.cluster_name).client
-        self._kinds = {one.name: one for one in self._hetzner.server_types.get_all()}
+        self._catalogue = catalogue_of(self._hetzner.server_types.get_all())
 
     def choose(self, nodes: Sequence[PlannedNode]) -> dict[str, str]:
         """Return a type for each node. The last one that is left needs no trial."""
@@ -148,16 +147,9 @@ class _Trial:
         return {node.name: types[0] for node, types in left.items()}
 
     def _candidates(self, location: str) -> list[str]:
-        """Return the types that are large enough. Those listed as sold out come last."""
-        own = self._kinds.get(self._props.server_type)
-        kinds = [own, *map(self._kinds.get, self._props.fallback_types)]
-        flags = {
-            kind.name: _is_listed(kind, location)
-            for kind in kinds
-            if kind and kind.memory >= (own.memory if own else 0)
-        }
-        sold = [name for name, flag in flags.items() if flag is not None]
-        return sorted(sold, key=lambda name: not flags[name]) or [self._props.server_type]
+        props = self._props
+        found = self._catalogue.orderable(props.server_type, props.fallback_types, location)
+        return found or [props.server_type]
 
     def _order(self, node: PlannedNode, server_type: str) -> CreateServerResponse | None:
         props = self._props
@@ -168,15 +160,6 @@ class _Trial:
         return order(
             self._hetzner, name, server_type, node.location, props.trial_labels, keys, public=False
         )
-
-
-def _is_listed(kind: BoundServerType, location: str) -> bool | None:
-    """Whether a location lists a type as available. None if it does not sell the type."""
-    for offer in kind.locations or ():
-        end = offer.deprecation and offer.deprecation.unavailable_after
-        if offer.location.name == location and not (end and end <= datetime.now(UTC)):
-            return offer.available is not False
-    return None
 
 
 def _delete_trial_servers(props: ServerTypesProps) -> None:

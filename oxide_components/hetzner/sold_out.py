@@ -4,6 +4,8 @@ import os
 from collections.abc import Sequence
 from typing import Final
 
+from oxide_components.settings.catalogue import catalogue_of
+
 from .api import explained
 from .project import Project
 
@@ -19,10 +21,10 @@ def sold_out_reason(
         return None
     names = [server_type, *fallback_types]
     with explained("server types"):
-        own, *others = map(project.client.server_types.get_by_name, names)
-    # A fall-back type with less memory is never ordered.
-    usable = [own, *(one for one in others if one and own and one.memory >= own.memory)]
-    offers = [offer for one in usable if one for offer in one.locations or ()]
-    if any(offer.location.name == location and offer.available is not False for offer in offers):
+        catalogue = catalogue_of(
+            [*filter(None, map(project.client.server_types.get_by_name, names))]
+        )
+    usable = catalogue.orderable(server_type, fallback_types, location)
+    if any(catalogue.is_available(one, location) for one in usable):
         return None
     return f"Hetzner lists {' and '.join(names)} as sold out in {location}"

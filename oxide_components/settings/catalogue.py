@@ -103,6 +103,17 @@ class Catalogue:
         """Whether a fall-back type has at least the memory of a server type."""
         return self.memory.get(fallback, 0) >= self.memory.get(server_type, 0)
 
+    def orderable(
+        self, server_type: str, fallback_types: Sequence[str], location: str
+    ) -> list[str]:
+        """Return the types that a new server may get. Those listed as sold out come last."""
+        found = [
+            one
+            for one in dict.fromkeys((server_type, *fallback_types))
+            if self.can_stand_in(one, server_type) and self.is_offered(one, location)
+        ]
+        return sorted(found, key=lambda one: not self.is_available(one, location))
+
 
 @dataclass(frozen=True, kw_only=True)
 class Hetzner(Account):

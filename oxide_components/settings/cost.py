@@ -122,9 +122,8 @@ def _needs(settings: Settings, catalogue: Catalogue) -> str:
 
 def _types(group: Group, catalogue: Catalogue) -> list[str]:
     """The types that a new server of a group can get."""
-    own, location = group.pool.server_type, group.pool.location
-    others = (one for one in group.pool.fallback_types if catalogue.can_stand_in(one, own))
-    return [own, *(one for one in others if catalogue.is_offered(one, location))]
+    own, pool = group.pool.server_type, group.pool
+    return [*dict.fromkeys((own, *catalogue.orderable(own, pool.fallback_types, pool.location)))]
 
 
 def _servers(group: Group, catalogue: Catalogue) -> Iterator[Span]:

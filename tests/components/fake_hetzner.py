@@ -27,7 +27,13 @@ class ServerTypes:
             deprecation=end and SimpleNamespace(unavailable_after=end),
         )
         return SimpleNamespace(
-            name=name, disk=self.disk, architecture=self.architecture, locations=[place]
+            name=name,
+            disk=self.disk,
+            architecture=self.architecture,
+            locations=[place],
+            cores=3,
+            memory=4,
+            prices=[],
         )
 
 
@@ -63,6 +69,10 @@ class FakeServer:
     @property
     def server_types(self) -> "ServerTypes":
         return self.offers
+
+    def get_all(self, label_selector: str | None = None) -> list["FakeServer"]:
+        """It has no labels, so it belongs to no cluster."""
+        return []
 
     def get_by_id(self, server_id: int) -> "FakeServer":
         assert int(server_id) in (10, 11, 12)

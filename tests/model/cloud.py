@@ -325,7 +325,13 @@ def _server_type(world: World, name: str) -> SimpleNamespace:
     ]
     (cores, memory), architecture = SIZES[name], server_type_architecture(name)
     return SimpleNamespace(
-        name=name, architecture=architecture, cores=cores, memory=memory, disk=0, locations=offers
+        name=name,
+        architecture=architecture,
+        cores=cores,
+        memory=memory,
+        disk=0,
+        locations=offers,
+        prices=[],
     )
 
 
@@ -366,6 +372,10 @@ class _BoundServer:
         # Somebody has renamed all servers, which the nodes never hear of.
         self.name, self.labels = f"renamed-{self.id}", dict(self._server.labels)
         self.protection = dict.fromkeys(("delete", "rebuild"), self._server.protected)
+
+    def update(self, *, labels: dict[str, str]) -> None:
+        self._world.call()
+        self._server.labels = dict(labels)
 
     def delete(self) -> "_Action":
         if self._server.id in self._world.trials:

@@ -154,7 +154,7 @@ def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Pro
     """Hetzner's flag is only an indicator, so it refuses nothing."""
     server_type, location = group.pool.server_type, group.pool.location
     reason = f"is listed as sold out in {location}"
-    usable = [one for one in group.pool.fallback_types if catalogue.can_stand_in(one, server_type)]
+    usable = catalogue.orderable(server_type, group.pool.fallback_types, location)
     if free := [one for one in usable if catalogue.is_available(one, location)]:
         reason += f", so new servers get {free[0]} if Hetzner has it"
         fix = f"to wait for {server_type} instead, remove {group.fallback_path}"
