@@ -26,7 +26,7 @@ RETURN_TIMEOUT = 900.0
 
 def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
     """
-    Put nodes back in service. One that has left etcd or was wiped gets a new system.
+    Put nodes back in service. One that a removal has taken out of etcd or shut down is rebuilt.
 
     Such a node would otherwise boot with the config and the Kubernetes version of its creation.
     """
@@ -54,30 +54,52 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
     me = next((one for one in cluster.control_planes if one.name == name), None)
     address = me.private_address if me else _worker_address(node)
     machine = TalosNode(talosctl, name, address, reachable)
-    is_intact = (
-        node.api.node(name) is not None
-        and (me is None or Membership(talosctl, me, reachable, node.urn).member() is not None)
-        and comes_true(lambda: machine.silent_reason() is None, removal.DEAD_AFTER)
-    )
+    has_left_etcd = me and Membership(talosctl, me, reachable, node.urn).member() is None
     # No removal wipes a node with local volumes, so such a node is down for a different reason.
-    if is_intact or placement(node.api, [name]).erased:
-        node.project.power(name, on=True)
-    else:
+    if (has_left_etcd or _was_shut_down(node, machine)) and not placement(node.api, [name]).erased:
         _renew(node, talosctl, machine)
+    elif node.project.power(name, on=True) or not node.api.node(name) or machine.silent_reason():
+        # Its turn waits for it, and reports it if it stays down.
+        _give_turn(node)
     node.put_back()
     if me:
         node.set_balancer_target(on=True)
 
 
+def _was_shut_down(node: ClusterNode, machine: TalosNode) -> bool:
+    """
+    Whether a removal has powered the server off, which it does after the cordon and the reset.
+
+    Silence proves nothing: the node may have crashed, with data that no removal has reached.
+    """
+    found = node.api.node(node.name)
+    if found and not found.is_cordoned:
+        return False
+
+    def is_off() -> bool:
+        server = node.project.by_node().get(node.name)
+        return server is not None and server.status == server.STATUS_OFF
+
+    # During a reset, Talos stops its API before it wipes the disk and powers off.
+    comes_true(lambda: is_off() or not machine.silent_reason(), removal.RESET_TIMEOUT, interval=5)
+    return is_off()
+
+
+def _give_turn(node: ClusterNode) -> None:
+    all_wanted = node.cluster.run.cluster(node.cluster.cluster_name).wanted
+    if wanted := all_wanted.get(node.name):
+        all_wanted[node.name] = replace(wanted, is_unfinished=True)
+
+
 def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
     name, cluster = node.name, node.cluster
-    all_wanted = cluster.run.cluster(cluster.cluster_name).wanted
-    if (wanted := all_wanted.get(name)) is None or not wanted.config:
+    wanted = cluster.run.cluster(cluster.cluster_name).wanted.get(name)
+    if wanted is None or not wanted.config:
         raise OxideError(f"{name} needs a new system; run `pulumi up` without --target")
     log_info(node.urn, f"{name} had left the cluster: its server is rebuilt")
     rebuild(node, talosctl, image_id=wanted.image_id, config=wanted.config)
     # Its turn in this run checks the rest: the image may have an older Talos.
-    all_wanted[name] = replace(wanted, is_unfinished=True)
+    _give_turn(node)
     health = Health(talosctl, node.api, cluster.control_planes)
     wait_for(
         name,

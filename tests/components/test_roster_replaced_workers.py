@@ -246,6 +246,8 @@ def test_a_silent_worker_with_a_local_volume_is_not_rebuilt(cluster: FakeCluster
     cluster.local_volumes = {"demo-worker-1"}
     cluster.kill("demo-worker-1")
     cluster.kill("demo-worker-2")
+    for name in ("demo-worker-1", "demo-worker-2"):
+        cluster.nodes[name]["spec"]["unschedulable"] = True
 
     update_roster(second, first)
 

@@ -3,6 +3,9 @@
 import dataclasses
 from collections.abc import Collection
 from dataclasses import dataclass
+from typing import Any
+
+import pytest
 
 from oxide_components.engine import progress
 from oxide_components.errors import ConfigError
@@ -246,6 +249,8 @@ class Life:
         if self.world.flaws and way_back.corrected(wish, Wish()) != wish:
             return False
         nodes = wish.nodes()
+        if way_back.unrecorded(self) & nodes.keys():
+            return False
         if self._protected() - (nodes.keys() - set(replace)):
             return False
         if self.world.nodes.keys() - nodes.keys() and self._has_no_place(wish):
@@ -373,3 +378,15 @@ class Life:
         workers = [s for s in self.world.servers.values() if not s.is_control_plane and s.on]
         if workers:
             self.world.random.choice(workers).dead = True
+
+
+def interrupt_at(life: Life, monkeypatch: pytest.MonkeyPatch, name: str, step: str) -> None:
+    """Press Ctrl-C when a node gets this step for the first time."""
+    world, touch = life.world, life.world.touch
+
+    def interrupting(*given: Any) -> None:
+        if given == (name, step) and given not in world.touched:
+            progress.interrupt()
+        touch(*given)
+
+    monkeypatch.setattr(world, "touch", interrupting)

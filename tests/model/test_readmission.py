@@ -1,13 +1,12 @@
 """Nodes whose removal has begun, and that the settings ask for again."""
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
 from oxide_components.engine import progress
 
-from .life import Life
+from .life import Life, interrupt_at
 from .program import wanted
 from .state import Run
 from .wish import Pool, Wish
@@ -21,18 +20,6 @@ def _up(life: Life, wish: Wish) -> Run:
         progress._interrupted.clear()
 
 
-def _interrupt_at(life: Life, monkeypatch: pytest.MonkeyPatch, name: str, step: str) -> None:
-    """Press Ctrl-C when a node gets this step for the first time."""
-    world, touch = life.world, life.world.touch
-
-    def interrupting(*given: Any) -> None:
-        if given == (name, step) and given not in world.touched:
-            progress.interrupt()
-        touch(*given)
-
-    monkeypatch.setattr(world, "touch", interrupting)
-
-
 def _rebuilt(life: Life) -> list[str]:
     return sorted(name for name, what in life.world.touched if what == "rebuilt")
 
@@ -40,7 +27,7 @@ def _rebuilt(life: Life) -> list[str]:
 def test_a_control_plane_that_has_left_etcd_is_rebuilt(monkeypatch: pytest.MonkeyPatch) -> None:
     life, wish = Life(1), Wish()
     assert _up(life, wish).ok
-    _interrupt_at(life, monkeypatch, "demo-cp-3", "remove from etcd")
+    interrupt_at(life, monkeypatch, "demo-cp-3", "remove from etcd")
     assert not _up(life, replace(wish, control_planes=1)).ok
     life.world.sleep(300)
 
@@ -61,7 +48,7 @@ def test_wiped_nodes_come_back_with_the_current_versions_and_config(
     life, wish = Life(1), Wish(kubernetes=1, talos=1, sysctl=1)
     assert _up(life, Wish()).ok
     assert _up(life, wish).ok
-    _interrupt_at(life, monkeypatch, "demo-cp-2", "Node object deleted")
+    interrupt_at(life, monkeypatch, "demo-cp-2", "Node object deleted")
     fewer = replace(wish, control_planes=1, pools={"worker": Pool(count=1)})
     assert not _up(life, fewer).ok
     assert life.world.nodes.keys() == {"demo-cp-1", "demo-worker-1"}
@@ -74,3 +61,19 @@ def test_wiped_nodes_come_back_with_the_current_versions_and_config(
     assert life.world.violations == []
     life.check_agreement()
     life.check_repeated()
+
+
+@pytest.mark.parametrize("is_off", [False, True], ids=["crashed", "off"])
+def test_a_silent_node_that_no_removal_has_reached_keeps_its_disk(is_off: bool) -> None:
+    life, wish = Life(1), Wish(control_planes=1)
+    assert _up(life, wish).ok
+    life.world.no_stock = 9
+    assert not _up(life, replace(wish, pools={"worker": Pool(count=2, generation=2)})).ok
+    server = life.world.server_named("demo-worker-2")
+    server.dead, server.on = True, not is_off
+    life.world.sleep(100)
+
+    run = _up(life, wish)
+
+    assert _rebuilt(life) == []
+    assert run.ok if is_off else "demo-worker-2 does not answer" in str(run.failures)

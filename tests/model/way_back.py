@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 _MOST_RUNS = 10
 _CAN_BE_BAD = (*PATCHES, "control_plane_type", "type", "talos", "extensions")
 _IN_STEPS = re.compile(r"Scale \d+ -> (\d+) -> \d+ in separate runs")
+_SERVER_FIRST = re.compile(r"Set controlPlanes back to (\d+) and run `pulumi up --refresh`")
 _NO_SERVER = re.compile(f"{NO_STOCK}|{LIMIT}|sold out")
 _REVERT_FIRST = "If a setting is the cause, revert it. Otherwise"
 _OLD_NUMBER = "If the cluster never came up, restore the previous node count"
@@ -83,6 +84,8 @@ def come_back(life: "Life", wish: Wish) -> bool:
         ]
         if between := _settings_between(life, wish, run):
             _end_outage(life)
+            if _SERVER_FIRST.search(str(run.failures)):
+                life.refresh()
             if _NO_SERVER.search(str(life.up(between).failures)):
                 life.world.stock = Stock()
         elif is_short and _NO_SERVER.search(str(life.messages)) and not run.ok:
@@ -90,8 +93,7 @@ def come_back(life: "Life", wish: Wish) -> bool:
         elif "not_found" in str(run.failures) and missing(life) and not fresh:
             # The program advises this, from a look-up for which the model's mocks have no answer.
             life.refresh()
-        elif "uniqueness_error" in str(run.failures) and "oxide recover" in life.checked_advice:
-            # The error of a failed deletion has advised this for a revert.
+        elif unrecorded(life) and "oxide recover" in str(life.messages):
             life.recover()
         elif not run.ok and must_succeed:
             raise AssertionError(f"up with the good settings does not converge: {run.failures}")
@@ -139,7 +141,7 @@ def _has_bad_value(life: "Life") -> bool:
 def _settings_between(life: "Life", wish: Wish, run: Run) -> Wish | None:
     """The settings for a run that an error asks for in words."""
     said = " ".join(run.failures.values())
-    if found := _IN_STEPS.search(said):
+    if found := _IN_STEPS.search(said) or _SERVER_FIRST.search(said):
         return replace(wish, control_planes=int(found[1]))
     if _OLD_NUMBER in said and not life.world.founded and life.on_roster:
         return corrected(life.on_roster, wish)
@@ -182,6 +184,12 @@ def missing(life: "Life") -> set[str]:
     gone = {one.inputs["name"] for one in recorded if one.id not in world.servers}
     registered = {one.name for one in world.servers.values() if one.registered and world.is_up(one)}
     return gone | (registered - world.nodes.keys())
+
+
+def unrecorded(life: "Life") -> set[str]:
+    """The nodes whose server has left the state, and whose deletion has then failed."""
+    ids = {one.id for one in life.engine.state.resources.values() if one.type == SERVER}
+    return {one.name for one in life.world.servers.values() if one.id not in ids}
 
 
 def _end_outage(life: "Life") -> bool:
