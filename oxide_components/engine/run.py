@@ -29,10 +29,12 @@ class ClusterRun:
     """Names of the nodes that were down and went first. A run tries that once."""
     server_ids: set[str] = field(default_factory=set)
     """The ids of all servers of the project. Empty until the bootstrap's check has listed them."""
+    with_server: set[str] = field(default_factory=set)
+    """The names of the nodes that have a server, from the same list."""
     declared: set[tuple[str, str]] = field(default_factory=set)
     """Kind and name of each server and placement group that the program declares."""
     recorded_ids: dict[tuple[str, str], str] = field(default_factory=dict)
-    """The ids of such objects, as their dependents reported them when they were deleted."""
+    """The ids of such objects, as their dependents have reported them."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")

@@ -56,6 +56,8 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
     def check(self, olds: DeletionProps | None, news: DeletionProps) -> Iterable[str]:
         if is_known(news.cluster_name) and is_known(news.name):
             news.run.cluster(news.cluster_name).declared.add((news.kind, news.name))
+            if is_known(news.uses_group):
+                _note_group(news)
         if olds and olds.kind == "server" and _is_replaced_without_refresh(olds):
             with suppress(OxideError):
                 if not _candidates(Project.of(olds.run, olds.cluster_name, LOOK), olds):
@@ -72,8 +74,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
         if (props.kind, props.name) in cluster.declared:
             # Only this resource was renamed or replaced.
             return
-        for name, id_ in (props.uses_group or {}).items():
-            cluster.recorded_ids["placement group", name] = id_
+        _note_group(props)
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
         try:
             if found := _find(project, props):
@@ -89,6 +90,11 @@ class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, asked_by=(
     """Deletes the object that names it in `deleted_with`."""
 
 
+def _note_group(server: DeletionProps) -> None:
+    for name, id_ in (server.uses_group or {}).items():
+        server.run.cluster(server.cluster_name).recorded_ids["placement group", name] = id_
+
+
 def _find(project: Project, props: DeletionProps) -> Any:
     """Find the object by the id that its dependents have recorded, or else by its labels."""
     recorded = props.run.cluster(props.cluster_name).recorded_ids.get((props.kind, props.name))
@@ -98,6 +104,8 @@ def _find(project: Project, props: DeletionProps) -> Any:
             return found
     # A creation that failed or was interrupted has left no dependent.
     candidates = _candidates(project, props)
+    if not (candidates or recorded) and props.kind == "placement group":
+        return _renamed_group(project, props)
     own = [one for one in candidates if _is_own(one, props)]
     if len(own) > 1:
         own = [one for one in own if one.name == props.name]
@@ -111,6 +119,23 @@ def _find(project: Project, props: DeletionProps) -> Any:
                 f"it. If it is not needed, run `hcloud {noun(props.kind)} delete {one.id}`",
             )
     return own[0] if own else None
+
+
+def _renamed_group(project: Project, props: DeletionProps) -> Any:
+    """
+    Return the pool's only empty placement group that no other resource stands for.
+
+    The id is unknown if an earlier run has deleted the group's servers.
+    """
+    cluster = props.run.cluster(props.cluster_name)
+    ids = {id_ for (kind, _), id_ in cluster.recorded_ids.items() if kind == props.kind}
+    found = [
+        one
+        for one in project.all(props.kind)
+        if one.labels.items() >= props.labels.items()
+        and not (one.servers or str(one.id) in ids or (props.kind, one.name) in cluster.declared)
+    ]
+    return found[0] if len(found) == 1 and _uid(props) else None
 
 
 def _candidates(project: Project, props: DeletionProps) -> list[Any]:

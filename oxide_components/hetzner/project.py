@@ -10,6 +10,7 @@ from typing import Any, Final, Self
 
 from hcloud import APIException, Client
 from hcloud.load_balancers import LoadBalancerTarget
+from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, Server
 
 from oxide_components.clients.hetzner_client import by_id
@@ -22,6 +23,9 @@ from .ownership import belongs, by_node, is_bare
 
 REMOVAL_TIMEOUT: Final = 300.0
 """Seconds that Hetzner may refuse to delete a server: one that is just being created is locked until it is there."""
+
+TYPE_CHANGE_TIMEOUT: Final = 1800
+"""Seconds that Hetzner may take to change the type of a server."""
 
 _JOINED: Final = ("target_already_defined",)
 _LEFT: Final = ("load_balancer_target_not_found", "not_found")
@@ -109,6 +113,17 @@ class Project:
         with explained(node):
             (server.power_on() if on else server.power_off()).wait_until_finished()
         return True
+
+    def change_type(self, server: BoundServer, wanted: str) -> None:
+        """Change the type of a server on which nothing runs. It keeps its disk, and is restarted."""
+        name = naming.node_name(server.name, server.labels)
+        self.power(name, on=False)
+        try:
+            with explained(f"{name} cannot get the type {wanted}"):
+                action = server.change_type(ServerType(name=wanted), upgrade_disk=False)
+                action.wait_until_finished(max_retries=TYPE_CHANGE_TIMEOUT)
+        finally:
+            self.power(name, on=True)
 
     def set_target(self, balancer_name: str, server_id: int, *, on: bool) -> bool:
         """

@@ -14,6 +14,9 @@ CORDONED: Final = "oxide/cordoned"
 CHANGING: Final = "oxide/change"
 """Annotation of a node whose change has started and has not finished."""
 
+TAINTS: Final = "oxide/taints"
+"""Annotation with the taints that Oxide last set on a node, as `key:effect` with commas between."""
+
 BY_OXIDE: Final = "oxide"
 """Value of the label on a node that Oxide has taken out of the load balancers. With any other value the label is a person's."""
 
@@ -40,6 +43,7 @@ class KubeNode:
         """Whether it carries Oxide's mark. `kubectl uncordon` leaves that behind."""
 
         self.change: str = (metadata.get("annotations") or {}).get(CHANGING, "")
+        self.own_taints: str = (metadata.get("annotations") or {}).get(TAINTS, "")
 
         self._spec = self.raw.get("spec") or {}
         self.is_cordoned = bool(self._spec.get("unschedulable"))

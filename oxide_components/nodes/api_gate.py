@@ -166,7 +166,7 @@ def _selected(olds: ApiGateProps, news: ApiGateProps, patience: float) -> ApiGat
         return news
     api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
     servers = sorted(api.servers, key=lambda one: one != olds.serving)
-    if olds.was_down and olds.serving in servers:
+    if olds.was_down and olds.can_fail_over and olds.serving in servers:
         # In `up --refresh`, a provider that found it down stays so until its inputs change.
         servers.remove(olds.serving)
     serving = ""

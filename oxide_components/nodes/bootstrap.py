@@ -46,6 +46,11 @@ _MAYBE_LOCKED_OUT = (
 )
 """Servers that are down and a firewall that drops everything look the same from here."""
 
+_MAYBE_NOT_BOOTED = (
+    ". If a server's console at Hetzner shows that Talos has not booted, set a different "
+    "controlPlaneServerType and run `pulumi up` again"
+)
+
 _NO_LONGER = "backup.restoreFrom has served: `pulumi config rm --path backup.restoreFrom`"
 
 _NOT_YET = re.compile(r"FailedPrecondition|Unavailable")
@@ -97,7 +102,7 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
 
     def create(self, props: BootstrapProps) -> BootstrapProps:
         """Bootstrap the cluster unless it is."""
-        _bootstrap(props)
+        _bootstrap(props, is_new=True)
         return props
 
     def update(self, _olds: BootstrapProps, news: BootstrapProps) -> BootstrapProps:
@@ -142,13 +147,13 @@ class Bootstrap(
     """Name of the control plane that renews the kubeconfig. Missing if that is the first."""
 
 
-def _bootstrap(props: BootstrapProps) -> str | None:
+def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
     """Found etcd unless a control plane holds data; return its name."""
     nodes, urn, snapshot = props.control_planes, props.urn, props.restore_from
     first = nodes[0]
     with props.locked() as talosctl:
         _attach(props)
-        holder = _holder_of_data(talosctl, props)
+        holder = _holder_of_data(talosctl, props, is_new=is_new)
         if holder is None:
             if snapshot:
                 log_progress(urn, f"restoring etcd from {snapshot}")
@@ -203,7 +208,7 @@ def _attach(props: BootstrapProps) -> None:
             attached(server, props.subnet_id, node.private_address, say)
 
 
-def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
+def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) -> str | None:
     """A control plane whose disk holds an etcd member; only where there is none, every one has to tell."""
     holds: dict[str, bool] = {}
     looked_at: set[str] = set()
@@ -222,8 +227,12 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
                 reason = reason or f"{node.name}: {error}"
                 if node.name not in looked_at and time.monotonic() - begin >= POWER_PATIENCE:
                     looked_at.add(node.name)
-                    _look_at_server(props, node.name)
+                    _look_at_server(props, node.name, is_new=is_new)
         return reason
+
+    def hint() -> str:
+        may_be_locked_out = props.control_planes[0].is_public and not holds
+        return _MAYBE_LOCKED_OUT * may_be_locked_out + _MAYBE_NOT_BOOTED * is_new
 
     wait_until(
         "the control planes",
@@ -231,19 +240,30 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps) -> str | None:
         BOOT_TIMEOUT,
         silent_reason,
         interval=1,
-        hint=lambda: _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not holds else "",
+        hint=hint,
     )
     return next((name for name, is_holder in holds.items() if is_holder), None)
 
 
-def _look_at_server(props: BootstrapProps, name: str) -> None:
-    """Start the server of a silent control plane, or report that it has none."""
+def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
+    """
+    Start the server of a silent control plane, or report that it has none.
+
+    If the cluster `is_new`, the server also gets the type that the settings have by now. Repairs
+    cannot do that, because they need a kubeconfig from a control plane.
+    """
     project = Project.of(props.run, props.cluster_name)
     # Servers without public addresses start last, so that a killed run may have left one off.
     if project.power(name, on=True):
         log_warning(props.urn, f"{name} was off and is started")
     elif not project.with_server({name}):
         log_warning(props.urn, f"{name} has no server: `pulumi up --refresh` creates a new one")
+    wanted = props.run.cluster(props.cluster_name).wanted.get(name)
+    if is_new and wanted and (server := project.by_node().get(name)):
+        has, needs = server.server_type.name, wanted.server_type
+        if has not in (needs, *wanted.fallback_types):
+            log_warning(props.urn, f"{name} does not answer; changing its type {has} to {needs}")
+            project.change_type(server, needs)
 
 
 def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:

@@ -90,8 +90,10 @@ class BootstrapProps(ClusterAccess):
         with suppress(OxideError):
             project = Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT)
             servers = project.all("server")
-            self.run.cluster(self.cluster_name).server_ids = {str(one.id) for one in servers}
-            return by_node(servers, {self.cluster_name: project.uid}, recorded)
+            seen = by_node(servers, {self.cluster_name: project.uid}, recorded)
+            run = self.run.cluster(self.cluster_name)
+            run.server_ids, run.with_server = {str(one.id) for one in servers}, set(seen)
+            return seen
         return None
 
     def has_leftovers(self) -> bool:

@@ -109,6 +109,8 @@ def _ready_to_leave(
             stop_if_interrupted(f"powering off {name}")
             project.power(name, on=False)
         return []
+    if len(reachable) < len(staying):
+        _refuse_without_server(project, removed, staying, recorded)
     if not reachable:
         raise UntouchedError(
             f"{', '.join(names)} cannot leave, no control plane that stays answers: {why_silent}. Nothing was touched. Check that "
@@ -141,6 +143,24 @@ def _has_no_cluster(
         return False
     # Removed ones may hold all of etcd's data, while those that stay are new and empty.
     return not etcd.may_hold_data(talosctl, [node for node in recorded if node.name in there])
+
+
+def _refuse_without_server(
+    project: Project,
+    removed: Sequence[PlannedNode],
+    staying: Sequence[Endpoint],
+    recorded: Sequence[Endpoint],
+) -> None:
+    """Servers are created after the removal, so one that etcd needs for it takes its own run."""
+    if not (names := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]):
+        return
+    there = project.with_server({node.name for node in recorded})
+    if there and (gone := [node.name for node in staying if node.name not in there]):
+        raise UntouchedError(
+            f"{', '.join(names)} cannot be removed, because {', '.join(gone)} has no server. Nothing "
+            f"was changed. Set controlPlanes back to {len(recorded)} and run `pulumi up --refresh`, "
+            "which creates the server. Then lower controlPlanes again"
+        )
 
 
 def _refuse_unhealthy(

@@ -7,19 +7,22 @@ as a change in the next run. So this resource never changes. It keeps the versio
 which the engine records in every run, and the program reads it with a function call.
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 import pulumi
+from hcloud.servers import BoundServer
 
 from oxide_components.engine.dependencies import fact
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import dump, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+from oxide_components.facts.naming import LABEL_KUBERNETES, LABEL_ROLE, ROLE_CONTROL_PLANE
 from oxide_components.facts.versions import parse
-from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.api import LOOK, explained
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT
 from oxide_components.talos.cluster_access import ClusterAccess
@@ -53,10 +56,11 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
         running = olds.running if olds else ""
         if not is_known(news.version):
             return replace(news, running=running)
-        seen = None if running == news.version else _oldest_api_server(news, is_new=not olds)
-        # If none answers, as before a restore, assume that the last run has done its upgrade.
-        assumed = olds.version if olds and not (olds.held or news.held) else running
-        self._checked[news.urn] = seen or assumed or news.version
+        if olds and olds.version == running == news.version:
+            seen: str | None = running
+        else:
+            seen = _oldest_api_server(news, is_new=not olds)
+        self._checked[news.urn] = seen or (olds and _assumed(olds, news)) or news.version
         return replace(news, running=seen or running)
 
     def call(self, props: RunningKubernetesProps) -> dict[str, Any]:
@@ -104,5 +108,34 @@ def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | 
             with suppress(OxideError):
                 node = TalosNode(talosctl, one.name, one.private_address, [one])
                 tags.append(api_server_tag(node.config(LOOK_UP_TIMEOUT)))
+    return _oldest(tags)
+
+
+def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
+    """Return the version for new servers if no control plane answers."""
+    with suppress(OxideError):
+        servers = _servers(news)
+        if not (servers or olds.held or news.held):
+            # A restore must not start older API servers on the data of newer ones.
+            return olds.version
+        # The last run may have upgraded the cluster after it had seen `running`.
+        return _oldest(one.labels.get(LABEL_KUBERNETES, "") for one in servers) or olds.running
+    return olds.running
+
+
+def label_upgrade(cluster: ClusterAccess, version: str) -> None:
+    """Record a finished upgrade at Hetzner, which a run can query while the cluster is down."""
+    with explained(f"label {LABEL_KUBERNETES}"):
+        for server in _servers(cluster):
+            if server.labels.get(LABEL_KUBERNETES) != version:
+                server.update(labels={**server.labels, LABEL_KUBERNETES: version})
+
+
+def _servers(cluster: ClusterAccess) -> list[BoundServer]:
+    found = Project.of(cluster.run, cluster.cluster_name, LOOK).by_node().values()
+    return [one for one in found if one.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE]
+
+
+def _oldest(tags: Iterable[str]) -> str | None:
     versions = [version for tag in tags if (version := parse(tag.removeprefix("v")))]
     return str(min(versions, key=lambda one: one.numbers)) if versions else None

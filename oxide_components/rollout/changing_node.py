@@ -23,7 +23,7 @@ from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes.cluster_node import ClusterNode, back_on_failure
 from oxide_components.nodes.conditions import wait_for_conditions
 from oxide_components.nodes.health import Health
-from oxide_components.nodes.observation import Observed
+from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
@@ -40,6 +40,9 @@ ANSWER_TIMEOUT = 60.0
 
 BOOT_PATIENCE = 60.0
 """Seconds without an answer after which Hetzner is asked whether a new server runs at all."""
+
+DOWN_AFTER = 20.0
+"""Seconds that a node has to stay down before it passes the gates."""
 
 JOIN_PATIENCE = 180.0
 """Seconds that a member may be without a name once it was seen: etcd knows it, and it is yet to start. After that it counts as abandoned."""
@@ -167,7 +170,7 @@ class ChangingNode(ClusterNode):
     def _can_be_cordoned(self) -> bool:
         """False without an API or a Node object, and while a full etcd rejects all writes."""
         return self.node() is not None and not (
-            self.is_control_plane and "NOSPACE" in (self.health.etcd_reason(self.name) or "")
+            self.is_control_plane and etcd.is_full(self.health.etcd_reason(self.name))
         )
 
     @contextmanager
@@ -331,6 +334,17 @@ class ChangingNode(ClusterNode):
     def _existing(self) -> list[Endpoint]:
         servers = self.project.by_node()
         return [one for one in self.props.control_planes if one.name in servers]
+
+    def stays_down(self, observed: Observed) -> bool:
+        """Whether the node is down, and not only for a moment, as after an outage of the API."""
+        if self.is_new or not observed.is_down:
+            return False
+        is_off = observed.power in (Power.OFF, Power.GONE)
+        is_taken_out = observed.node is not None and observed.node.is_taken_out
+        if self.is_down or self.went_down or is_off or is_taken_out:
+            return True
+        self.is_down = not comes_true(self.has_recovered, DOWN_AFTER, interval=2)
+        return self.is_down
 
     def has_recovered(self) -> bool:
         with suppress(ApiUnavailableError, TalosError):

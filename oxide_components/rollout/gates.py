@@ -142,7 +142,7 @@ class Gate:
     def _votes(self, name: str) -> bool:
         """A member whose database is full still votes, and only a restart raises its quota."""
         reason = self._health.etcd_reason(name)
-        return reason is None or ("NOSPACE" in reason and "leader" not in reason)
+        return reason is None or (etcd.is_full(reason) and "leader" not in reason)
 
     def _cause(self, node: Endpoint) -> str:
         machine = TalosNode(self._talosctl, node.name, node.private_address, self._control_planes)

@@ -17,6 +17,7 @@ from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.talos_manifests import coredns_reset_warning
 from oxide_components.nodes.health import COMPONENTS
+from oxide_components.nodes.running_kubernetes import label_upgrade
 from oxide_components.settings.checks.upgrade_steps import (
     kubernetes_step_problem,
     order_problem,
@@ -107,6 +108,10 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         if left_out != behind or (news.held and is_due):
             # Paused: keep the old version in the state, so that it can be set again.
             return replace(unfinished, left_out=left_out)
+        if is_due or olds.pending:
+            # The label only matters if the next run finds no control plane that answers.
+            with suppress(OxideError):
+                label_upgrade(news, news.version)
         return replace(news, pending=False, left_out=left_out)
 
     def read(self, props: KubernetesVersionProps) -> KubernetesVersionProps:

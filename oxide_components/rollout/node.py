@@ -12,6 +12,7 @@ from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import Secret, dump, is_known, later, record
+from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import WantedNode
@@ -113,6 +114,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         problem = server_type.architecture_problem(news, news.made_as, news.server_type)
         if problem and not news.is_skipped:
             yield problem
+        if olds is None:
+            _warn_if_unrecorded(news)
         if olds is None and (config := news.wanted.config) and is_known(config):
             yield from config_change.ineffective_on_new_node(news, config)
 
@@ -249,6 +252,19 @@ def _warn_if_gone(props: NodeProps) -> None:
         log_warning(
             props.urn,
             f"the server of {props.node_name} is gone: `pulumi up --refresh` creates a new one",
+        )
+
+
+def _warn_if_unrecorded(props: NodeProps) -> None:
+    """Report a server that exists although Pulumi plans to create it. This sends no request."""
+    if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
+        return
+    has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
+    if has_server and not any(word.startswith("--replace") for word in engine_command()):
+        log_warning(
+            props.urn,
+            f"{props.node_name} has a server that is not in the state, so creating one will fail. "
+            "Run `oxide recover`, which adds the server to the state",
         )
 
 

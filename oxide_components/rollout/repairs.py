@@ -236,11 +236,15 @@ class _Repair:
             listed = {node.name: node for node in api.list_nodes()}
         found = [self._observe(one, listed) for one in group]
         repaired = []
+        is_cut_off = listed is None and not any(one.observed.is_voting for one in found)
         # Repair non-voting members first: a voting member can only restart once they vote again.
         for turn in sorted(found, key=lambda one: bool(one.observed.is_voting)):
             with self._attempt(turn.node) as is_free:
                 if is_free and self._change(turn):
                     repaired.append(turn.node)
+            if turn.node.was_awaited and is_cut_off and not repaired:
+                # No node answers, even after a restart. The cause may be the firewall.
+                break
             if turn.node.was_awaited and turn.node.next_mark:
                 # Stop: the change left this node unable to boot, and could do the same to others.
                 break
@@ -281,7 +285,7 @@ class _Repair:
             # No config can repair this node. `Roster` rebuilds it.
             return False
         todo = [] if node.name in self._run.repaired else steps(turn.observe(), turn.wanted)
-        if todo in ([], [Step.WAIT]) or not turn.stays_down():
+        if todo in ([], [Step.WAIT]) or not node.stays_down(turn.observed):
             if not self._is_first and node.is_control_plane:
                 node.revive(turn.observed)
             return False

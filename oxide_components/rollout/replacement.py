@@ -10,14 +10,14 @@ from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner.project import remove_server
 from oxide_components.kubernetes.api import ApiUnavailableError
 from oxide_components.kubernetes.places import placement
-from oxide_components.nodes.observation import Observed, Power
+from oxide_components.nodes.observation import Observed
 from oxide_components.nodes.rebuild import erasable, rebuild, refuse_rebuild, take_down
 from oxide_components.talos.talosctl import Talosctl
 
 from .changing_node import ChangingNode
 from .mark import Mark, digest, mark_of, set_mark
 from .node import NodeProps
-from .turn import DOWN_AFTER, History, Turn
+from .turn import History, Turn
 
 _DELETION_TIMEOUT = 60.0
 """Seconds for which Hetzner may still show a deleted server."""
@@ -54,7 +54,9 @@ class Replacement:
     def run(self, *, new_server: bool, may_erase: Set[str]) -> None:
         """Pass the gates, drain the node, then rebuild or delete its server."""
         node, wanted = self._node, self._wanted
-        node.is_down = self._stays_down()
+        found = Observed(name=node.name, is_control_plane=node.is_control_plane)
+        found = found.with_server(node.server()).with_kubernetes(node.api)
+        node.is_down = node.stays_down(found.with_control_plane(node.health))
         node.say(f"{node.name} is down" if node.is_down else f"draining {node.name}")
         with node.out_of_service():
             if new := sorted(self._local_volumes() - may_erase):
@@ -75,17 +77,6 @@ class Replacement:
 
     def _local_volumes(self) -> set[str]:
         return {"/".join(claim) for claim in placement(self._node.api, [self._node.name]).erased}
-
-    def _stays_down(self) -> bool:
-        """Whether the node is out of service already, so that no gate has to protect it."""
-        node = self._node
-        found = Observed(name=node.name, is_control_plane=node.is_control_plane)
-        found = found.with_server(node.server())
-
-        def is_up() -> bool:
-            return not found.with_kubernetes(node.api).with_control_plane(node.health).is_down
-
-        return found.power != Power.ON or not comes_true(is_up, DOWN_AFTER, interval=2)
 
     def _delete_server(self) -> None:
         node = self._node

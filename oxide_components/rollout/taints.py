@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from oxide_components.engine.progress import stop_if_interrupted, wait_until
 from oxide_components.formats.paths import value_at
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.objects import TAINTS
 from oxide_components.kubernetes.scheduling import Pod, Taint, tolerations_of
 from oxide_components.talos.config_diff import documents_by_name, taints_of
 
@@ -54,21 +55,23 @@ def replace(
     earlier = [taints_of(config) for config in before]
     if certain and all(set(taints) == set(new) for taints in earlier):
         return
-    gone = {(key, effect) for taints in (new, *earlier) for key, _, effect in taints}
+    own = ",".join(f"{key}:{effect}" for key, _, effect in new)
+    known = {f"{key}:{effect}" for taints in (new, *earlier) for key, _, effect in taints}
     wanted = [{"key": k, "value": v, "effect": e} for k, v, e in new]
 
     def change() -> None:
         if (node := api.node(name)) is None:
             return
-        kept = [
-            taint for taint in node.taints if (taint.get("key"), taint.get("effect")) not in gone
-        ]
-        if not added(wanted, node.taints) and len(kept + wanted) == len(node.taints):
+        # A killed run may have set taints that neither the state nor the node's config has.
+        gone = known.union(node.own_taints.split(","))
+        kept = [one for one in node.taints if f"{one.get('key')}:{one.get('effect')}" not in gone]
+        is_same = not added(wanted, node.taints) and len(kept + wanted) == len(node.taints)
+        if is_same and node.own_taints in ("", own):
             return
         # The list is replaced as a whole, and a change that was made meanwhile may not get lost.
-        version = {"resourceVersion": node.version}
+        metadata = {"resourceVersion": node.version, "annotations": {TAINTS: own or None}}
         stop_if_interrupted(f"changing the taints of {name}")
-        api.patch_node(name, {"metadata": version, "spec": {"taints": kept + wanted}})
+        api.patch_node(name, {"metadata": metadata, "spec": {"taints": kept + wanted}})
 
     silence = (ApiUnavailableError,)
     wait_until(f"the taints of {name}", urn, _PATIENCE, change, interval=1, silence=silence)

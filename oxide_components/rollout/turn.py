@@ -26,9 +26,6 @@ from .mark import Mark, digest, mark_of
 from .steps import Step, config_changes, steps
 from .talos_upgrade import System, TalosUpgrade
 
-DOWN_AFTER = 20.0
-"""Seconds that a node has to stay down before it passes the gates."""
-
 REBOOT_AFTER = 120.0
 """Seconds that a node may stay down with a new config before it is rebooted."""
 
@@ -241,7 +238,7 @@ class Turn:
     def _begin(self, todo: Sequence[Step]) -> None:
         """Check what can make a later step fail, and undo an installation that is not wanted."""
         node = self.node
-        node.is_down = bool(todo) and self.stays_down()
+        node.is_down = bool(todo) and node.stays_down(self.observed)
         upgrade = self._upgrade(installs=Step.INSTALL in todo)
         if Step.CHANGE_TYPE in todo:
             self._type_change()
@@ -335,19 +332,10 @@ class Turn:
         node, live = self.node, self.observed.config or ""
         if not node.is_control_plane:
             had = [live, self.history.config or live]
-            certain = self.has_taints or not self.history.has_old_taints
+            certain = self.has_taints or not (self.history.has_old_taints or self._was_marked)
+            node.write_mark()
             taints.replace(node.api, node.name, node.urn, before=had, after=config, certain=certain)
         self.has_taints = True
-
-    def stays_down(self) -> bool:
-        """Whether the node is down, and not only for a moment, as after an outage of the API."""
-        node, observed = self.node, self.observed
-        if node.is_new or not observed.is_down:
-            return False
-        if node.is_down or node.went_down or (observed.node and observed.node.is_taken_out):
-            return True
-        node.is_down = not comes_true(node.has_recovered, DOWN_AFTER, interval=2)
-        return node.is_down
 
     def _has_etcd(self) -> bool:
         """Whether etcd can take a snapshot and prepare for another version."""

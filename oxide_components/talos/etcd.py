@@ -266,6 +266,11 @@ def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) ->
     return reasons
 
 
+def is_full(reason: str | None) -> bool:
+    """Whether a reason from `unhealthy_reasons` has the alarm of a database at its quota."""
+    return "NOSPACE" in (reason or "")
+
+
 def _table(text: str) -> list[dict[str, str]]:
     """Rows of a table that talosctl printed; cells are cut out by the places of the headings."""
     lines = [line for line in text.splitlines() if line.strip()]

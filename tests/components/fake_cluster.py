@@ -330,7 +330,7 @@ class FakeCluster(KubernetesApi):
         return (datetime(2026, 1, 1, tzinfo=UTC) + self._reports * self.report_interval).isoformat()
 
     def patch_node(self, name: str, patch: Mapping[str, Any]) -> bool:
-        if self.conflicts:
+        if self.conflicts and "resourceVersion" in patch["metadata"]:
             self.conflicts -= 1
             raise ApiUnavailableError(f"PATCH node {name}: the object has been modified")
         if (node := self.nodes.get(name)) is None:
@@ -342,6 +342,7 @@ class FakeCluster(KubernetesApi):
         if annotations := patch["metadata"].get("annotations"):
             left = {**node["metadata"]["annotations"], **annotations}
             node["metadata"]["annotations"] = {k: v for k, v in left.items() if v is not None}
+        if "spec" not in patch:
             return True
         version = node["metadata"]["resourceVersion"]
         assert patch["metadata"]["resourceVersion"] == version, "nobody else's change may get lost"

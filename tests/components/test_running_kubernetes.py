@@ -74,13 +74,14 @@ def test_autoscaled_and_separate_pools_get_no_version_before_the_api_servers(
         ({}, {}, NEW),
     ],
 )
-def test_if_no_control_plane_answers_the_last_run_decides(
+def test_if_no_control_plane_has_a_server_the_last_run_decides(
     monkeypatch: pytest.MonkeyPatch,
     last_run: dict[str, str],
     this_run: dict[str, str],
     version: str,
 ) -> None:
     monkeypatch.setattr(running_kubernetes, "_oldest_api_server", lambda *_, **__: None)
+    monkeypatch.setattr(running_kubernetes, "_servers", lambda _: [])
     life_cycle, given = (
         ByText(RunningKubernetesLifeCycle()),
         {"cluster_name": "demo", "version": NEW},

@@ -23,6 +23,7 @@ from tests.by_text import LIFE_CYCLES, new_run
 from .cloud import REPLACED_FOR, Cloud, CloudError, VanishedError
 from .fakes import in_place
 from .program import (
+    IDENTITY,
     IMAGE,
     OWN,
     PRIMARY_IP,
@@ -42,6 +43,7 @@ _OUTPUTS = {
     SERVER: ("id", "public", "private", "serverType", "image"),
     PRIMARY_IP: ("address",),
     ROSTER: ("superseded",),
+    IDENTITY: ("uid",),
     IMAGE: ("image_id",),
 }
 

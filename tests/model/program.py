@@ -35,7 +35,8 @@ ROSTER = f"{OWN}Roster"
 IMAGE = f"{OWN}TalosImage"
 RUNNING_KUBERNETES = f"{OWN}RunningKubernetes"
 SERVER_TYPES = f"{OWN}ServerTypes"
-_MAKERS = (SERVER_TYPES, RUNNING_KUBERNETES, SERVER, PRIMARY_IP, ROSTER, IMAGE)
+IDENTITY = f"{OWN}ClusterIdentity"
+_MAKERS = (IDENTITY, SERVER_TYPES, RUNNING_KUBERNETES, SERVER, PRIMARY_IP, ROSTER, IMAGE)
 """Types whose outputs are tokens."""
 
 _TOKEN = re.compile(r"<<([\w-]+\.[\w.]+)>>")
@@ -230,9 +231,10 @@ class _Tokens(recording._ProviderMocks):
             }
         elif args.typ == "talos:cluster/kubeconfig:Kubeconfig":
             outputs["kubeconfigRaw"] = recording.KUBECONFIG
-        elif args.typ == f"{OWN}ClusterIdentity":
+        elif args.typ == IDENTITY:
             chosen = {key: value for key, value in outputs.items() if value}
             outputs |= recording.IDENTITY | chosen | {"admin_cidrs": []}
+            outputs["uid"] = f"<<{args.name}.uid>>"
         elif args.typ == "kubernetes:helm.sh/v3:Release":
             outputs["status"] = {"status": "deployed", "namespace": "kube-system"}
         return str(zlib.crc32(f"{args.typ} {args.name}".encode())), outputs

@@ -5,8 +5,10 @@ from dataclasses import replace
 import pytest
 
 from .advice import advice_in
+from .cloud import GROUP
 from .flaws import BAD, Flaw
-from .life import Life, Trouble
+from .life import Life, Trouble, interrupt_at
+from .machine_config_text import kubelet_version
 from .stock import Stock
 from .wish import Pool, Wish
 
@@ -191,3 +193,107 @@ def test_a_bad_patch_is_reverted_after_a_first_run_without_enough_servers() -> N
     life.world.stock = Stock()
 
     _reverts(life, THREE)
+
+
+@pytest.mark.parametrize("wish", [SINGLE, THREE], ids=["one", "three"])
+def test_new_control_planes_that_do_not_boot_on_their_type_get_a_different_one(wish: Wish) -> None:
+    life = Life(1)
+    life.world.flaws.append(Flaw("type", "boot"))
+    run = life.up(replace(wish, control_plane_type=BAD))
+    assert "set a different controlPlaneServerType" in str(run.failures)
+
+    _reverts(life, wish)
+
+
+@pytest.mark.parametrize("count", [3, 5])
+def test_fewer_control_planes_without_the_first_server_name_the_runs_that_work(count: int) -> None:
+    life = _started(before := replace(SINGLE, control_planes=count))
+    del life.world.servers[life.world.server_named("demo-cp-1").id]
+    fewer = replace(SINGLE, control_planes=count - 2)
+    said = str(life.up(fewer).failures)
+
+    assert f"Set controlPlanes back to {count} and run `pulumi up --refresh`" in said
+    assert life.world.touched == []
+    life.refresh()
+    assert life.up(before).ok
+    _reverts(life, fewer)
+
+
+def test_a_server_whose_deletion_has_failed_is_recovered_when_it_is_wanted_again() -> None:
+    life = _started(WITH_POOL)
+    assert not life.up(_with_pool(WITH_POOL, count=1), Trouble(cloud_refusals=1)).ok
+    assert not life.up(WITH_POOL).ok
+
+    (fix,) = (one for one in advice_in(life.messages) if "demo-a-2" in one.message)
+    fix.follow(life)
+    life.check_agreement()
+
+
+def test_a_renamed_placement_group_is_deleted_in_the_run_after_its_servers(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    life = _started(_with_pool(WITH_POOL, count=1))
+    second = _with_pool(WITH_POOL, count=1, generation=2)
+    with monkeypatch.context() as patch:
+        interrupt_at(life, patch, "demo-a-1", "server deleted")
+        assert life.up(second).interrupted
+    assert sum(kind == GROUP for kind, _ in life.world.objects) == 4
+
+    _reverts(life, second)
+
+
+def test_three_control_planes_after_a_refresh_without_the_api_need_one_run() -> None:
+    life = _started(SINGLE)
+    life.world.api_refusals = 9999
+    life.refresh()
+
+    _reverts(life, THREE)
+
+
+def test_a_taint_of_a_killed_run_is_reverted(monkeypatch: pytest.MonkeyPatch) -> None:
+    life = _started(WITH_POOL)
+    touch = life.world.touch
+
+    def killing(name: str, what: str) -> None:
+        touch(name, what)
+        if what == "tainted":
+            life.world.calls_until_kill = 0
+
+    with monkeypatch.context() as patch:
+        patch.setattr(life.world, "touch", killing)
+        assert life.up(_with_pool(WITH_POOL, taint=1)).killed
+    assert life.world.nodes["demo-a-1"].taints
+    life.wish = WITH_POOL
+
+    _reverts(life, WITH_POOL)
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_a_new_worker_gets_the_running_kubernetes_while_talos_is_silent(is_upgraded: bool) -> None:
+    life, newer = _started(SINGLE), replace(SINGLE, kubernetes=1, sysctl=1)
+    assert life.up(newer, Trouble(apply_refusals=0 if is_upgraded else 9)).ok == is_upgraded
+    more = replace(newer, pools={"worker": Pool(count=2)})
+    life.up(more, Trouble(talos_refusals=9999))
+
+    config = life.world.server_named("demo-worker-2").config
+    assert kubelet_version(config) == ("v1.35.3" if is_upgraded else "v1.35.2")
+    _reverts(life, more)
+
+
+def test_a_new_worker_does_not_get_the_version_of_a_reverted_upgrade() -> None:
+    life = _started(SINGLE)
+    assert not life.up(replace(SINGLE, kubernetes=1, sysctl=1), Trouble(apply_refusals=9)).ok
+
+    _reverts(life, replace(SINGLE, pools={"worker": Pool(count=2)}))
+
+
+def test_a_type_change_behind_a_closed_firewall_stops_at_the_first_control_plane() -> None:
+    life = _started(THREE)
+    good = replace(THREE, sysctl=1)
+    assert life.up(good).ok
+    life.world.touched.clear()
+    closed = Trouble(talos_refusals=10**6, api_refusals=10**6)
+
+    assert not life.up(replace(good, control_plane_type=1), closed).ok
+    assert {name for name, _ in life.world.touched} <= {"demo-cp-1"}
+    _reverts(life, good)
