@@ -1,1 +1,1 @@
-"""What Oxide installs in the cluster: Cilium and the add-ons, with their Helm values and what they need."""
+"""The add-ons that Oxide installs in a cluster, with their Helm values and supporting objects."""

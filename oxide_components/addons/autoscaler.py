@@ -1,8 +1,7 @@
-"""
-The official cluster autoscaler with its Hetzner provider: it creates and deletes the nodes of autoscaled pools.
+"""Deploy the cluster autoscaler, which creates and deletes the nodes of autoscaled pools.
 
-It learns from a Secret how new servers are made. What it reads, and how it names and labels servers, is in
-cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
+It reads the settings for new servers from a Secret. For that format, and for how it names and
+labels servers, see cluster-autoscaler/cloudprovider/hetzner in kubernetes/autoscaler.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,7 +28,7 @@ from .objects import READ, may
 NAME: Final = naming.CLUSTER_AUTOSCALER
 
 _PRIORITIES: Final = "cluster-autoscaler-priority-expander"
-"""The autoscaler reads the ConfigMap of this name."""
+"""Name of the ConfigMap that the autoscaler's priority expander reads."""
 
 _LABELS: Final = {"app": NAME}
 _METADATA: Final = objects.named(NAME, labels=_LABELS)
@@ -61,10 +60,10 @@ CLUSTER_RULES: Final = [
         "csistoragecapacities",
         "volumeattachments",
     ),
-    # The example for Hetzner lacks these, and without them the autoscaler waits for ever.
+    # The upstream example for Hetzner omits these rules, and the autoscaler hangs without them.
     may(READ, "resource.k8s.io", "resourceslices", "deviceclasses", "resourceclaims"),
 ]
-"""What the official chart allows it everywhere, as far as it is used here."""
+"""The autoscaler's ClusterRole rules: the part of the official chart's rules that is needed."""
 
 NAMESPACE_RULES: Final = [
     may(["create", "list", "watch"], "", "configmaps"),
@@ -72,46 +71,48 @@ NAMESPACE_RULES: Final = [
     may(["create"], "coordination.k8s.io", "leases"),
     may(["get", "update"], "coordination.k8s.io", "leases", names=[NAME]),
 ]
-"""What it may do in its own namespace."""
+"""The autoscaler's Role rules in its own namespace."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class NodeGroup:
-    """One autoscaled pool, as the autoscaler sees it."""
+    """The cluster autoscaler's configuration for one autoscaled pool."""
 
     cluster: str
     pool: WorkerPoolConfig
     image: pulumi.Input[str]
-    """The Talos snapshot that new servers boot from: its id, or a label selector, whose newest match counts."""
+    """The Talos snapshot for new servers: an ID, or a label selector whose newest match is used."""
     user_data: pulumi.Input[str]
     """Machine config of new servers (secret)."""
     expected: pulumi.Output[dict[str, Any]]
-    """What new nodes will be like (secret): see `ExpectedNode`."""
+    """The labels and taints of new nodes (secret). See `ExpectedNode`."""
     config: pulumi.Input[str]
-    """Value of the servers' label `config`."""
+    """Value of the `config` label on new servers."""
     fallback_types: Sequence[str] = ()
-    """Each becomes a node group of its own, because a group has only one type."""
+    """Fallback server types. Each gets its own node group, because a group has only one type."""
 
     @property
     def name(self) -> str:
-        """Its name, with which those of its servers begin."""
+        """The node group's name, which is also the prefix of its server names."""
         return naming.node_group(self.cluster, self.pool.name)
 
     @property
     def option(self) -> str:
-        """What the autoscaler's option --nodes says of it."""
+        """The group's value for the autoscaler's `--nodes` flag."""
         pool, least = self.pool, self.pool.autoscale.min if self.pool.autoscale else 0
         return f"{least}:{pool.most}:{pool.server_type}:{pool.location}:{self.name}"
 
     @property
     def types(self) -> dict[str, str]:
-        """The server type of each of the pool's groups by its name, the preferred one first."""
+        """The server type of each of the pool's node groups, by group name, in order of
+        preference.
+        """
         fallbacks = {f"{self.name}-{one}": one for one in self.fallback_types}
         return {self.name: self.pool.server_type, **fallbacks}
 
     @property
     def fallback_options(self) -> list[str]:
-        """What --nodes says of the groups with fall-back types. They have no minimum."""
+        """The `--nodes` values of the fallback node groups. Their minimum size is 0."""
         pool, (_, *others) = self.pool, self.types.items()
         return [f"0:{pool.most}:{kind}:{pool.location}:{name}" for name, kind in others]
 
@@ -126,7 +127,7 @@ def autoscaler(
     credentials: Credentials,
     opts: pulumi.ResourceOptions,
 ) -> pulumi.Resource:
-    """Declare the autoscaler, and return what stands for its running with this configuration."""
+    """Declare the cluster autoscaler with its config and RBAC, and return its Deployment."""
     file = _cluster_file(groups, str(config.network.worker_subnet))
     needs = [
         objects.fixed_secret(f"{name}-config", _METADATA, {"cluster.json": file}, opts),
@@ -142,7 +143,7 @@ def autoscaler(
         "HCLOUD_PUBLIC_IPV4": str(public).lower(),
         "HCLOUD_PUBLIC_IPV6": str(public and config.network.ipv6).lower(),
         "HCLOUD_SSH_KEY": ssh_key_id,
-        # Minutes. The autoscaler deletes a server that takes longer, by default after five.
+        # In minutes. The autoscaler deletes a server that takes longer; the default is 5.
         "HCLOUD_SERVER_CREATION_TIMEOUT": "10",
         **credentials.endpoint_variable,
     }
@@ -150,17 +151,19 @@ def autoscaler(
         environment["HCLOUD_FIREWALL"] = objects.id_text(firewall_id)
     annotations = {
         **credentials.annotations,
-        # The pod reads the file once. It holds the cluster's own secrets, so that its hash can be shown.
+        # Restart the pod when the file changes. The hash is safe to show, because the file contains
+        # random secrets.
         "oxide/config": pulumi.Output.unsecret(file.apply(fingerprint)),
     }
     deployment: pulumi.Resource = kubernetes.apps.v1.Deployment(
         name,
-        # If a removal that was cut off, or a person, has stopped the autoscaler, the next run starts it again.
+        # Force the patch, to restart an autoscaler that a user or an interrupted pool removal
+        # scaled to zero.
         metadata={**_METADATA, "annotations": {"pulumi.com/patchForce": "true"}},
         spec={
             "replicas": 1,
             "selector": {"matchLabels": _LABELS},
-            # Two would make servers from two configurations.
+            # Never run two pods at once: they would create servers from different configs.
             "strategy": {"type": "Recreate"},
             "template": {
                 "metadata": {"labels": _LABELS, "annotations": annotations},
@@ -173,7 +176,7 @@ def autoscaler(
 
 
 def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str]:
-    """The file that tells the autoscaler how servers are made, and what nodes they become (secret)."""
+    """Return the autoscaler's JSON config (secret): each group's image, user data and labels."""
     content = {
         "defaultSubnetIPRange": subnet,
         "nodeConfigs": {
@@ -205,14 +208,17 @@ def _has_fallbacks(groups: Sequence[NodeGroup]) -> bool:
 def _priorities(
     name: str, groups: Sequence[NodeGroup], opts: pulumi.ResourceOptions
 ) -> pulumi.Resource:
-    """Declare the priority expander's order. It skips a group for a while after a failed order."""
+    """Declare the ConfigMap that ranks node groups by preferred server type.
+
+    After a failed scale-up, the autoscaler skips that group for a while.
+    """
     ranks = zip_longest(*(group.types for group in groups))
     priorities = {100 - n: [f"^{one}$" for one in rank if one] for n, rank in enumerate(ranks)}
     config_map: pulumi.Resource = kubernetes.core.v1.ConfigMap(
         name,
         metadata=objects.named(_PRIORITIES),
         data={"priorities": yaml.safe_dump(priorities)},
-        # Its name is fixed.
+        # The name is fixed, so the old ConfigMap has to be deleted first.
         opts=pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(delete_before_replace=True)),
     )
     return config_map
@@ -228,10 +234,11 @@ def _pod(
             "/cluster-autoscaler",
             "--cloud-provider=hetzner",
             "--enforce-node-group-min-size=true",
-            # Otherwise a node with a replica of CoreDNS or an emptyDir would never go; a drain of Oxide moves them, too.
+            # Allow scaling down nodes that run CoreDNS or use an emptyDir. Oxide's drain evicts
+            # those pods too.
             "--skip-nodes-with-system-pods=false",
             "--skip-nodes-with-local-storage=false",
-            # A node takes pods only when Cilium runs there, and would be taken for full until then.
+            # Without this, a node that is still waiting for Cilium would be treated as full.
             f"--startup-taint={NETWORK_NOT_READY}",
             *(["--expander=priority,least-waste"] if _has_fallbacks(groups) else []),
             *(f"--nodes={one}" for g in groups for one in (g.option, *g.fallback_options)),

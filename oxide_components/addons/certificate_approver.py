@@ -1,4 +1,4 @@
-"""Kubernetes objects of kubelet-serving-cert-approver: the approver of kubelets' serving certificates."""
+"""Deploy kubelet-serving-cert-approver, which approves the kubelets' serving certificates."""
 
 from typing import Any, Final
 
@@ -10,14 +10,14 @@ from oxide_components.facts.versions import CERTIFICATE_APPROVER_IMAGE
 from .objects import CONFINED, READ, TOLERATIONS, UNPRIVILEGED, bound_role, may, named
 
 NAME: Final = "kubelet-serving-cert-approver"
-"""Name of all its objects."""
+"""Name of all the approver's Kubernetes objects."""
 
 _LABELS: Final = {"app.kubernetes.io/name": NAME}
 
 RULES: Final = [
     may(READ, "certificates.k8s.io", "certificatesigningrequests"),
     may(["update"], "certificates.k8s.io", "certificatesigningrequests/approval"),
-    # No other signer: its approval would let any client become a node.
+    # Allow only this signer. Approving others could let any client become a node.
     may(["approve"], "certificates.k8s.io", "signers", names=["kubernetes.io/kubelet-serving"]),
     may(["create"], "authorization.k8s.io", "subjectaccessreviews"),
     may(["create", "patch"], "", "events"),
@@ -25,12 +25,11 @@ RULES: Final = [
 
 
 def certificate_approver(name: str, opts: pulumi.ResourceOptions) -> list[pulumi.Resource]:
-    """
-    Declare what approves the serving certificates that kubelets ask for.
+    """Declare the approver's Deployment, ServiceAccount and RBAC in kube-system.
 
-    The nodes' machine configs have to make the kubelets ask (`ClusterArgs.kubelet_serving_certificates`). The project has no chart;
-    these are its manifests (deploy/ of alex1989hu/kubelet-serving-cert-approver) as far as they matter here, in the namespace of
-    all add-ons.
+    The kubelets must be configured to request certificates
+    (`ClusterArgs.kubelet_serving_certificates`). There is no upstream chart, so these objects
+    follow deploy/ in alex1989hu/kubelet-serving-cert-approver.
     """
     here, everywhere = named(NAME, labels=_LABELS), {"name": NAME, "labels": _LABELS}
     template = {"metadata": {"labels": _LABELS}, "spec": _pod()}

@@ -1,4 +1,7 @@
-"""Oxide's Helm values for Hetzner's cloud controller manager, its CSI driver and metrics-server. Those of Cilium are in `settings/cilium_values`."""
+"""Oxide's Helm values for the Hetzner cloud controller, the CSI driver and metrics-server.
+
+Cilium's values are in the `cilium_values` module.
+"""
 
 from typing import Any
 
@@ -16,27 +19,28 @@ from .objects import ON_CONTROL_PLANES, variables
 
 
 def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> dict[str, Any]:
-    """Values of chart hcloud-cloud-controller-manager."""
+    """Return the Helm values for the hcloud-cloud-controller-manager chart."""
     environment: dict[str, str] = {
-        # Before the CNI runs, the kubernetes service cannot be reached.
+        # Use KubePrism: the `kubernetes` Service is unreachable until the CNI runs.
         "KUBERNETES_SERVICE_HOST": KUBEPRISM_HOST,
         "KUBERNETES_SERVICE_PORT": str(KUBEPRISM_PORT),
-        # Native routing lives on a route for every node's pods in the network.
+        # Native routing needs a route in the Hetzner network to each node's pod CIDR.
         POD_ROUTES: str(config.cilium.routing_mode == "native").lower(),
         "HCLOUD_LOAD_BALANCERS_LOCATION": config.location,
         "HCLOUD_LOAD_BALANCERS_TYPE": "lb11",
-        # The firewalls admit nothing else to the nodes than what comes through the network.
+        # Target private IPs: the firewalls block this traffic on public IPs.
         "HCLOUD_LOAD_BALANCERS_USE_PRIVATE_IP": "true",
-        # A service would publish its private address in DNS beside the public one.
+        # Otherwise a Service would publish its private IP in DNS as well as its public IP.
         "HCLOUD_LOAD_BALANCERS_DISABLE_PRIVATE_INGRESS": "true",
-        # A destroy knows load balancers by it, also in a shared network.
+        # A destroy identifies the cluster's load balancers by this subnet, even in a shared
+        # network.
         "HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE": str(config.network.worker_subnet),
         **credentials.endpoint_variable,
     }
     return {
         "replicaCount": min(2, config.control_planes),
         "networking": {
-            # With it the controller runs in the host's network.
+            # This also makes the controller use the host network.
             "enabled": True,
             "clusterCIDR": str(config.pod_cidr),
             "network": credentials.variable("network"),
@@ -47,10 +51,10 @@ def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> 
         },
         "nodeSelector": {CONTROL_PLANE: ""},
         "additionalTolerations": [
-            # Nodes are not ready until Cilium runs, which comes after.
+            # Nodes are NotReady until Cilium runs, which is installed after this chart.
             {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoSchedule"}
         ],
-        # Its port is the host's: beside the old pod, a new one would find no node.
+        # No surge: the pod uses a host port, so a new pod cannot start next to the old one.
         "strategy": {
             "type": "RollingUpdate",
             "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1},
@@ -62,11 +66,11 @@ def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> 
 def csi_values(
     config: ClusterConfig, driver: CsiAddon, network_id: pulumi.Input[str], credentials: Credentials
 ) -> dict[str, Any]:
-    """Values of chart hcloud-csi."""
+    """Return the Helm values for the hcloud-csi chart."""
     replicas = min(2, config.control_planes)
     classes = [_storage_class(VOLUMES, driver)]
     if driver.encrypted_storage_class:
-        # The driver opens the volume while it publishes it.
+        # The driver decrypts the volume in its node-publish step.
         secret = {
             "csi.storage.k8s.io/node-publish-secret-name": ENCRYPTION_SECRET,
             "csi.storage.k8s.io/node-publish-secret-namespace": "kube-system",
@@ -76,20 +80,20 @@ def csi_values(
         "controller": {
             **ON_CONTROL_PLANES,
             "replicaCount": replicas,
-            # The budget of a single pod would keep its node from ever being drained.
+            # No PDB for a single replica: it would block every drain of its node.
             "podDisruptionBudget": {"create": replicas > 1},
             "hcloudToken": {"existingSecret": {"name": credentials.secret_name, "key": "token"}},
-            # Volumes of unused claims are made there; with a pod they are made where that runs.
+            # Only for PVCs without a pod. Otherwise the volume is created where the pod runs.
             "hcloudVolumeDefaultLocation": config.location,
-            # A destroy finds the volumes by them.
+            # A destroy finds the cluster's volumes by these labels.
             "volumeExtraLabels": {LABEL_CLUSTER: config.cluster_name, LABEL_NETWORK: network_id},
             "podAnnotations": credentials.annotations,
             "extraEnvVars": variables(credentials.endpoint_variable),
         },
         "node": {
-            # It asks the metadata service which server it runs on, and that is closed to the pod network.
+            # The node plugin needs the metadata service, which is blocked on the pod network.
             "hostNetwork": True,
-            # Claims must work on tainted nodes, too.
+            # Run on tainted nodes too, so that PVCs work there.
             "tolerations": [{"operator": "Exists"}],
         },
         "storageClasses": classes,
@@ -102,7 +106,7 @@ def _storage_class(name: str, driver: CsiAddon) -> dict[str, Any]:
 
 
 def metrics_server_values(*, schedulable_workers: int) -> dict[str, Any]:
-    """Values of chart metrics-server, which verifies the kubelets' certificates by default."""
+    """Return the Helm values for metrics-server, which verifies kubelet certificates by default."""
     replicas = 2 if schedulable_workers > 1 else 1
     return {
         "replicas": replicas,

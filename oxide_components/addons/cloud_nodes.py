@@ -1,4 +1,4 @@
-"""Nodes that the cloud controller has initialised: it knows their servers, and they take pods."""
+"""Wait until the cloud controller has initialized each node, so that it can run pods."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -14,12 +14,12 @@ UNINITIALISED = "node.cloudprovider.kubernetes.io/uninitialized"
 """Taint of a node that waits for the cloud controller."""
 
 TIMEOUT = 300.0
-"""Seconds that the controller may take for one node: its own pod may have to move first."""
+"""Seconds to wait for the cloud controller per node. Its own pod may be rescheduled first."""
 
 
 @record
 class CloudNodesProps(Properties):
-    """Nodes that the cloud controller has to know."""
+    """The nodes that the cloud controller has to initialize."""
 
     cluster_name: str
     nodes: Sequence[str]
@@ -31,28 +31,27 @@ class CloudNodesProps(Properties):
 
 
 class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
-    """
-    Makes sure that the controller has initialised every node.
+    """Makes sure that the cloud controller has initialized every node.
 
-    Nodes that registered before there was a controller are marked as new, one after the other: Kubernetes lets a node get its
-    provider id once, at any time.
+    Nodes that registered before the controller was enabled get the `uninitialized` taint, one at a
+    time. That works because a node's provider ID can be set once, at any time.
     """
 
     def diff(self, olds: CloudNodesProps, news: CloudNodesProps) -> bool:
-        """Other nodes have to be looked at."""
+        """Return whether the set of nodes has changed."""
         return {*olds.nodes} != {*news.nodes}
 
     def create(self, props: CloudNodesProps) -> CloudNodesProps:
         api = KubernetesApi(props.kubeconfig)
         for name in props.nodes:
             node = api.node(name)
-            # The resource Node reports a missing node.
+            # Skip a missing node: its `Node` resource reports that.
             if node is None or (node.provider_id and not _tainted(node)):
                 continue
             if not _tainted(node):
-                log_info(props.urn, f"{name}: the cloud controller gets to know its server")
+                log_info(props.urn, f"{name}: asking the cloud controller to initialize the node")
                 mark = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
-                # A change that was made meanwhile is not overwritten.
+                # Send the resourceVersion, so that a concurrent change is not overwritten.
                 version, spec = {"resourceVersion": node.version}, {"taints": [*node.taints, mark]}
                 api.patch_node(name, {"metadata": version, "spec": spec})
             wait_until(
@@ -67,7 +66,7 @@ class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
 
 
 class CloudNodes(Resource[CloudNodesProps], life_cycle=CloudNodesLifeCycle):
-    """Exists once the cloud controller has initialised these nodes."""
+    """Completes once the cloud controller has initialized these nodes."""
 
 
 def _reason(api: KubernetesApi, name: str) -> str | None:

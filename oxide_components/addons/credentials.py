@@ -1,4 +1,4 @@
-"""What controllers inside the cluster need to work with Hetzner's API."""
+"""The Secret that gives controllers in the cluster access to the Hetzner API."""
 
 import hashlib
 from dataclasses import dataclass
@@ -14,27 +14,27 @@ from .objects import fixed_secret, id_text, named
 
 @dataclass(frozen=True)
 class Credentials:
-    """The Secret that controllers read."""
+    """A reference to the Secret with the Hetzner token and the network ID."""
 
     secret_name: pulumi.Output[str]
-    """Its name, known once it exists."""
+    """The Secret's name. It resolves once the Secret exists."""
     fingerprint: pulumi.Output[str]
-    """Of the token."""
+    """A hash of the token."""
     endpoint: str = ""
-    """URL of the API. Empty for Hetzner's own."""
+    """URL of the Hetzner API. Empty for the default endpoint."""
 
     @property
     def endpoint_variable(self) -> dict[str, str]:
-        """The environment variable that gives controllers the endpoint, if there is one."""
+        """The HCLOUD_ENDPOINT environment variable, or an empty dict for the default endpoint."""
         return {"HCLOUD_ENDPOINT": self.endpoint} if self.endpoint else {}
 
     @property
     def annotations(self) -> dict[str, pulumi.Output[str]]:
-        """For pods that read the token when they start: a different token restarts them."""
+        """Pod annotations that trigger a restart when the token changes."""
         return {"oxide/credentials": self.fingerprint}
 
     def variable(self, key: str) -> dict[str, Any]:
-        """What gives a container's variable the `token` or the `network`."""
+        """Return an env var's `valueFrom` for a key of the Secret: `token` or `network`."""
         return {"valueFrom": {"secretKeyRef": {"name": self.secret_name, "key": key}}}
 
 
@@ -54,12 +54,12 @@ def hcloud_credentials(
     unknown_if_skipped(secret, "metadata")
     return Credentials(
         secret.metadata.apply(lambda metadata: str(metadata.name)),
-        # A hash of so long a random text can be shown.
+        # The hash of a long random token is safe to show.
         pulumi.Output.unsecret(hidden.apply(fingerprint)),
         account.endpoint,
     )
 
 
 def fingerprint(text: str) -> str:
-    """A text that another one makes different, and that tells nothing of it."""
+    """Return a short hash, to detect changes of a secret without revealing it."""
     return hashlib.sha256(text.encode()).hexdigest()[:16]

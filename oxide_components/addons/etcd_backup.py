@@ -1,4 +1,4 @@
-"""Scheduled backups of etcd: Talos' own backup program as a CronJob, with the right to take snapshots and no other."""
+"""Schedule etcd backups with a talos-backup CronJob that is only allowed to take snapshots."""
 
 from typing import Any, Final
 
@@ -18,17 +18,16 @@ _LABELS: Final = {"app.kubernetes.io/name": ETCD_BACKUP}
 _BUCKET_SECRET: Final = f"{ETCD_BACKUP}-bucket"
 _TALOS_MOUNT: Final = "/var/run/secrets/talos.dev"
 _TALOS_TIMEOUT: Final = 300
-"""Seconds that Talos may take to define its kinds, once the control planes have their configs."""
+"""Seconds to wait for Talos to create its ServiceAccount CRD after the configs are applied."""
 _WORK_DIRECTORY: Final = "/tmp"  # noqa: S108  # inside the container
 
 
 def etcd_backup(
     name: str, config: ClusterConfig, kubeconfig: pulumi.Input[str], opts: pulumi.ResourceOptions
 ) -> list[pulumi.Resource]:
-    """
-    Declare the backups, if there are to be any.
+    """Declare the backup CronJob and its credentials, if a schedule and a bucket are set.
 
-    The machine configs of the control planes have to admit them first (`machine_config.etcd_backup_patch`).
+    The control planes' machine configs must already allow its access to the Talos API.
     """
     bucket = bucket_of(config.backup.bucket, config.cluster_name)
     if not config.backup.schedule or bucket is None:
@@ -50,7 +49,7 @@ def etcd_backup(
         opts=pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(hooks=defined)),
     )
     job = {
-        # No other job starts beside one that hangs.
+        # Set a deadline, because a hanging job would block all later ones.
         "activeDeadlineSeconds": 3600,
         "backoffLimit": 2,
         "template": {"metadata": {"labels": _LABELS}, "spec": _pod(config.cluster_name, bucket)},
@@ -86,7 +85,7 @@ def _pod(cluster_name: str, bucket: Bucket) -> dict[str, Any]:
         "workingDir": _WORK_DIRECTORY,
         "env": variables(environment),
         "envFrom": [{"secretRef": {"name": _BUCKET_SECRET}}],
-        # `oxide diagnose` shows it.
+        # `oxide diagnose` shows the termination message.
         "terminationMessagePolicy": "FallbackToLogsOnError",
         "securityContext": CONFINED,
         "volumeMounts": [
@@ -95,7 +94,7 @@ def _pod(cluster_name: str, bucket: Bucket) -> dict[str, Any]:
         ],
     }
     return {
-        # A pod that failed stays, and says why.
+        # Keep a failed pod, so that its error can be inspected.
         "restartPolicy": "Never",
         "automountServiceAccountToken": False,
         "tolerations": TOLERATIONS,
@@ -107,7 +106,7 @@ def _pod(cluster_name: str, bucket: Bucket) -> dict[str, Any]:
         },
         "containers": [container],
         "volumes": [
-            # Talos makes it for its ServiceAccount of this name.
+            # Talos creates this Secret for the Talos ServiceAccount with the same name.
             {"name": "talos", "secret": {"secretName": ETCD_BACKUP}},
             {"name": "work", "emptyDir": {}},
         ],

@@ -1,8 +1,8 @@
-"""
-The node that the cluster autoscaler expects of a pool.
+"""Compute the labels and taints that new nodes of an autoscaled pool will have.
 
-It makes a server only if a waiting pod would fit there, and while a pool is empty, it knows of its nodes what stands here. What it adds
-itself is in `TemplateNodeInfo` of cluster-autoscaler/cloudprovider/hetzner in kubernetes/autoscaler.
+The autoscaler creates a server only if a pending pod would fit on it, and for an empty pool it
+relies on this data. For what it adds itself, see `TemplateNodeInfo` in
+cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,7 +17,7 @@ from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.config_diff import documents_by_name, taints_of
 
 ARCHITECTURES: Final[Mapping[Architecture, str]] = {"x86": "amd64", "arm": "arm64"}
-"""Names that Go, and so Kubernetes, has for them."""
+"""Maps Hetzner's architecture names to those of Go and Kubernetes."""
 
 TYPE_LABELS: Final = ("node.kubernetes.io/instance-type", "beta.kubernetes.io/instance-type")
 
@@ -29,29 +29,30 @@ _DATACENTERS: Final = {
     "hil": "hil-dc1",
     "sin": "sin-dc1",
 }
-"""
-Zone of the nodes in each location; in others it is the location itself.
+"""The zone label of nodes in each location. In other locations, the zone is the location.
 
 Source: internal/legacydatacenter of hetznercloud/hcloud-cloud-controller-manager, August 2026.
 """
 
 _NO_ZONE: Final = "env.HCLOUD_INSTANCES_ZONE_LABEL_ENABLED.value"
-"""Value of the cloud controller's chart with which nodes get no zone."""
+"""The cloud controller's Helm value that can disable the zone label."""
 
 
 @record
 class ExpectedNode:
-    """What decides which pods a new node takes, but for its host name, which the autoscaler makes up."""
+    """The labels and taints of a future node, without the hostname that the autoscaler
+    generates.
+    """
 
     labels: Mapping[str, str]
     taints: Sequence[Mapping[str, str]] = ()
-    """Each with key, value and effect."""
+    """The node's taints, each with `key`, `value` and `effect`."""
 
 
 def expected_node(
     config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str
 ) -> dict[str, Any]:
-    """What a new node of a pool will be like, as `ExpectedNode` is written."""
+    """Return the labels and taints of a pool's new nodes, as a serialized `ExpectedNode`."""
     taints = taints_of(machine_config)
     return {
         "labels": _labels(config, pool, machine_config),
@@ -62,18 +63,18 @@ def expected_node(
 def _labels(config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str) -> dict[str, str]:
     architecture = ARCHITECTURES[pool.architecture]
     found = {
-        # By the kubelet, and by Kubernetes under the old names.
+        # Set by the kubelet. Kubernetes adds the beta names.
         "kubernetes.io/os": "linux",
         "beta.kubernetes.io/os": "linux",
         "kubernetes.io/arch": architecture,
         "beta.kubernetes.io/arch": architecture,
-        # By Hetzner's controllers.
+        # Set by Hetzner's cloud controller and CSI driver.
         **dict.fromkeys(TYPE_LABELS, pool.server_type),
         "topology.kubernetes.io/region": pool.location,
         "failure-domain.beta.kubernetes.io/region": pool.location,
         "instance.hetzner.cloud/provided-by": "cloud",
         "csi.hetzner.cloud/location": pool.location,
-        # By Talos. Only a node knows the versions of its extensions.
+        # Set by Talos. The values are the extensions' versions, which only a node knows.
         **{f"extensions.talos.dev/{one.rpartition('/')[2]}": "" for one in config.talos.extensions},
     }
     controller = config.addons.cloud_controller
@@ -85,7 +86,7 @@ def _labels(config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str) 
     machine = documents_by_name(machine_config).get("", {})
     given = value_at(machine, "machine.nodeLabels")
     found |= given if isinstance(given, Mapping) else {}
-    # A kubelet registers with these, and Talos changes no label that the node has already.
+    # These labels win: the kubelet registers with them, and Talos never overwrites a label.
     for entry in argument_entries(value_at(machine, "machine.kubelet.extraArgs.node-labels")):
         key, _, value = entry.partition("=")
         found[key] = value

@@ -1,4 +1,4 @@
-"""The Gateway API's CustomResourceDefinitions, which Cilium needs and does not install."""
+"""Install the Gateway API CRDs, which Cilium needs but does not install."""
 
 import hashlib
 import http
@@ -55,12 +55,13 @@ _CHECKSUMS: Final[Mapping[str, Mapping[str, str]]] = {
         "standard/listenersets": "bf4d4b02564999b2558b96e31465129895db9b3a8adfb90adb9c80eac52a3a70",
         "standard/tcproutes": "d5104d0cf30e924f5e3c9e2e76abd46876401c34ca33b9e79321523eee78c7f6",
         "standard/udproutes": "4b80684c2bf8ef4b0a2a3ab45164ac9f96258fc69912645ff50ced595b0aa6de",
-        # The standard one no longer serves v1alpha2, without which the operator of Cilium 1.19 crashes: it still runs when the
-        # definitions come, and again after a rollback.
+        # Use the experimental CRD: the standard one dropped v1alpha2, without which Cilium 1.19's
+        # operator crashes. That version still runs when the CRDs are updated, and again after a
+        # rollback.
         "experimental/tlsroutes": "c7fcddb73966fc83ad7001eff8bb910d8a640c7c1f280254e88b93541fc9a82b",
     },
 }
-"""SHA-256 of each definition that Cilium asks for, by channel and kind.
+"""The SHA-256 of each CRD that Cilium needs, by Gateway API version and `channel/kind`.
 
 Source: the files at the tags of kubernetes-sigs/gateway-api.
 """
@@ -68,29 +69,33 @@ Source: the files at the tags of kubernetes-sigs/gateway-api.
 
 @record
 class GatewayApiProps(Properties):
-    """Which definitions a cluster has."""
+    """The version and source of a cluster's Gateway API CRDs."""
 
     version: str
     """Version of the Gateway API, such as v1.4.1."""
     manifest: str | None = None
-    """YAML file with the definitions: a path, or an address that ends in #sha256=CHECKSUM. None takes the official files."""
+    """Path of a YAML file with the CRDs, or a URL ending in `#sha256=CHECKSUM`. None downloads the
+    official files.
+    """
     digest: str | None = None
-    """Of the manifest: the same path with another content is a change."""
+    """Hash of a local manifest, so that changing the file's content triggers an update."""
     kubeconfig: Secret = ""
 
 
 class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
-    """Applies the definitions. They stay when the resource goes: with them every Gateway and route would be deleted."""
+    """Applies the CRDs. It never deletes them, because that would delete all Gateways and
+    routes.
+    """
 
     def check(self, olds: GatewayApiProps | None, news: GatewayApiProps) -> Iterable[str]:
-        """Have the files before a preview ends: later, nodes may have gone already."""
+        """Download the CRDs in the preview, so that a failure comes before any node is removed."""
         if not is_known(news.version) or (olds and not self.diff(olds, news)):
             return []
         reason = unavailable_reason(news.version, news.manifest or _OFFICIAL, news.urn)
         return [reason] if reason else []
 
     def diff(self, olds: GatewayApiProps, news: GatewayApiProps) -> bool:
-        """Another version or another file."""
+        """Return whether the version or the manifest has changed."""
         return olds != replace(news, kubeconfig=olds.kubeconfig)
 
     def create(self, props: GatewayApiProps) -> GatewayApiProps:
@@ -104,25 +109,28 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
         def first_missing() -> str | None:
             return next(filter(None, (missing_reason(api, name) for name in applied)), None)
 
-        # The API server needs less than a second to serve each.
+        # The API server establishes each CRD in less than a second.
         wait_until("the Gateway API", urn, 120, first_missing, interval=0.5)
-        log_info(urn, f"Gateway API {props.version}: {len(applied)} definitions")
+        log_info(urn, f"Gateway API {props.version}: applied {len(applied)} CRDs")
         return props
 
 
 class GatewayApi(Resource[GatewayApiProps], life_cycle=GatewayApiLifeCycle):
-    """Exists once the cluster serves the Gateway API's kinds."""
+    """Completes once the Gateway API CRDs are established."""
 
 
 def digest(manifest: str | None) -> str | None:
-    """What tells two contents of a file apart; None where there is no file, or its address has a checksum."""
+    """Return the SHA-256 of a local manifest, or None if `manifest` is a URL or not set."""
     if manifest is None or "://" in manifest:
         return None
     return hashlib.sha256(Path(manifest).read_bytes()).hexdigest()
 
 
 def definitions(version: str, manifest: str | None, urn: str | None) -> list[dict[str, Any]]:
-    """The definitions themselves, from where `GatewayApiProps` says. A file that is missing, or not the pinned one, is an OxideError."""
+    """Load the CRDs from a file, a URL or the official repository.
+
+    Raises OxideError if a file is unavailable or its checksum does not match.
+    """
     if manifest is None:
         texts = [
             _download(_SOURCE.format(version, *path.split("/")), checksum, urn)
@@ -142,17 +150,17 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
     except (go_yaml.YAMLError, TypeError, KeyError):
         raise OxideError(f"{_shown(manifest)} is not a file of Kubernetes objects") from None
     if not found:
-        raise OxideError(f"{_shown(manifest)} holds no CustomResourceDefinition")
+        raise OxideError(f"{_shown(manifest)} contains no CustomResourceDefinition")
     return found
 
 
 def download_source(manifest: str | None) -> str:
-    """Where definitions have to be downloaded from; empty for a file on this machine."""
+    """Return the source from which the CRDs are downloaded, or an empty string for a local file."""
     return _OFFICIAL if manifest is None else manifest if "://" in manifest else ""
 
 
 def unavailable_reason(version: str, source: str, urn: str | None) -> str | None:
-    """Why definitions from this `source` cannot be had."""
+    """Return an error message if the CRDs cannot be loaded from `source`, else None."""
     try:
         definitions(version, None if source == _OFFICIAL else source, urn)
     except OxideError as error:
@@ -161,25 +169,29 @@ def unavailable_reason(version: str, source: str, urn: str | None) -> str | None
 
 
 def _download(address: str, checksum: str, urn: str | None) -> bytes:
-    """The file with this checksum. It is kept on this machine, so that a run needs no second answer after its preview."""
+    """Download a file and verify its checksum.
+
+    The file is cached in the temporary directory, so that the update reuses the preview's download.
+    """
     kept = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{checksum}.yaml"
     with suppress(OSError):
         if hashlib.sha256(found := kept.read_bytes()).hexdigest() == checksum:
             return found
     log_progress(urn, f"fetching {_shown(address)}")
     try:
-        # The configuration admits http and https only.
+        # The settings only allow http and https URLs.
         with urllib.request.urlopen(address, timeout=60) as answer:  # noqa: S310
             text: bytes = answer.read()
     except (OSError, http.client.HTTPException) as error:
         reason = redacted(str(getattr(error, "reason", None) or error), [address])
         raise OxideError(
-            f"{_shown(address)} cannot be had: {reason}; give cilium.gatewayApiManifest a file with the definitions"
+            f"{_shown(address)} cannot be downloaded: {reason}; set cilium.gatewayApiManifest to "
+            "a file with the CRDs"
         ) from None
     if hashlib.sha256(text).hexdigest() != checksum:
         raise OxideError(
-            f"{_shown(address)} is not the file that was pinned: its SHA-256 differs; "
-            "give cilium.gatewayApiManifest a file that you trust"
+            f"{_shown(address)} is not the file that was pinned: its SHA-256 differs; set "
+            "cilium.gatewayApiManifest to a file that you trust"
         )
     with suppress(OSError):
         kept.write_bytes(text)
@@ -187,19 +199,19 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
 
 
 def _shown(source: str | None) -> str:
-    """A path, or the host and the file name of an address: the rest may contain a token."""
+    """Shorten a URL to its host and file name for messages, because the rest may hold a token."""
     text = without_credentials(source or _OFFICIAL)
     return re.sub(r"(://[^/]*/)[^?#]+(/[^/]*)", r"\1...\2", text)
 
 
 def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | None) -> bool:
-    """Whether the definition was applied; a newer version that is there already stays."""
+    """Apply a CRD unless the cluster has a newer or experimental one. Return True if applied."""
     name = definition["metadata"]["name"]
     if found := api.call("GET", f"{DEFINITIONS}/{name}"):
         present = found["metadata"].get("annotations") or {}
         wanted = definition["metadata"].get("annotations") or {}
         if reason := _kept_reason(present, wanted):
-            log_warning(urn, f"{name} stays as it is: {reason}")
+            log_warning(urn, f"CRD {name} was not updated: {reason}")
             return False
     path = f"{DEFINITIONS}/{name}?fieldManager=oxide&force=true"
     api.call("PATCH", path, definition, "application/apply-patch+yaml")
@@ -209,7 +221,9 @@ def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | Non
 def _kept_reason(present: Mapping[str, str], wanted: Mapping[str, str]) -> str:
     here, there = (parse(one.get(_VERSION, "").removeprefix("v")) for one in (present, wanted))
     if here is not None and there is not None and here.numbers > there.numbers:
-        return f"the cluster has it in version {present[_VERSION]}, and {wanted[_VERSION]} is older"
+        return (
+            f"the cluster has version {present[_VERSION]}, which is newer than {wanted[_VERSION]}"
+        )
     if present.get(_CHANNEL) == "experimental" and wanted.get(_CHANNEL) == "standard":
-        return "the cluster has it from the experimental channel, which knows more fields"
+        return "the cluster has the version from the experimental channel, which has more fields"
     return ""

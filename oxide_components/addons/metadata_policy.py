@@ -1,11 +1,11 @@
-"""What keeps pods from Hetzner's metadata service."""
+"""The Cilium network policy that blocks pods from Hetzner's metadata service."""
 
 from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import Any, Final
 
 METADATA_ADDRESS: Final = "169.254.169.254/32"
-"""Hetzner's metadata service, which hands out a server's machine config with all its secrets."""
+"""Hetzner's metadata service, which serves a server's machine config with all its secrets."""
 
 _NAMESPACE_KEY: Final = "k8s:io.kubernetes.pod.namespace"
 
@@ -13,15 +13,16 @@ Literals = frozenset[tuple[str, str]]
 
 
 def metadata_rules(exceptions: Sequence[Mapping[str, Any]] = ()) -> list[dict[str, Any]]:
-    """The rules of CiliumClusterwideNetworkPolicies that keep pods from the metadata service.
+    """Return the CiliumClusterwideNetworkPolicy rules that block the metadata service.
 
-    An exception is a mapping with `namespace` and, optionally, `labels` that its pods carry.
-    A deny rule beats every allow rule, so pods that may read it are left out by the selectors. Nothing else is denied: the
-    rules switch the default deny off, which a policy otherwise brings with it. Pods in the host's network are not covered.
+    Each exception is a mapping with a `namespace` and optional pod `labels`. A deny rule overrides
+    every allow rule, so exceptions are excluded from the selectors instead. The rules disable
+    default deny, so other traffic is unaffected. They do not cover pods on the host network.
 
-    A pod that starts later is covered from its first packet on, also on a new node: Cilium's agent gives it no network before it has all
-    policies (InitRestore in daemon/cmd/endpoint_restore.go of cilium/cilium). One that runs already is covered when the agent has rebuilt
-    its network, which takes seconds, while the agent itself starts half a minute.
+    New pods are covered from their first packet, even on a new node, because the Cilium agent loads
+    all policies before it gives a pod a network (InitRestore in daemon/cmd/endpoint_restore.go of
+    cilium/cilium). Running pods are covered once the agent has regenerated their endpoints. That
+    takes seconds, or up to half a minute while the agent starts.
     """
     return [
         {
@@ -35,10 +36,12 @@ def metadata_rules(exceptions: Sequence[Mapping[str, Any]] = ()) -> list[dict[st
 
 
 def protected_selectors(exceptions: Sequence[Mapping[str, Any]]) -> list[Literals]:
-    """The pods outside all exceptions, as label pairs to exclude: one selector per element.
+    """Return selectors that together match all pods outside the exceptions.
 
-    A selector can only say "and". A pod is outside an exception if its namespace or one of its labels differs, so every choice of
-    one difference per exception is a selector; choices that contain another choice select nothing new.
+    Each selector is a set of label pairs to exclude. Selectors only support AND, and a pod is
+    outside an exception if its namespace or any one label differs. So every combination of one
+    difference per exception is a selector. Supersets of other combinations are dropped as
+    redundant.
     """
     choices = [
         [
@@ -53,7 +56,7 @@ def protected_selectors(exceptions: Sequence[Mapping[str, Any]]) -> list[Literal
 
 
 def _selector(excluded: Literals) -> dict[str, Any]:
-    # Only pods have a namespace; Cilium's own endpoints, such as the Gateway's Envoy, have none.
+    # Match only pods. Cilium's own endpoints, such as the Gateway's Envoy, have no namespace.
     expressions: list[dict[str, Any]] = [{"key": _NAMESPACE_KEY, "operator": "Exists"}]
     for key in sorted({key for key, _ in excluded}):
         values = sorted(value for name, value in excluded if name == key)

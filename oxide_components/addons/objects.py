@@ -1,4 +1,4 @@
-"""Parts of Kubernetes objects that several add-ons have."""
+"""Fragments of Kubernetes objects that several add-ons share."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -10,29 +10,29 @@ from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.kubernetes.helm_history import NAMESPACE
 
 TOLERATIONS: Final = [{"key": CONTROL_PLANE, "operator": "Exists", "effect": "NoSchedule"}]
-"""Let a pod run on control planes, too."""
+"""Tolerations that allow a pod to run on control planes."""
 
 ON_CONTROL_PLANES: Final = {"nodeSelector": {CONTROL_PLANE: ""}, "tolerations": TOLERATIONS}
-"""Has a pod run on control planes, because there may be no other node."""
+"""Pod spec fields that pin a pod to the control planes, because there may be no workers."""
 
 CONFINED: Final = {
     "allowPrivilegeEscalation": False,
     "capabilities": {"drop": ["ALL"]},
     "readOnlyRootFilesystem": True,
 }
-"""Security context of a container that needs no rights on its node."""
+"""Security context for a container that needs no privileges."""
 
 UNPRIVILEGED: Final = {"runAsUser": 65534, "seccompProfile": {"type": "RuntimeDefault"}}
-"""The same of its pod."""
+"""Security context for a pod that needs no privileges."""
 
 READ: Final = ("get", "list", "watch")
-"""What a program may do with objects that it only looks at."""
+"""The RBAC verbs for read-only access."""
 
 
 def may(
     verbs: Sequence[str], group: str, *resources: str, names: Sequence[str] = ()
 ) -> dict[str, Any]:
-    """A rule of a role: what it may do with these resources of an API group, or only with those of these names."""
+    """Return an RBAC rule that allows `verbs` on resources, optionally limited to `names`."""
     rule = {"apiGroups": [group], "resources": list(resources), "verbs": list(verbs)}
     return {**rule, "resourceNames": list(names)} if names else rule
 
@@ -44,7 +44,10 @@ def bound_role(
     opts: pulumi.ResourceOptions,
     binding_suffix: str = "-binding",
 ) -> list[pulumi.Resource]:
-    """Declare a role and its binding to the service account of the same name; for the whole cluster, unless `metadata` has a namespace."""
+    """Declare a role, and bind it to the ServiceAccount with the same name.
+
+    It is a Role if `metadata` has a namespace, and a ClusterRole otherwise.
+    """
     rbac = kubernetes.rbac.v1
     kind, role, bind = "ClusterRole", rbac.ClusterRole, rbac.ClusterRoleBinding
     if "namespace" in metadata:
@@ -59,30 +62,33 @@ def bound_role(
 
 
 def named(name: str, **more: Any) -> dict[str, Any]:
-    """Metadata of an object in the namespace of all add-ons."""
+    """Return the metadata for an object in kube-system."""
     return {"name": name, "namespace": NAMESPACE, **more}
 
 
 def fixed_secret(
     name: str, metadata: Mapping[str, Any], texts: Mapping[str, Any], opts: pulumi.ResourceOptions
 ) -> Any:
-    """Declare a Secret whose name is fixed, so that a new one cannot stand beside the old one. The SDK has the state encrypt it."""
+    """Declare a Secret with a fixed name, which Pulumi deletes before replacing it.
+
+    The Kubernetes SDK encrypts its data in the state.
+    """
     opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(delete_before_replace=True))
     return kubernetes.core.v1.Secret(name, metadata=metadata, string_data=texts, opts=opts)
 
 
 def variables(values: Mapping[str, pulumi.Input[str]]) -> list[dict[str, Any]]:
-    """The `env` of a container."""
+    """Convert a mapping into a container's `env` list."""
     return [{"name": name, "value": value} for name, value in values.items()]
 
 
 def id_text(id_: pulumi.Input[int]) -> pulumi.Output[str]:
-    """An id of Hetzner as a text. The engine's numbers are all floats."""
+    """Convert a Hetzner ID to a string. Pulumi passes all numbers as floats."""
     return pulumi.Output.from_input(id_).apply(lambda number: str(int(number)))
 
 
 def options_after(
     opts: pulumi.ResourceOptions, resources: Sequence[pulumi.Input[pulumi.Resource]]
 ) -> pulumi.ResourceOptions:
-    """The same options for what waits for these resources."""
+    """Return `opts` with an added dependency on `resources`."""
     return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=list(resources)))

@@ -1,4 +1,4 @@
-"""Secrets that are drawn once and live in the state: a passphrase, and the key of Cilium's IPsec."""
+"""Secrets that are generated once and kept in the state: the volume passphrase and IPsec key."""
 
 import base64
 import secrets
@@ -23,29 +23,30 @@ class PassphraseProps(Properties):
     """The passphrase of encrypted volumes."""
 
     kubeconfig: Secret | None = None
-    """Access to the cluster, whose Secret may hold it already. Not recorded."""
+    """Used to look for an existing passphrase in the cluster. Not stored in the outputs."""
     value: Secret | None = None
 
 
 class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
-    """Finds or draws the passphrase when the resource is made; another one would lose what the first has encrypted."""
+    """Sets the passphrase once and never changes it, because encrypted volumes depend on it."""
 
     def create(self, props: PassphraseProps) -> PassphraseProps:
-        """Take over the passphrase of the cluster, which a snapshot of etcd brings into a new stack; draw one where it has none."""
+        """Reuse the cluster's passphrase, as after an etcd restore, or else generate a new one."""
         try:
             found = KubernetesApi(props.kubeconfig or "").items(_LOOK_UP)
         except ApiUnavailableError as error:
             raise OxideError(
-                f"whether the cluster has a passphrase of encrypted volumes cannot be found out: {error}. Another one could not open "
-                "them, so none is drawn: repair the cluster, then run `pulumi up` again"
+                "cannot check whether the cluster already has a passphrase for encrypted "
+                f"volumes: {error}. A new passphrase could not decrypt them, so none was "
+                "generated: repair the cluster, then run `pulumi up` again"
             ) from None
         data = (found[0].get("data") or {}) if found else {}
         present = base64.b64decode(data.get(PASSPHRASE_KEY, "")).decode()
-        # As many random bytes as an AES-256 key has.
+        # 32 random bytes, the size of an AES-256 key.
         return replace(props, kubeconfig=None, value=present or secrets.token_urlsafe(32))
 
     def update(self, olds: PassphraseProps, _news: PassphraseProps) -> PassphraseProps:
-        """Keep it."""
+        """Keep the existing passphrase."""
         return olds
 
 
@@ -58,26 +59,26 @@ class Passphrase(
 
 
 def key_text(key_id: int) -> str:
-    """A new key as Cilium reads it. The plus sign gives each pair of nodes a key of its own, derived from this one."""
-    # AES-128-GCM for ESP (RFC 4106): 16 bytes of key and 4 of salt, and an integrity tag of 128 bits.
+    """Generate an IPsec key in Cilium's format. The `+` derives a separate key per node pair."""
+    # AES-128-GCM for ESP (RFC 4106): a 16-byte key, a 4-byte salt and a 128-bit integrity tag.
     return f"{key_id}+ rfc4106(gcm(aes)) {secrets.token_hex(20)} 128"
 
 
 @record
 class IpsecKeyProps(Properties):
-    """One key of Cilium's IPsec."""
+    """One IPsec key for Cilium."""
 
     key_id: int
-    """Number of the key, 1 to 15."""
+    """The key's ID, from 1 to 15."""
     keys: Secret | None = None
-    """The key as Cilium reads it."""
+    """The key in Cilium's format."""
 
 
 class IpsecKeyLifeCycle(LifeCycle[IpsecKeyProps]):
-    """Makes a key. It lives in the state, encrypted, and in the cluster's Secret."""
+    """Generates an IPsec key, which is stored encrypted in the state and in a Kubernetes Secret."""
 
     def diff(self, olds: IpsecKeyProps, news: IpsecKeyProps) -> bool:
-        """Another number asks for another key."""
+        """Return whether the key ID has changed, which generates a new key."""
         return olds.key_id != news.key_id
 
     def create(self, props: IpsecKeyProps) -> IpsecKeyProps:
@@ -85,6 +86,6 @@ class IpsecKeyLifeCycle(LifeCycle[IpsecKeyProps]):
 
 
 class IpsecKey(Resource[IpsecKeyProps], life_cycle=IpsecKeyLifeCycle, secret_outputs=["keys"]):
-    """One key."""
+    """An IPsec key for Cilium, kept in the state as a secret."""
 
     keys: pulumi.Output[str]

@@ -1,4 +1,4 @@
-"""Restores objects that were deleted from the Helm releases of Cilium and the add-ons."""
+"""Restore objects that were deleted from the Helm releases of Cilium and the add-ons."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -37,7 +37,7 @@ class ReleaseDriftProps(Properties):
 
 
 class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
-    """A refresh records what is missing. The next update creates it from the release's manifest."""
+    """Records missing Helm objects in a refresh, and recreates them in the next update."""
 
     tells_changes = True
     reads_inputs = True
@@ -63,18 +63,18 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
         if workloads := [one for one in missing if one.kind in WORKLOADS]:
             names = listed([str(one) for one in workloads])
             log_progress(news.urn, f"waiting for the pods of {names}")
-            # Not an error: a node that is down may be repaired later in this run.
+            # Only warn: a node that is down may be repaired later in this run.
             if not comes_true(lambda: all(_is_ready(api, one) for one in workloads), READY_TIMEOUT):
                 log_warning(news.urn, f"not all pods of {names} are ready; see `oxide status`")
         return news
 
 
 class ReleaseDrift(Resource[ReleaseDriftProps], life_cycle=ReleaseDriftLifeCycle):
-    """Exists so that `pulumi up --refresh` restores deleted objects of Helm releases."""
+    """Makes `pulumi up --refresh` restore objects that were deleted from Helm releases."""
 
 
 def _missing(api: KubernetesApi, props: ReleaseDriftProps) -> list[ReleaseObject]:
-    """The Kubernetes provider itself notices a release that is uninstalled."""
+    """Return the deleted objects. Uninstalled releases are left to the Kubernetes provider."""
     objects = (one for name in props.releases for one in release_objects(api, name) or ())
     return [one for one in objects if one.live is None]
 

@@ -1,4 +1,4 @@
-"""The add-ons of a cluster: what of them comes before Cilium, what after the nodes, and what clears up behind them."""
+"""Declare a cluster's add-ons in dependency order, and the resources that clean up on destroy."""
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -33,7 +33,7 @@ from .release_drift import ReleaseDrift, ReleaseDriftProps
 
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
-    """Enabled add-ons. Disabling one is rejected while objects in the cluster depend on it."""
+    """Return the enabled add-ons that cannot be disabled while objects depend on them."""
     controller, driver = config.addons.cloud_controller, config.addons.csi
     wanted = {
         CLOUD_CONTROLLER: controller is not None,
@@ -46,10 +46,10 @@ def guarded_addons(config: ClusterConfig) -> list[str]:
 def cloud_cleanup(
     config: ClusterConfig, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions, scope: Scope
 ) -> pulumi.Resource:
-    """
-    The resource that clears up at Hetzner behind the cluster. Servers have to depend on it, and it on the subnets.
+    """Declare the `CloudCleanup` resource. Servers must depend on it, and it on the subnets.
 
-    It is there without add-ons as well: they may have been switched off, or be the user's own.
+    It is declared even without add-ons, because they may have been disabled, or installed by the
+    user.
     """
     has_routes = config.cilium.routing_mode == "native"
     return CloudCleanup(
@@ -66,15 +66,15 @@ def cloud_cleanup(
 
 
 class Addons:
-    """
-    What runs in a cluster besides Cilium.
+    """Declares a cluster's add-ons, except Cilium.
 
-    Cilium has to find the cloud controller, without which nodes take no ordinary pod, so that is declared at once.
-    `in_cluster` are the options of everything inside the cluster: the provider, and what it is deleted with.
+    The cloud controller is declared immediately, because it must precede Cilium: nodes run no
+    ordinary pods until it has initialized them. `in_cluster` holds the options for all Kubernetes
+    resources (provider and `deleted_with`).
     """
 
     credentials: Credentials | None = None
-    """What controllers need for Hetzner's API, if there are any."""
+    """The Hetzner credentials for the controllers. None if no add-on needs them."""
 
     def __init__(
         self,
@@ -97,7 +97,9 @@ class Addons:
             self.before_cilium = [self._release("cloud-controller", controller, values, in_cluster)]
 
     def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
-        """Declare the repair of the Helm releases. Nodes wait for it, because they need Cilium."""
+        """Declare the `ReleaseDrift` resource. Node updates wait for it, because they need
+        Cilium.
+        """
         addons = self._config.addons
         charts = (self._config.cilium, addons.cloud_controller, addons.csi, addons.metrics_server)
         props = ReleaseDriftProps(
@@ -109,7 +111,7 @@ class Addons:
         return ReleaseDrift(self._scope.name("release-drift"), props, opts)
 
     def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
-        """Declare what has to run before a node's config may count on it: a kubelet's certificate must find its approver."""
+        """Declare the kubelet certificate approver, which must run before node configs need it."""
         if self._config.addons.metrics_server is None:
             return []
         opts = options_after(self._in_cluster, [cilium])
@@ -118,7 +120,7 @@ class Addons:
     def declare_late(
         self, nodes: Sequence[pulumi.Input[str]], after: Sequence[pulumi.Resource]
     ) -> list[pulumi.Resource]:
-        """Declare the add-ons that need finished nodes."""
+        """Declare the add-ons that are installed after all nodes are ready."""
         config, scope = self._config, self._scope
         found: list[pulumi.Resource] = []
         finished = waits_for(after)
@@ -146,7 +148,7 @@ class Addons:
             pulumi.log.warn(end)
         scope, opts = self._scope, self._in_cluster
         if driver.encrypted_storage_class:
-            # It waits for the nodes, because it asks the cluster for an existing passphrase.
+            # Wait for the nodes, because this looks for an existing passphrase in the cluster.
             passphrase = Passphrase(
                 scope.name("csi-passphrase"),
                 PassphraseProps(kubeconfig=later(self._kubeconfig)),
@@ -160,13 +162,13 @@ class Addons:
     def _release(
         self, name: str, addon: Chart, values: Mapping[str, Any], opts: pulumi.ResourceOptions
     ) -> pulumi.Resource:
-        """Declare an add-on's chart, the user's values merged over ours."""
+        """Declare an add-on's Helm release, with the user's values merged over Oxide's."""
         own: pulumi.Input[Mapping[str, Any]] = addon.values
         if "addons" in self._config.secret_keys:
             own = pulumi.Output.secret(addon.values)
         found: pulumi.Resource = helm_release(
             self._scope.name(name),
-            # Releases have the names of the official charts, whatever chart is in their place.
+            # Always use the official chart's name, even if the user has set a different chart.
             name=type(addon).chart,
             version=addon.version,
             chart=self._config.stored("addons", addon.chart),
@@ -174,7 +176,7 @@ class Addons:
             values=pulumi.Output.all(values, own).apply(lambda both: merge(*both)),
             kubeconfig=self._kubeconfig,
             opts=opts,
-            # The cloud controller comes before the CNI, without which no node is ready.
+            # Do not wait for the cloud controller: no node is Ready until the CNI is installed.
             skip_await=isinstance(addon, CloudController),
             take_ownership=bool(self._config.backup.restore_from),
         )
@@ -188,12 +190,12 @@ def destroy_guard(
     beside: pulumi.Output[Sequence[pulumi.Resource]],
     scope: Scope,
 ) -> None:
-    """
-    Declare what is deleted first, and refuses a destroy that would end half-way.
+    """Declare the `DestroyGuard`, which is deleted first and stops a destroy that would fail.
 
     Args:
-        last: What no other resource of the cluster depends on. After a refusal, the engine deletes all that the guard does not reach.
-        beside: The same of pools that the program declares beside the cluster.
+        last: The cluster's resources that nothing else depends on. Pulumi still deletes any
+            resource that the guard does not depend on.
+        beside: The corresponding resources of pools that are declared separately.
     """
     DestroyGuard(
         scope.name("destroy-guard"),
@@ -204,7 +206,7 @@ def destroy_guard(
             own_network=config.network.id is None,
             delete_volumes=config.delete_volumes,
         ),
-        # Without a preview, the protection has to hold there already.
+        # Protect the guard too, so that deletion protection also stops a destroy without a preview.
         scope.options(
             depends_on=beside.apply(lambda others: [*last, *others]),
             protect=config.deletion_protection,

@@ -1,1 +1,1 @@
-"""Kubernetes as seen from outside: its API, kubeconfigs, drains and Helm's releases."""
+"""A small Kubernetes API client, and helpers for kubeconfigs, drains and Helm releases."""

@@ -1,4 +1,4 @@
-"""Which add-ons can be switched off: not while something in the cluster lives on them."""
+"""Reject disabling an add-on while Services or PersistentVolumes still depend on it."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -17,45 +17,51 @@ CSI_DRIVER = "csi.hetzner.cloud"
 
 
 class _Users(NamedTuple):
-    """What in the cluster lives on an add-on."""
+    """Describes the Kubernetes objects that depend on an add-on."""
 
     kind: str
-    """One of the core API group."""
+    """A kind in the core API group, such as Service."""
     are: Callable[[Mapping[str, Any]], bool]
-    """Whether an object of this spec is one."""
+    """Returns whether an object with this spec depends on the add-on."""
     refusal: str
-    """Why they keep the add-on, with their `{count}` and their `{names}`, and the fix."""
+    """Template of the error message, with the placeholders `{count}` and `{names}`."""
 
 
-_FREE_VOLUMES = "Delete their claims (kubectl get pvc -A) and wait until the volumes are gone, or switch it on again"
+_FREE_VOLUMES = (
+    "Delete their PVCs (kubectl get pvc -A) and wait until the volumes are gone, or enable it again"
+)
 
 _USERS = {
     CLOUD_CONTROLLER: _Users(
         "Service",
-        # One with a class of its own has another keeper.
+        # A Service with a loadBalancerClass belongs to a different controller.
         lambda spec: spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass"),
-        "{count} of type LoadBalancer would keep load balancers that no controller manages and you pay for ({names}). "
-        "Delete them or change their type, or switch it on again",
+        "{count} of type LoadBalancer would leave behind unmanaged load balancers that are still "
+        "billed ({names}). Delete these Services or change their type, or enable it again",
     ),
     CSI: _Users(
         "PersistentVolume",
         lambda spec: (spec.get("csi") or {}).get("driver") == CSI_DRIVER,
-        f"{{count}} of {CSI_DRIVER} could be neither mounted nor deleted any more ({{names}}). {_FREE_VOLUMES}",
+        f"{{count}} of {CSI_DRIVER} could no longer be mounted or deleted ({{names}}). "
+        f"{_FREE_VOLUMES}",
     ),
     ENCRYPTION: _Users(
         "PersistentVolume",
         lambda spec: spec.get("storageClassName") == ENCRYPTED_VOLUMES,
-        f"the passphrase would go with it, and {{count}} of {ENCRYPTED_VOLUMES} could never be opened again ({{names}}). "
-        f"{_FREE_VOLUMES}",
+        f"the passphrase would be deleted, and {{count}} of {ENCRYPTED_VOLUMES} could never be "
+        f"decrypted again ({{names}}). {_FREE_VOLUMES}",
     ),
 }
 
 
 def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig: str) -> list[str]:
-    """Why add-ons cannot be switched off, one text for each with the fix. Asks the cluster only if one is."""
+    """Return an error message for each add-on that is being disabled but is still in use.
+
+    The cluster is queried only if an add-on is in `before` and not in `after`.
+    """
     gone = [name for name in before if name not in after]
     if CSI in gone:
-        # Its volumes are the encrypted ones as well.
+        # The CSI check already covers the encrypted volumes.
         gone = [name for name in gone if name != ENCRYPTION]
     refusals = []
     for name in gone:
@@ -65,14 +71,15 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
             found = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT).items(path)
         except OxideError as error:
             refusals.append(
-                f"oxide:addons.{name} cannot be switched off: whether anything needs it cannot be found out, the cluster does "
-                f"not answer: {error}. Switch it on again, or repair the cluster first"
+                f"oxide:addons.{name} cannot be disabled: Oxide cannot check whether it is in "
+                f"use, because the cluster does not answer: {error}. Enable it again, or repair "
+                "the cluster first"
             )
             continue
         if names := [_name(one["metadata"]) for one in found if users.are(one["spec"])]:
             count = f"{len(names)} {users.kind}{'s' if len(names) > 1 else ''}"
             reason = users.refusal.format(count=count, names=listed(names, 5, " and "))
-            refusals.append(f"oxide:addons.{name} cannot be switched off: {reason}")
+            refusals.append(f"oxide:addons.{name} cannot be disabled: {reason}")
     return refusals
 
 

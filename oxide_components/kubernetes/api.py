@@ -1,4 +1,4 @@
-"""The few Kubernetes API calls that gates, recovery and removed nodes need, over kept connections: every server of the kubeconfig in turn."""
+"""A minimal Kubernetes API client that reuses connections and fails over between API servers."""
 
 import json
 import ssl
@@ -20,7 +20,7 @@ from .kubeconfig import credentials
 from .objects import CORDONED, KubeNode, claims_of
 
 LOOK_UP_TIMEOUT = 5.0
-"""Seconds that one control plane may take to answer: a preview waits for it."""
+"""Timeout in seconds per API server, for requests that a preview waits for."""
 
 ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
 MERGE_PATCH = "application/merge-patch+json"
@@ -28,21 +28,21 @@ _JSON = "application/json"
 _Body = Mapping[str, Any] | None
 
 _KEPT = 30.0
-"""Seconds without a request after which connections are made anew: a network on the way may have forgotten them."""
+"""Idle seconds after which connections are reopened, because a NAT may have dropped them."""
 
 _timed_out: set[str] = set()
 """Servers whose last request timed out. All clients try them last, to wait for them only once."""
 
 
 class ApiUnavailableError(OxideError):
-    """No server of the kubeconfig answered; the text names each and its reason."""
+    """No API server responded, or the request was rejected. The message has the reasons."""
 
 
 class KubernetesApi:
-    """
-    Client of one cluster with the credentials of a kubeconfig; `timeout` is the seconds that one request to one server may take.
+    """A client for the Kubernetes API that uses all servers in a kubeconfig.
 
-    Whatever needs an answer and gets none, or a refusal in its place, raises ApiUnavailableError.
+    `timeout` is in seconds, per request and server. Methods raise ApiUnavailableError if no server
+    responds or the request is rejected.
     """
 
     def __init__(self, kubeconfig: str, timeout: float = 10) -> None:
@@ -61,11 +61,10 @@ class KubernetesApi:
     def request(
         self, method: str, path: str, body: _Body = None, content_type: str = _JSON
     ) -> tuple[int, bytes]:
-        """
-        Status and body of the first server that can tell; an error of all is the last one's answer.
+        """Send a request to each server in turn, and return the first status and body below 500.
 
-        A lost answer, or an error of the server itself (5xx: its etcd changes leaders, it shuts down), makes the next
-        server get the same request again, so it must bear that.
+        The request must be idempotent, because it is repeated after a connection error or a 5xx
+        status. If every response is a 5xx, the last one is returned.
         """
         reasons = []
         failed = None
@@ -87,11 +86,11 @@ class KubernetesApi:
     def request_to(
         self, server: str, method: str, path: str, body: _Body = None, content_type: str = _JSON
     ) -> tuple[int, bytes]:
-        """Status and body of one request to one server."""
+        """Send a request to one server, and return the status and body."""
         if time.monotonic() - self._asked_at > _KEPT:
             self._pools = {}
         self._asked_at = time.monotonic()
-        # Another thread may replace them at any moment.
+        # Keep a local reference: another thread may replace `_pools` at any time.
         pools = self._pools
         if server not in pools:
             pools[server] = pool_for(server, self._context)
@@ -107,12 +106,12 @@ class KubernetesApi:
         try:
             answer = ask()
         except ProtocolError:
-            # The server may have closed a connection that was kept.
+            # Retry once: the server may have closed an idle connection.
             answer = ask()
         return answer.status, answer.data
 
     def not_ready_reason(self, server: str) -> str | None:
-        """None when the server serves /readyz, else why not, in one line."""
+        """Return a one-line reason why the server's `/readyz` fails, or None if it is ready."""
         try:
             status, body = self.request_to(server, "GET", "/readyz")
         except (OSError, HTTPError) as error:
@@ -126,7 +125,7 @@ class KubernetesApi:
     def call(
         self, method: str, path: str, body: _Body = None, content_type: str = _JSON
     ) -> dict[str, Any] | None:
-        """The object that the API answers with; None where it does not exist."""
+        """Send a request and return the parsed JSON response, or None for HTTP 404."""
         status, answer = self.request(method, path, body, content_type)
         if status == HTTPStatus.NOT_FOUND:
             return None
@@ -135,29 +134,29 @@ class KubernetesApi:
         try:
             found: dict[str, Any] = json.loads(answer)
         except ValueError:
-            raise ApiUnavailableError(f"{method} {path}: the answer is not JSON") from None
+            raise ApiUnavailableError(f"{method} {path}: the response is not JSON") from None
         return found
 
     def items(self, path: str) -> list[dict[str, Any]]:
-        """Objects of the list at a path, which may have selectors."""
+        """Return the items of a list request. `path` can include selectors."""
         return (self.call("GET", path) or {}).get("items") or []
 
     def node(self, name: str) -> KubeNode | None:
-        """The Node object, or None where it does not exist."""
+        """Return the Node object, or None if it does not exist."""
         found = self.call("GET", f"/api/v1/nodes/{name}")
         return KubeNode(found) if found else None
 
     def pod(self, namespace: str, name: str) -> dict[str, Any] | None:
-        """The pod, or None where it does not exist."""
+        """Return the pod, or None if it does not exist."""
         return self.call("GET", f"/api/v1/namespaces/{namespace}/pods/{name}")
 
     def list_nodes(self, selector: str = "") -> list[KubeNode]:
-        """All Node objects, or those that a label selector finds."""
+        """Return all Node objects, or only those that match a label selector."""
         query = f"?labelSelector={quote(selector)}" if selector else ""
         return [KubeNode(one) for one in self.items(f"/api/v1/nodes{query}")]
 
     def volumes_of(self, pods: Sequence[Mapping[str, Any]]) -> set[str]:
-        """Names of the persistent volumes that pods have claimed."""
+        """Return the names of the PersistentVolumes that are bound to the pods' PVCs."""
         found = set()
         for namespace, name in {claim for pod in pods for claim in claims_of(pod)}:
             path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
@@ -166,7 +165,7 @@ class KubernetesApi:
         return found - {""}
 
     def attached_volumes(self, node: str) -> set[str]:
-        """Names of the persistent volumes that are attached to a node."""
+        """Return the names of the PersistentVolumes that are attached to a node."""
         return {
             str(found["spec"].get("source", {}).get("persistentVolumeName", ""))
             for found in self.items(ATTACHMENTS)
@@ -174,27 +173,34 @@ class KubernetesApi:
         }
 
     def last_report(self, name: str) -> str | None:
-        """When the node's kubelet has last renewed its lease, as the lease says it; None where it has none."""
+        """Return the `renewTime` of the node's kubelet lease, or None if it has no lease."""
         path = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
         leases = self.items(f"{path}?fieldSelector=metadata.name%3D{name}")
         return leases[0]["spec"].get("renewTime") if leases else None
 
     def set_unschedulable(self, name: str, unschedulable: bool) -> bool:
-        """Cordon or uncordon a node as Oxide, which leaves its mark; False where the node does not exist."""
+        """Cordon or uncordon a node, and set or remove the `oxide/cordoned` annotation.
+
+        Return False if the node does not exist.
+        """
         mark = "true" if unschedulable else None
         spec = {"unschedulable": unschedulable or None}
         return self.patch_node(name, {"metadata": {"annotations": {CORDONED: mark}}, "spec": spec})
 
     def patch_node(self, name: str, patch: Mapping[str, Any]) -> bool:
-        """Merge a patch into a Node object; False where it does not exist."""
+        """Apply a JSON merge patch to a Node object. Return False if it does not exist."""
         return self.call("PATCH", f"/api/v1/nodes/{name}", patch, MERGE_PATCH) is not None
 
     def delete_node(self, name: str) -> None:
-        """Delete a Node object; one that is gone is no error."""
+        """Delete a Node object. Do nothing if it does not exist."""
         self.call("DELETE", f"/api/v1/nodes/{name}")
 
     def evict(self, namespace: str, pod: str, *, is_trial: bool = False) -> str | None:
-        """Evict a pod, or in a trial only ask: None when it goes or is gone, else why the API refuses for now, such as a disruption budget."""
+        """Evict a pod. With `is_trial`, only do a dry run.
+
+        Return None if the eviction is accepted or the pod is gone. Otherwise return the API's
+        reason, such as a PodDisruptionBudget.
+        """
         eviction = {
             "apiVersion": "policy/v1",
             "kind": "Eviction",
@@ -209,12 +215,11 @@ class KubernetesApi:
 
 
 def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
-    """
-    Connections to a server, on the way of every other client.
+    """Return a connection pool for a server that honours HTTPS_PROXY and NO_PROXY.
 
-    That is through the proxy of HTTPS_PROXY, unless NO_PROXY excepts the host. The proxy only carries it: TLS is between here and the host.
+    The proxy only tunnels the connection, so TLS is end to end.
     """
-    # Python's own functions know no ranges in NO_PROXY, such as 10.0.0.0/8.
+    # Use requests: the standard library does not support CIDRs in NO_PROXY.
     from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
 
     if not (proxy := get_environ_proxies(server).get("https")):
@@ -226,7 +231,7 @@ def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
 
 
 def _reason(error: BaseException) -> str:
-    """What the system says: urllib3 wraps that in errors of its own."""
+    """Return the message of the innermost error, without urllib3's wrapper exceptions."""
     while inner := next(
         (one for one in (*error.args, error.__cause__) if isinstance(one, Exception)), None
     ):
@@ -237,7 +242,7 @@ def _reason(error: BaseException) -> str:
 
 
 def refusal_text(status: int, body: bytes) -> str:
-    """A Status object in one line; its causes say more than its message."""
+    """Format a Status response as one line. Its causes are preferred over its generic message."""
     try:
         parsed = json.loads(body)
         causes = (parsed.get("details") or {}).get("causes") or []

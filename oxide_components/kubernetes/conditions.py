@@ -1,4 +1,4 @@
-"""Evaluates the conditions of `rollout.waitFor` against the objects of a cluster."""
+"""Evaluate the `rollout.waitFor` conditions against the objects in a cluster."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -16,18 +16,18 @@ from .api import ApiUnavailableError, KubernetesApi
 
 
 class NoMatchError(ApiUnavailableError):
-    """A condition selects no object. That is never a success: a typo would disable the check."""
+    """A condition matches no object. That counts as unmet, or a typo would disable the check."""
 
 
 @dataclass
 class ConditionCheck:
-    """One condition in one cluster."""
+    """Evaluates one `rollout.waitFor` condition against a cluster."""
 
     api: KubernetesApi
     condition: WaitCondition
 
     def unmet_reason(self) -> str | None:
-        """Return the objects that violate the condition, or None if it holds."""
+        """Return a message that lists the objects violating the condition, or None if it holds."""
         wanted = self.condition
         reasons = [
             f"{_name(one)} {reason}" for one in self._objects() if (reason := self._violation(one))
@@ -68,7 +68,7 @@ class ConditionCheck:
 
     @cached_property
     def _path(self) -> str:
-        """The API path of the objects, found by discovery."""
+        """The API path for listing the condition's objects, found through API discovery."""
         wanted = self.condition
         name, _, group = wanted.resource.partition(".")
         for prefix, resource in self._resources(group):
@@ -80,7 +80,7 @@ class ConditionCheck:
         raise NoMatchError(f"the cluster has no resource type {wanted.resource}")
 
     def _resources(self, group: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
-        """The resource types of an API group, or of all groups, each with its group's path."""
+        """Yield the API path and description of each resource type in a group, or in all groups."""
         groups = (self.api.call("GET", "/apis") or {}).get("groups", ())
         prefixes = [] if group else ["/api/v1"]
         for one in groups:
@@ -114,5 +114,5 @@ def _name(one: Mapping[str, Any]) -> str:
 
 
 def _comparable(value: str) -> str:
-    """YAML turns an unquoted True, the status of a condition, into true."""
+    """Lowercase `True` and `False`, because YAML turns an unquoted `True` into `true`."""
     return value.lower() if value in ("True", "False") else value

@@ -1,4 +1,4 @@
-"""CustomResourceDefinitions, which a cluster has to serve before it takes objects of their kinds."""
+"""Wait until a CRD is established, before creating custom resources of its kind."""
 
 import asyncio
 import time
@@ -17,7 +17,7 @@ _INTERVAL: Final = 1.0
 
 
 def missing_reason(api: KubernetesApi, definition: str) -> str | None:
-    """None once the API server serves the kind, else why not."""
+    """Return why the named CRD is not established yet, or None once it is."""
     try:
         found = api.call("GET", f"{DEFINITIONS}/{definition}") or {}
     except ApiUnavailableError as error:
@@ -30,7 +30,10 @@ def missing_reason(api: KubernetesApi, definition: str) -> str | None:
 def once_defined(
     logical_name: str, definition: str, source: str, kubeconfig: pulumi.Input[str], timeout: float
 ) -> pulumi.ResourceHookBinding:
-    """Hooks with which an object is created as soon as `source`, a program in the cluster, has defined its kind."""
+    """Return a hook that delays a resource's creation until its CRD is established.
+
+    `definition` is the CRD's name. `source` names the controller that creates it, for messages.
+    """
 
     async def wait(_args: pulumi.ResourceHookArgs) -> None:
         api = KubernetesApi(str(await pulumi.Output.from_input(kubeconfig).future()))
@@ -41,13 +44,13 @@ def once_defined(
                 raise OxideError(f"interrupted while waiting for {source}: {reason}")
             if time.monotonic() >= end:
                 raise OxideError(
-                    f"{source} has not defined its kinds within {timeout:.0f} s: {reason}; "
-                    "see the log of its pods, then run `pulumi up` again"
+                    f"{source} has not created its CRDs within {timeout:.0f} s: {reason}; check "
+                    "the logs of its pods, then run `pulumi up` again"
                 )
             if reason != told:
                 pulumi.log.info(f"waiting for {source}: {reason}", ephemeral=True)
                 told = reason
-            # Not in a thread, which would outlive Ctrl-C.
+            # Sleep in the event loop: a sleeping thread would keep running after Ctrl-C.
             await asyncio.sleep(_INTERVAL)
 
     hook = pulumi.ResourceHook(f"{logical_name}-once-defined", wait)

@@ -1,4 +1,4 @@
-"""Draining: emptying a node through the eviction API, which keeps to every PodDisruptionBudget."""
+"""Drain a node through the eviction API, which respects PodDisruptionBudgets."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -26,13 +26,15 @@ _FIX = (
 )
 
 KUBELET_TIMEOUT = 60.0
-"""Seconds beyond its grace period after which a pod is no longer waited for on a node that is not Ready: no kubelet ends it."""
+"""Seconds after its grace period at which a drain stops waiting for a pod on a NotReady node. No
+kubelet is left there to terminate it.
+"""
 
 VOLUME_TIMEOUT = 60.0
-"""
-Seconds that the volumes of a drained node may take to be detached.
+"""Seconds to wait for the volumes of a drained node to be detached.
 
-Where the node goes first, Kubernetes waits 6 min before it attaches them elsewhere (`maxWaitForUnmountDuration`).
+If the node goes down first, Kubernetes waits 6 minutes before it attaches them elsewhere
+(`maxWaitForUnmountDuration`).
 """
 
 
@@ -41,7 +43,7 @@ class DrainTimeoutError(WaitTimeoutError):
 
 
 def is_evictable(pod: Mapping[str, Any]) -> bool:
-    """Whether a drain has to move a pod: not those of DaemonSets, static ones and finished ones."""
+    """Return whether a drain evicts the pod. DaemonSet, static and finished pods are skipped."""
     metadata = pod.get("metadata", {})
     owners = metadata.get("ownerReferences") or []
     return not (
@@ -52,17 +54,17 @@ def is_evictable(pod: Mapping[str, Any]) -> bool:
 
 
 def is_finished(pod: Mapping[str, Any]) -> bool:
-    """Whether all containers of a pod have ended and will not restart."""
+    """Return whether the pod has succeeded or failed, so that it will not run again."""
     return pod.get("status", {}).get("phase") in _FINISHED
 
 
 def has_controller(pod: Mapping[str, Any]) -> bool:
-    """Whether something makes the pod anew when it is gone."""
+    """Return whether the pod has a controller that recreates it after an eviction."""
     return any(owner.get("controller") for owner in pod["metadata"].get("ownerReferences") or ())
 
 
 def pod_name(pod: Mapping[str, Any]) -> str:
-    """Its name with its namespace."""
+    """Return the pod's name as `namespace/name`."""
     return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
 
 
@@ -75,11 +77,11 @@ def drain(
     comes_back: bool = False,
     stays: Callable[[Pod], bool] = lambda _pod: False,
 ) -> None:
-    """
-    Evict the pods of a cordoned node, except where one `stays`, and wait until their volumes are free.
+    """Evict the pods of a cordoned node, and wait until their volumes are detached.
 
-    If the node `comes_back` from a restart, pods without a controller stay: they end with it, but can still be looked at. When time is up,
-    the error names the pods and what holds them.
+    Pods for which `stays` returns True are skipped. If the node only restarts (`comes_back`), pods
+    without a controller are skipped too: they stop with the node, but can still be inspected. On
+    timeout, the error lists the remaining pods and what blocks each.
     """
     moving: set[str] | None = None
     had_late_pods: set[str] = set()
@@ -92,8 +94,8 @@ def drain(
         pods = _still_there(api, node, pods, due)
         if moving is None:
             volumes, moving = api.volumes_of(pods), set(map(_uid, pods))
-        # A late pod may have been scheduled just before the cordon. But the successors of a pod
-        # that tolerates the cordon, or is pinned by nodeName, return after every eviction.
+        # Evict late arrivals only once per owner. A pod may have been scheduled just before the
+        # cordon, but one that tolerates the cordon or sets nodeName returns after every eviction.
         late = [pod for pod in pods if _uid(pod) not in moving and not tolerations_of(pod, CORDON)]
         moving.update(_uid(pod) for pod in late if _owner(pod) not in had_late_pods)
         had_late_pods.update(map(_owner, late))
@@ -117,7 +119,10 @@ def drain(
 def _still_there(
     api: KubernetesApi, node: str, pods: Sequence[dict[str, Any]], due: dict[str, float]
 ) -> list[dict[str, Any]]:
-    """Pods without those that no kubelet ends any more. A drained node is stopped afterwards."""
+    """Return the pods still worth waiting for, without those stuck terminating on a dead node.
+
+    That is safe because a drained node is stopped afterwards. `due` holds each pod's deadline.
+    """
     now = time.monotonic()
     for pod in pods:
         metadata = pod["metadata"]
@@ -132,14 +137,14 @@ def _still_there(
 
 
 def pods_on(api: KubernetesApi, node: str) -> list[dict[str, Any]]:
-    """All pods of a node."""
+    """Return all pods that are scheduled on a node."""
     return api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")
 
 
 def pods_to_move(
     api: KubernetesApi, node: str, *, comes_back: bool = False
 ) -> list[dict[str, Any]]:
-    """Pods that a drain of the node has to move; `comes_back` as for `drain`."""
+    """Return the pods that a drain of the node evicts. See `drain` for `comes_back`."""
     return [
         pod
         for pod in pods_on(api, node)
@@ -148,7 +153,7 @@ def pods_to_move(
 
 
 def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | None:
-    """One eviction for every pod that still has to go; what remains and why."""
+    """Try once to evict each pod. Return the remaining pods with their reasons, or None."""
     holding = {}
     for pod in pods:
         metadata = pod["metadata"]
@@ -157,7 +162,7 @@ def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | Non
             stop_if_interrupted(f"evicting pod {pod_name(pod)}")
             reason = api.evict(metadata["namespace"], metadata["name"])
         holding[pod_name(pod)] = reason or _ENDING
-    # What a budget refuses says more than what will end by itself.
+    # List blocked pods first: they matter more than pods that are already terminating.
     ordered = sorted(holding.items(), key=lambda item: item[1] == _ENDING)
     return listed([f"pod {name} ({reason.rstrip('.')})" for name, reason in ordered]) or None
 
@@ -167,6 +172,6 @@ def _uid(pod: Mapping[str, Any]) -> str:
 
 
 def _owner(pod: Mapping[str, Any]) -> str:
-    """The uid of the object that creates a pod's successors. Without an owner, the pod's name."""
+    """Return the UID of the pod's owner, or the pod's name if it has no owner."""
     owners = pod["metadata"].get("ownerReferences")
     return str(owners[0].get("uid", "")) if owners else pod_name(pod)

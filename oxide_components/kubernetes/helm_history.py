@@ -1,4 +1,4 @@
-"""The history of a Helm release, in which killed and failed operations keep Helm from continuing."""
+"""Repair a Helm release's history after a killed or failed operation, so Helm can continue."""
 
 import base64
 import binascii
@@ -15,12 +15,12 @@ from oxide_components.errors import OxideError
 from .api import MERGE_PATCH, KubernetesApi, refusal_text
 
 NAMESPACE = "kube-system"
-"""Namespace of all add-ons; the only one whose pods Talos lets use the host's network."""
+"""Namespace of all add-ons. It is the only one in which Talos allows host networking."""
 
 _SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
 
 NEXT_IS_OURS = "oxide/next-revision"
-"""Annotation of a revision: the number of the one after it that a `pulumi up` was about to make."""
+"""Annotation on a revision: the number of the next revision, which `pulumi up` is creating."""
 
 _DEPLOYED = "deployed"
 _FAILED = "failed"
@@ -40,7 +40,7 @@ def owned_by(release: str) -> dict[str, dict[str, str | None]]:
 
 
 class Revision:
-    """One entry of a release's history, from the Secret that holds it."""
+    """One revision of a Helm release, read from the Secret in which Helm stores it."""
 
     def __init__(self, secret: Mapping[str, Any]) -> None:
         self._secret = secret
@@ -52,39 +52,39 @@ class Revision:
 
     @property
     def release(self) -> dict[str, Any]:
-        """What Helm has written: compressed JSON, as Base64 twice, since its own text is Secret data again."""
+        """The decoded release. Helm stores it as gzipped JSON, Base64-encoded twice."""
         try:
             packed = base64.b64decode(base64.b64decode(self._secret["data"]["release"]))
             release: dict[str, Any] = json.loads(gzip.decompress(packed))
         except (binascii.Error, OSError, EOFError, zlib.error, ValueError):
             raise OxideError(
-                "Helm's history cannot be read; look at it with `helm history`"
+                "Helm's release history cannot be decoded; inspect it with `helm history`"
             ) from None
         return release
 
 
 class HelmHistory:
-    """The revisions of one release."""
+    """Reads and repairs the revision history of one Helm release."""
 
     def __init__(self, api: KubernetesApi, release: str) -> None:
         self._api, self._release = api, release
 
     def revisions(self) -> list[Revision]:
-        """All revisions, oldest first."""
+        """Return all revisions, oldest first."""
         selector = quote(f"owner=helm,name={self._release}")
         items = self._api.items(f"{_SECRETS}?labelSelector={selector}")
         return sorted(map(Revision, items), key=lambda revision: revision.number)
 
     def values(self) -> dict[str, Any]:
-        """Values that the newest revision was given; none without a revision."""
+        """Return the user-supplied values of the newest revision. Empty if there is no revision."""
         revisions = self.revisions()
         return (revisions[-1].release.get("config") or {}) if revisions else {}
 
     def share(self, secrets: Mapping[str, bool]) -> None:
-        """
-        Let Helm take these Secrets for its own, where they exist: it refuses a chart that has what somebody else has written.
+        """Label existing Secrets as part of the release, because Helm rejects objects of others.
 
-        Each name tells whether Helm keeps the Secret when the chart no longer has it, because somebody else renews it then.
+        `secrets` maps each name to whether Helm must keep the Secret when the chart drops it. That
+        is needed if a controller in the cluster renews it from then on.
         """
         for name, is_kept in secrets.items():
             metadata = owned_by(self._release)
@@ -92,29 +92,31 @@ class HelmHistory:
             self._api.request("PATCH", f"{_SECRETS}/{name}", {"metadata": metadata}, MERGE_PATCH)
 
     def clear_for_install(self) -> list[str]:
-        """
-        Forget a release that the state does not know, because Helm installs nothing beside it.
+        """Delete the history of a release that is not in the state, so that Helm can install it.
 
-        Its objects stay and belong to the next revision. Returns what was done, one line per revision.
+        The release's objects remain, and the new revision adopts them. Return one log line per
+        deleted revision.
         """
         done = []
         for revision in self.revisions():
             self._change(revision, "DELETE")
-            done.append(f"forgot revision {revision.number} of {self._release} ({revision.status})")
+            done.append(
+                f"deleted revision {revision.number} of {self._release} ({revision.status})"
+            )
         return done
 
     def clear_for_upgrade(
         self, now: datetime, abandoned_after: timedelta, end_orphans: Callable[[], object]
     ) -> list[str]:
-        """
-        Let the next upgrade start from what the last one has really applied, however that ended.
+        """Repair the history, so that the next upgrade starts from the last attempted revision.
 
-        Beside an unfinished operation Helm refuses every other one. After a failed one it compares with the last revision that
-        was deployed, and keeps whatever the failed one has changed since.
+        Helm rejects any operation while one is pending. After a failed one, it compares with the
+        last deployed revision, and so keeps the changes that the failed one made.
 
-        An unfinished operation counts as killed if a `pulumi up` has begun it: two of them cannot run at once on a stack.
-        One that a person has begun with Helm is refused until it is older than `abandoned_after`.
-        `end_orphans` ends what a killed run on this machine has left running. Returns what was done, one line per revision.
+        A pending operation that `pulumi up` started counts as killed, because a stack has only one
+        update at a time. One that a user started with Helm raises an error until it is older than
+        `abandoned_after`. `end_orphans` stops the processes that a killed run left on this machine.
+        Return log lines that describe the repair.
         """
         revisions = self.revisions()
         killed = revisions[-1] if revisions and revisions[-1].status in _UNFINISHED else None
@@ -123,11 +125,13 @@ class HelmHistory:
             began = datetime.fromisoformat(killed.metadata["creationTimestamp"])
             if not ours and now < (free := began.astimezone(UTC) + abandoned_after):
                 raise OxideError(
-                    f"Helm is at work on {self._release} (revision {killed.number}, {killed.status}), and not for this stack; "
-                    f"run `pulumi up` again when it has ended, or after {free:%Y-%m-%d %H:%M} UTC, when it counts as killed"
+                    f"another Helm operation is in progress on {self._release} (revision "
+                    f"{killed.number}, {killed.status}), not started by this stack; run `pulumi "
+                    f"up` again when it has ended, or after {free:%Y-%m-%d %H:%M} UTC, when it "
+                    "counts as killed"
                 )
             end_orphans()
-            # One that has just been ended may have written to it, or come to its end.
+            # Read again: a process that was just stopped may have changed or finished the revision.
             revisions = self.revisions()
         if not revisions:
             return []
@@ -141,11 +145,15 @@ class HelmHistory:
         return []
 
     def _make_base(self, last: Revision, deployed: list[Revision], killed: bool) -> None:
-        """Have Helm compare the next revision with this one. Where nothing was ever deployed it does so by itself, if this one has failed."""
+        """Make Helm use the `last` revision as the base of the next upgrade.
+
+        It is marked as deployed. If no revision was ever deployed, marking it as failed is enough.
+        """
         release = last.release
         release["info"]["description"] = f"Was {last.status}; the next revision starts from it"
         if killed and deployed:
-            # It may have been killed before it removed what the earlier one has beyond it.
+            # Append the previous manifest: the killed upgrade may not have deleted its obsolete
+            # objects yet.
             release["manifest"] += f"\n---\n{deployed[-1].release['manifest']}"
         self._write(last, release, _DEPLOYED if deployed else _FAILED)
         for earlier in deployed:
@@ -154,7 +162,7 @@ class HelmHistory:
     def _write(self, revision: Revision, release: dict[str, Any], status: str) -> None:
         release["info"]["status"] = status
         packed = base64.b64encode(gzip.compress(json.dumps(release).encode()))
-        # A revision that has changed meanwhile belongs to an operation that still runs.
+        # Send the resourceVersion: if the revision has changed, an operation is still running.
         version = revision.metadata["resourceVersion"]
         change = {
             "metadata": {"resourceVersion": version, "labels": {"status": status}},

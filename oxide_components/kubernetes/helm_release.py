@@ -1,4 +1,4 @@
-"""A Helm release as all add-ons are installed."""
+"""Declare a Helm release with the options and hooks that all add-ons share."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -19,7 +19,7 @@ from .api import LOOK_UP_TIMEOUT, KubernetesApi
 from .helm_history import NAMESPACE, HelmHistory
 
 RELEASE_TIMEOUT = 900
-"""Seconds that Helm may wait for an add-on's pods: nodes pull images first."""
+"""Seconds that Helm waits for an add-on's pods, including their image pulls."""
 
 
 def helm_release(
@@ -38,23 +38,26 @@ def helm_release(
     shared_secrets: Mapping[str, bool] = MappingProxyType({}),
     take_ownership: bool = False,
 ) -> kubernetes.helm.v3.Release:
-    """
-    Declare one release in kube-system.
+    """Declare a Helm release in kube-system.
 
     Args:
-        name: The release's own name. An explicit one keeps Helm's history apart from Pulumi's autonaming.
-        repository: None where the chart is a path or an oci:// address.
-        kubeconfig: Access to the cluster, with which a killed operation of Helm is cleared away first. None: Helm then refuses to continue.
-        timeout: Seconds that Helm may wait for its pods, and that an operation which others have begun is left alone.
-        shared_secrets: Secrets that Helm or a program in the cluster writes, depending on the values: see `HelmHistory.share`.
-        take_ownership: Take over objects of the chart that the cluster has from elsewhere. Read at creation only.
+        name: The Helm release name. It is explicit, so Pulumi's auto-naming does not affect Helm's
+            history.
+        repository: None if the chart is a path or an oci:// URL.
+        kubeconfig: Used to clean up after a killed Helm operation. If None, such an operation
+            blocks Helm.
+        timeout: Seconds that Helm waits for pods. Also the age at which a pending operation of
+            another Helm client counts as killed.
+        shared_secrets: Secrets that either Helm or a controller writes, depending on the values.
+            See `HelmHistory.share`.
+        take_ownership: Adopt objects of the chart that already exist. Only used on creation.
     """
 
     def checked(found: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
-        """The values, once it is known that none of them newly undoes a protection."""
+        """Return the values, after checking that none newly disables a security feature."""
         if kubeconfig is None or not any(weaknesses(name, found)):
             return found
-        # Only now, because a preview knows no values that wait for a cluster's credentials.
+        # Use the kubeconfig only here: depending on it makes the values unknown in a first preview.
         refuse = with_run_error(partial(_refuse_new_weaknesses, name, found))
         return pulumi.Output.from_input(kubeconfig).apply(refuse)
 
@@ -63,7 +66,7 @@ def helm_release(
         return history.clear_for_upgrade(datetime.now(UTC), timedelta(seconds=timeout), end_orphans)
 
     def hook(moment: str, clear: Callable[[HelmHistory], list[str]]) -> pulumi.ResourceHook:
-        """Clears killed operations out of the history, right before Helm is asked. It never runs in a preview."""
+        """Return a hook that repairs the history just before Helm runs. Previews skip it."""
 
         async def run(_args: pulumi.ResourceHookArgs) -> None:
             text = await pulumi.Output.from_input(kubeconfig).future()
@@ -88,7 +91,7 @@ def helm_release(
         repository_opts={"repo": _stored(repository)} if repository else None,
         values=pulumi.Output.from_input(values).apply(checked),
         timeout=timeout,
-        # A failed first install stays recorded, and the next `up` repairs it.
+        # Keep a failed first install in the state, so that the next `pulumi up` repairs it.
         atomic=False,
         skip_await=skip_await,
         max_history=max_history,
@@ -98,7 +101,7 @@ def helm_release(
 
 
 def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:
-    """An address with credentials is encrypted in the state, however it was given."""
+    """Mark a URL as secret if it contains credentials, so that the state encrypts it."""
     if isinstance(address, str) and without_credentials(address) != address:
         return pulumi.Output.secret(address)
     return address
@@ -107,12 +110,12 @@ def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:
 def _refuse_new_weaknesses(
     release: str, values: Mapping[str, Any], kubeconfig: str
 ) -> Mapping[str, Any]:
-    """The same values, if the release has had the weak ones before; else an error names them."""
+    """Return `values`, or raise if they disable a security feature that is currently enabled."""
     try:
         api = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT)
         recorded = HelmHistory(api, release).values()
     except OxideError:
-        # The settings have warned of them, and a cluster that does not answer gets no new release.
+        # Let them pass: the settings check has warned, and an unreachable cluster gets no upgrade.
         return values
     if new := set(weaknesses(release, values)) - set(weaknesses(release, recorded)):
         reasons = [f"{one.setting} {one.reason}; {one.fix}" for one in new]

@@ -1,8 +1,7 @@
-"""
-Kubeconfigs for people.
+"""Create and parse kubeconfigs that work from outside the cluster.
 
-Talos' own admin kubeconfig names the cluster-internal endpoint, which cannot be reached from outside. Here its
-`server` becomes an address that they reach: of the load balancer, if any, and of each control plane, one context each.
+The admin kubeconfig from Talos uses the cluster-internal endpoint. This module replaces it with
+reachable addresses: the load balancer, if any, and one context for each control plane.
 """
 
 import base64
@@ -13,16 +12,16 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.ports import KUBERNETES_API_PORT
 from oxide_components.formats import go_yaml
 
-# The parser's own message would quote the text, which holds a key.
+# Used instead of the parser's error, which could quote the private key.
 _UNREADABLE = "kubeconfig: not a kubeconfig with an embedded client key"
 
 
 @dataclass(frozen=True, kw_only=True)
 class Credentials:
-    """What a client needs to talk to the cluster."""
+    """The server URLs, CA and client certificate from a kubeconfig."""
 
     servers: tuple[str, ...]
-    """URLs of the API, the current context first."""
+    """URLs of the API servers, starting with that of the current context."""
     certificate_authority: bytes
     client_certificate: bytes
     client_key: bytes = field(repr=False)
@@ -31,10 +30,10 @@ class Credentials:
 def people_kubeconfig(
     raw: str, cluster_name: str, hosts: Sequence[tuple[str, str]], first_host: str | None
 ) -> str:
-    """
-    Rewrite Talos' kubeconfig for use from outside, with a context for each name and address of `hosts`.
+    """Rewrite Talos' kubeconfig for external use, with one context per (name, address) host.
 
-    The current context is `admin@<cluster_name>`. It uses `first_host`, a name or an address, or else the first of `hosts`.
+    The current context is `admin@<cluster_name>`. It points to `first_host` (a DNS name or an IP
+    address), or else to the first of `hosts`.
     """
     user_name = f"admin@{cluster_name}"
     try:
@@ -62,7 +61,7 @@ def people_kubeconfig(
 
 
 def credentials(kubeconfig: str) -> Credentials:
-    """Read servers and client credentials out of a kubeconfig that `people_kubeconfig` wrote."""
+    """Parse the servers and client credentials from a kubeconfig of `people_kubeconfig`."""
     try:
         parsed = go_yaml.load(kubeconfig)
         user = parsed["users"][0]["user"]
@@ -78,6 +77,6 @@ def credentials(kubeconfig: str) -> Credentials:
 
 
 def server_url(host: str) -> str:
-    """URL of the Kubernetes API on a host, which may be a name, an IPv4 or an IPv6 address."""
+    """Return the Kubernetes API URL for a DNS name, an IPv4 address or an IPv6 address."""
     literal = f"[{host}]" if ":" in host else host
     return f"https://{literal}:{KUBERNETES_API_PORT}"

@@ -1,4 +1,4 @@
-"""Whether the pods of some nodes can move to other nodes: yes, not now, or never."""
+"""Predict whether the pods of some nodes can be rescheduled: yes, not now, or never."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -31,7 +31,7 @@ from .scheduling import (
 )
 
 PLACE_TIMEOUT = 60.0
-"""Seconds that a removal waits while the answer is "not now"."""
+"""Seconds that a removal waits for a suitable node to become available."""
 
 _AUTOSCALER: Final = (
     "/apis/apps/v1/namespaces/kube-system/deployments"
@@ -47,7 +47,7 @@ class LeftBehindError(UntouchedError):
 
 
 class Answer(Enum):
-    """Whether another node accepts a pod."""
+    """Whether a pod can be rescheduled on another node."""
 
     YES = auto()
     NOT_NOW = auto()
@@ -58,7 +58,7 @@ class Answer(Enum):
 
 @dataclass(frozen=True, kw_only=True)
 class Verdict:
-    """The answer for one pod."""
+    """Whether one pod can be rescheduled, and if not, why."""
 
     pod: str
     node: str
@@ -66,9 +66,9 @@ class Verdict:
     needs: str = ""
     """For NEVER: the selectors and volumes that no node matches. Empty if taints are the reason."""
     blocked_by: Mapping[str, str] = field(default_factory=dict)
-    """For NOT_NOW: the problem of each node that fits, by its name."""
+    """For NOT_NOW: why each suitable node is unavailable, by node name."""
     stays: bool = False
-    """Whether a drain skips the pod, because a PDB would wait in vain for its replacement."""
+    """Whether the drain skips the pod, because its PDB would wait forever for a replacement."""
 
     def __str__(self) -> str:
         if self.answer is not Answer.NEVER or self.blocked_by:
@@ -79,7 +79,7 @@ class Verdict:
 
 @dataclass(frozen=True, kw_only=True)
 class Placement:
-    """What happens to the pods and volumes of some nodes if these are removed or restarted."""
+    """The predicted effect of removing or restarting some nodes on their pods and volumes."""
 
     verdicts: Sequence[Verdict] = ()
     lone_pods: Sequence[str] = ()
@@ -87,7 +87,7 @@ class Placement:
     erased: Mapping[_Claim, str] = field(default_factory=dict)
     """PVCs whose data is on the disk of one of the nodes, with the name of that node."""
     claims: Sequence[str] = ()
-    """PVCs whose volumes survive, but that no other node reaches and no refused pod uses."""
+    """PVCs whose data is kept but that no other node can attach, except those of blocked pods."""
     has_other_workers: bool = False
     """Whether fixed workers remain. Otherwise the control planes become schedulable."""
 
@@ -100,7 +100,7 @@ class Placement:
         return [one.pod for one in self.verdicts if one.stays]
 
     def not_now_reason(self) -> str | None:
-        """Why the nodes cannot be drained now, and the fix; None if no pod has to wait."""
+        """Return an error message if pods need a node that is currently unavailable, else None."""
         if not (pods := self.pods(Answer.NOT_NOW)):
             return None
         problems = {name: text for one in pods for name, text in sorted(one.blocked_by.items())}
@@ -113,21 +113,21 @@ class Placement:
         )
 
     def never_reason(self) -> str | None:
-        """Why the nodes cannot be removed, however long one waits, and the fix; None if they can."""
+        """Return an error message if a removal would erase data or strand pods, else None."""
         if self.erased:
             return self.erased_reason()
-        # Without other workers, the control planes drop their taint at the end of the run.
+        # If no workers remain, ignore taints: the control planes become schedulable in this run.
         pods = [one for one in self.pods(Answer.NEVER) if one.needs or self.has_other_workers]
         if not pods:
             return None
         return (
-            f"No node would take {listed([*map(str, pods)])} once {listed(_nodes_of(pods))} left. "
-            "Keep a pool that fits, or move the workload first (docs/operations.md, Moving a "
-            f"pool). {self.let_wait(pods)}"
+            f"No node could run {listed([*map(str, pods)])} after removing "
+            f"{listed(_nodes_of(pods))}. Keep a pool that fits, or move the workload first "
+            f"(docs/operations.md, Moving a pool). {self.let_wait(pods)}"
         )
 
     def erased_reason(self) -> str | None:
-        """Which local volumes a removal would erase, and the fix; None if there are none."""
+        """Return an error message if a removal would erase local volumes, else None."""
         if not self.erased:
             return None
         nodes = sorted({*self.erased.values()})
@@ -135,15 +135,15 @@ class Placement:
         commands = [f"`kubectl -n {space} delete pvc {name}`" for space, name in self.erased]
         return (
             f"The data of PVC {listed(names)} would be erased: it is on the local disk of "
-            f"{listed(nodes)}, whatever the reclaim policy says. To keep the data, keep the node "
-            f"or copy the data elsewhere. To give it up, run {self._drain_command(nodes)}, then "
+            f"{listed(nodes)}, regardless of the reclaim policy. To keep the data, keep the node "
+            f"or copy the data elsewhere. To discard it, run {self._drain_command(nodes)}, then "
             f"{listed(commands)}"
         )
 
     def let_wait(self, pods: Sequence[Verdict]) -> str:
-        """How to continue anyway: a node without pods blocks nothing."""
+        """Return advice for continuing anyway: drain the pods' nodes manually."""
         command = self._drain_command(_nodes_of(pods))
-        return f"If these pods may wait, drain their nodes yourself: {command}"
+        return f"If these pods can stay pending, drain their nodes yourself: {command}"
 
     def _drain_command(self, nodes: Sequence[str]) -> str:
         # Without --force, kubectl rejects a node with a pod that has no controller.
@@ -155,16 +155,16 @@ class Placement:
 
 @dataclass(frozen=True, kw_only=True)
 class Change:
-    """What else happens to the cluster's nodes in the same run."""
+    """The other node changes of the same run, which affect where pods can be rescheduled."""
 
     coming: Sequence[Place] = ()
-    """Nodes that are created first. One with a node group stands for all new nodes of the group."""
+    """Nodes that are created first. One with a node group label represents that whole group."""
     leaving: Collection[str] = ()
     """Names of other nodes that are removed too."""
     ended_groups: Collection[str] = ()
     """Node groups of the cluster autoscaler that are removed with all their nodes."""
     staying: Sequence[PlannedNode] = ()
-    """Nodes that should exist. One without a Node object is broken, not absent."""
+    """Nodes that should exist. One that has no Node object counts as temporarily unavailable."""
 
 
 def placement(
@@ -174,11 +174,10 @@ def placement(
     *,
     comes_back: bool = False,
 ) -> Placement:
-    """
-    Find out where the pods of the named nodes can go if the nodes are removed.
+    """Predict where the pods of the named nodes can run if these nodes are removed.
 
-    If a node `comes_back` from a restart, its volumes are safe and pods without a controller stay.
-    CPU, memory and pod affinity are not considered; PDBs protect against those during the drain.
+    If the nodes only restart (`comes_back`), their volumes are safe and pods without a controller
+    are not evicted. CPU, memory and pod affinity are ignored; PDBs cover those during the drain.
     """
     change = change or Change()
     nodes = {node.name: node for node in api.list_nodes()}
@@ -211,11 +210,13 @@ def placement(
             verdict = _verdict(name, pod, affinity, others, scalable)
             if not has_controller(pod):
                 lone_pods.append(f"pod {verdict.pod}")
-                # Its owner can recreate it only if a node is available.
+                # A pod without a controller blocks a removal only while a suitable node is
+                # unavailable.
                 if comes_back or verdict.answer is not Answer.NOT_NOW:
                     continue
             if comes_back and verdict.answer is Answer.NOT_NOW and _is_broken(nodes.get(name)):
-                # Its pods are down already, and the restart may be the repair.
+                # Do not block the restart: the node's pods are already down, and it may repair
+                # them.
                 verdict = replace(verdict, answer=Answer.NEVER, stays=True)
             verdicts.append(verdict)
             refused |= claims_of(pod) if verdict.needs else set()
@@ -237,12 +238,11 @@ def placement(
 def wait_for_removal(
     api: KubernetesApi, names: Collection[str], change: Change, urn: str | None
 ) -> Placement:
-    """
-    Wait up to `PLACE_TIMEOUT` until the named nodes can be removed without harm to their pods.
+    """Wait up to `PLACE_TIMEOUT` until the named nodes' pods can all be rescheduled.
 
     Raises:
-        LeftBehindError: They cannot.
-        ApiUnavailableError: The API did not answer in that time.
+        LeftBehindError: Some pods cannot be rescheduled, or local volumes would be erased.
+        ApiUnavailableError: The API did not respond in that time.
     """
     found = Placement()
 
@@ -263,15 +263,15 @@ def wait_for_removal(
 def refuse_left_behind(
     api: KubernetesApi, names: Collection[str], change: Change, urn: str | None
 ) -> None:
-    """`wait_for_removal` before the first node is touched: both errors are UntouchedErrors."""
+    """Run `wait_for_removal` before any node is changed, and raise only UntouchedErrors."""
     try:
         wait_for_removal(api, names, change, urn)
     except LeftBehindError as error:
         raise LeftBehindError(f"{error}. Nothing was touched") from None
     except ApiUnavailableError as silent:
         raise UntouchedError(
-            f"The Kubernetes API does not tell where the pods of {listed(sorted(names))} could go: "
-            f"{silent}. Nothing was touched; run `pulumi up` again"
+            f"Cannot check with the Kubernetes API whether the pods of {listed(sorted(names))} "
+            f"can be rescheduled: {silent}. Nothing was touched; run `pulumi up` again"
         ) from None
 
 
@@ -282,7 +282,10 @@ def _verdict(
     others: Sequence[Place],
     scalable: Sequence[Place],
 ) -> Verdict:
-    """The answer for one pod. `scalable` nodes may never come, so they rank below all others."""
+    """Decide whether one pod can be rescheduled.
+
+    `scalable` nodes count only if no other node fits, because the autoscaler may never create them.
+    """
     bonds = [(f"claim {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
     if terms := selector_terms(pod):
         bonds.append(("it", terms))
@@ -297,9 +300,9 @@ def _verdict(
         return replace(verdict, answer=Answer.NOT_NOW, blocked_by=dict(reversed(problems)))
     if problems or any(map(fits, scalable)):
         return verdict
-    # If it tolerates no node, the question is whether one would fit without its taints.
+    # If the pod tolerates no node, check whether one would fit without its taints.
     places = [*(tolerated or others), *scalable]
-    # Each bond alone may match some node.
+    # List all requirements if each matches some node, but no node matches them all.
     unmet = [one for one in bonds if not any(place.suits(one[1]) for place in places)] or bonds
     needs = ", ".join(f"{what} needs {terms_text(terms)}" for what, terms in unmet)
     return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
@@ -308,9 +311,9 @@ def _verdict(
 def _local_claims(
     node: Place, pods: Sequence[Pod], volumes: Mapping[_Claim, Any], others: Sequence[Place]
 ) -> Iterator[_Claim]:
-    """PVCs whose data is on the node's disk and on no other existing node's."""
+    """Yield the PVCs whose data is on this node's disk and on no other node's."""
     used = {claim for pod in pods for claim in claims_of(pod)}
-    # Kubernetes deletes these together with their pods.
+    # Exclude ephemeral PVCs: Kubernetes deletes them together with their pods.
     ephemeral = {
         (pod["metadata"]["namespace"], f"{pod['metadata']['name']}-{volume['name']}")
         for pod in pods
@@ -319,7 +322,7 @@ def _local_claims(
     }
     for claim in sorted(volumes.keys() - ephemeral):
         spec, terms = volumes[claim]["spec"], volume_terms(volumes[claim])
-        # CSI drivers for local disks name the node under a label of their own.
+        # Match the node's name under any key: CSI drivers for local disks use their own labels.
         is_named = any(
             demand["operator"] == "In" and node.name in demand["values"]
             for term in terms
@@ -358,7 +361,7 @@ def _nodes_of(pods: Iterable[Verdict]) -> list[str]:
 
 
 def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list[Place]:
-    """Workers without a Node object. A control plane would have a taint that keeps pods away."""
+    """Return the expected workers that have no Node object. Tainted control planes are ignored."""
     return [
         replace(Place.planned(one.location, one.pool, one.name), problem="is not in the cluster")
         for one in expected
@@ -367,7 +370,7 @@ def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list
 
 
 def _not_located(places: Iterable[Place]) -> list[Place]:
-    """New nodes as they may be once they have their location labels."""
+    """Return placeholders for new nodes that have not received their location label yet."""
     return [
         replace(place, is_planned=True, problem="has not reported its location")
         for place in places
@@ -376,7 +379,7 @@ def _not_located(places: Iterable[Place]) -> list[Place]:
 
 
 def _autoscaled(api: KubernetesApi, ended: Collection[str | None]) -> list[Place]:
-    """Nodes that the cluster autoscaler would create."""
+    """Return one placeholder node for each node group of the cluster autoscaler."""
     options = [
         word.removeprefix("--nodes=").split(":")
         for deployment in api.items(_AUTOSCALER)

@@ -1,4 +1,4 @@
-"""Compares the objects of a Helm release with the cluster. Helm itself notices no deletion."""
+"""Find the objects of a Helm release that were deleted. Helm itself does not detect that."""
 
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -25,7 +25,7 @@ class ReleaseObject:
     release: str
     manifest: Mapping[str, Any] = field(repr=False)
     collection: str
-    """The path at which the API creates objects of its kind."""
+    """The API path for creating objects of this kind."""
     live: Mapping[str, Any] | None = field(repr=False)
     """The object in the cluster; None if it was deleted."""
 
@@ -41,14 +41,14 @@ class ReleaseObject:
         return f"{self.kind} {self.name}"
 
     def restore(self, api: KubernetesApi) -> None:
-        """Create the object as Helm did. It is no error if it exists by now."""
+        """Recreate the object with Helm's metadata. Do nothing if it already exists."""
         metadata = dict(self.manifest["metadata"])
         for key, entries in owned_by(self.release).items():
             metadata[key] = {**(metadata.get(key) or {}), **entries}
         path = f"{self.collection}?fieldManager=helm"
         status, _ = api.request("POST", path, {**self.manifest, "metadata": metadata})
         if status >= HTTPStatus.MULTIPLE_CHOICES and status != HTTPStatus.CONFLICT:
-            # The answer can quote the data of a Secret.
+            # Omit the response body: it can quote the data of a Secret.
             raise OxideError(
                 f"the Kubernetes API rejects {self} of the Helm release {self.release} with HTTP "
                 f"{status}. To see why, run `helm -n {NAMESPACE} get manifest {self.release} | "
@@ -57,7 +57,7 @@ class ReleaseObject:
 
 
 def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | None:
-    """Look up each object of a release, in Helm's order. None if the release is not installed."""
+    """Fetch each object of a release, in Helm's order. Return None if it is not installed."""
     revisions = HelmHistory(api, release).revisions()
     if not revisions:
         return None
@@ -78,7 +78,7 @@ def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | N
     def look_up(manifest: Mapping[str, Any]) -> ReleaseObject | None:
         kind = served[manifest["apiVersion"]].get(manifest["kind"])
         if kind is None:
-            # The CRD is deleted, so that the object cannot exist.
+            # The CRD was deleted, so the object cannot exist.
             return None
         namespace = manifest["metadata"].get("namespace") or NAMESPACE
         scope = f"/namespaces/{namespace}" if kind["namespaced"] else ""
@@ -94,7 +94,7 @@ def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | N
 
 
 def ready_pods(workload: Mapping[str, Any]) -> tuple[int, int]:
-    """Return the ready and the desired pods of a DaemonSet, Deployment or StatefulSet."""
+    """Return the ready and desired pod counts of a DaemonSet, Deployment or StatefulSet."""
     status = workload.get("status") or {}
     if workload.get("kind") == "DaemonSet":
         return status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)

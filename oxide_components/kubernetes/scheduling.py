@@ -9,9 +9,9 @@ from oxide_components.facts.naming import POOL_NODE_LABEL
 from .objects import NETWORK_NOT_READY, KubeNode
 
 LOCATION: Final = "csi.hetzner.cloud/location"
-"""Label by which Hetzner's CSI driver binds a volume to nodes. The driver sets it when it starts."""
+"""Node label that Hetzner's CSI driver sets at startup and uses in volume node affinity."""
 _REGION: Final = "topology.kubernetes.io/region"
-"""The cloud controller's label with the location, which comes earlier."""
+"""The cloud controller's location label. It is set earlier than the CSI driver's."""
 _ZONE: Final = "topology.kubernetes.io/zone"
 """The cloud controller's label with the location and a number, such as fsn1-dc14."""
 HOST: Final = "kubernetes.io/hostname"
@@ -40,7 +40,7 @@ _TEMPORARY: Final = frozenset(
 Pod = Mapping[str, Any]
 Taint = Mapping[str, Any]
 Terms = Sequence[Mapping[str, Any]]
-"""Terms of a node selector, of which one has to match."""
+"""The terms of a node selector. A node has to match at least one."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,13 +50,13 @@ class Place:
     labels: Mapping[str, str]
     taints: Collection[Taint] = ()
     is_planned: bool = False
-    """Whether the node does not exist yet. It may get more labels, so unknown labels match."""
+    """Whether the node does not exist yet. If so, a requirement on an unknown label matches."""
     problem: str = ""
-    """Why it accepts no pods now, as the rest of a sentence that begins with its name."""
+    """Why the node accepts no pods right now, such as "is cordoned". Empty if it does."""
 
     @classmethod
     def of(cls, node: KubeNode) -> Self:
-        """An existing node in its current condition."""
+        """Describe an existing node in its current condition."""
         known = {LOCATION: node.labels[_REGION]} if _REGION in node.labels else {}
         problem = "is not Ready" if not node.is_ready else "is cordoned" if node.is_cordoned else ""
         labels = {HOST: node.name, **known, **node.labels}
@@ -64,7 +64,7 @@ class Place:
 
     @classmethod
     def planned(cls, location: str, pool: str = "", name: str = "") -> Self:
-        """A node that does not exist yet. Empty arguments are unknown."""
+        """Describe a node that does not exist yet. An empty argument means unknown."""
         where = dict.fromkeys((LOCATION, _REGION, _ZONE), location)
         labels = {key: value for key, value in {**where, POOL_NODE_LABEL: pool}.items() if value}
         return cls(labels={HOST: name, **labels}, is_planned=True)
@@ -74,15 +74,15 @@ class Place:
         return self.labels.get(HOST, "")
 
     def is_tolerated_by(self, pod: Pod) -> bool:
-        """Whether the pod tolerates all permanent taints of the node."""
+        """Return whether the pod tolerates all permanent taints of the node."""
         return all(key in _TEMPORARY for key in self._untolerated(pod))
 
     def problem_for(self, pod: Pod) -> str:
-        """Why the node does not accept a pod now that otherwise fits; empty if it does."""
+        """Return why the node cannot run the pod right now, or an empty string if it can."""
         return self.problem or next((f"has the taint {key}" for key in self._untolerated(pod)), "")
 
     def suits(self, terms: Terms) -> bool:
-        """Whether the node's labels match one of the terms."""
+        """Return whether the node's labels match at least one of the selector terms."""
         return any((all_ := demands(term)) and all(map(self._meets, all_)) for term in terms)
 
     def _untolerated(self, pod: Pod) -> list[str]:
@@ -106,12 +106,13 @@ class Place:
                 return value is not None
             case "DoesNotExist":
                 return value is None
-        # Gt and Lt compare numbers. No label that Oxide or Hetzner sets has one.
+        # Treat Gt and Lt as matching. They compare numbers, which Oxide's and Hetzner's labels are
+        # not.
         return True
 
 
 def tolerations_of(pod: Pod, taint: Taint) -> list[Mapping[str, Any]]:
-    """The pod's tolerations that match a taint."""
+    """Return the pod's tolerations that match a taint."""
     return [
         toleration
         for toleration in pod.get("spec", {}).get("tolerations") or []
@@ -125,14 +126,14 @@ def tolerations_of(pod: Pod, taint: Taint) -> list[Mapping[str, Any]]:
 
 
 def demands(term: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """The requirements of one term, which all have to match."""
-    # The name of the node is the only supported field.
+    """Return the requirements of a node selector term. A node has to match all of them."""
+    # `matchFields` supports only the node's name, so treat it as the hostname label.
     fields = [{**one, "key": HOST} for one in term.get("matchFields") or ()]
     return [*(term.get("matchExpressions") or ()), *fields]
 
 
 def selector_terms(pod: Pod) -> Terms:
-    """A pod's node selector combined with its required node affinity."""
+    """Return the terms of a pod's `nodeSelector` combined with its required node affinity."""
     spec = pod.get("spec", {})
     selector = [
         {"key": key, "operator": "In", "values": [value]}
@@ -145,13 +146,13 @@ def selector_terms(pod: Pod) -> Terms:
 
 
 def volume_terms(volume: Mapping[str, Any]) -> Terms:
-    """The node affinity of a PersistentVolume; empty if all nodes reach it."""
+    """Return the node affinity terms of a PersistentVolume. Empty if any node can use it."""
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     return required.get("nodeSelectorTerms") or ()
 
 
 def terms_text(terms: Terms) -> str:
-    """Terms as they appear in a message."""
+    """Format node selector terms for a message."""
     return " or ".join(
         " ".join(
             f"{one['key']}={'|'.join(one['values'])}"

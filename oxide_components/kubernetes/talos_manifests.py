@@ -17,14 +17,14 @@ _COREDNS_FIELDS: Final = (
     ("/api/v1/namespaces/kube-system/configmaps", "f:data", "Corefile"),
     ("/apis/apps/v1/namespaces/kube-system/deployments", "f:spec", "replicas"),
 )
-"""Fields of CoreDNS that users commonly edit: the list path, the parent field and the field."""
+"""CoreDNS fields that users often edit, as (list path, parent field, field)."""
 
 
 def coredns_reset_warning(api: KubernetesApi) -> str | None:
-    """
-    Warn of manual changes to CoreDNS, which `talosctl upgrade-k8s` reverts; no flag prevents that.
+    """Return a warning if CoreDNS has manual changes that `talosctl upgrade-k8s` will revert.
 
-    A field counts as changed if Talos manages the object but no longer owns the field.
+    No flag prevents that. A field counts as changed if Talos manages the object but no longer owns
+    the field.
     """
     changed = []
     for path, parent, field in _COREDNS_FIELDS:

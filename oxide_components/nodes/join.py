@@ -48,7 +48,7 @@ class JoinArgs(ClusterArgs):
     node_timeout: NotRequired[pulumi.Input[int]]
     """Seconds to wait for a node to become healthy after it is created, changed or restarted."""
     pools: NotRequired[pulumi.Input[Sequence[str]]]
-    """Names of the cluster's own pools. A separate pool cannot reuse one of these names."""
+    """Names of the pools that the stack manages."""
     held: NotRequired[pulumi.Input[str]]
     """Name of the setting that pauses Talos upgrades. Empty if they are not paused."""
 

@@ -1,1 +1,1 @@
-"""Talos: its client, machine configs, secrets and etcd."""
+"""The talosctl client, and helpers for machine configs, secrets and etcd."""

@@ -1,4 +1,4 @@
-"""How a life cycle reaches the cluster that it works on."""
+"""The endpoints and credentials with which a resource connects to its cluster."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -13,11 +13,14 @@ from .talosctl import Talosctl
 
 @record
 class ClusterAccess(Properties):
-    """The ways into one cluster. A refresh has no credentials, and neither has a preview of a new cluster."""
+    """The endpoints and credentials of one cluster.
+
+    The credentials can be missing in a refresh, and in the preview of a new cluster.
+    """
 
     cluster_name: str
     control_planes: Sequence[Endpoint] = ()
-    """All control planes that the cluster is meant to have."""
+    """All desired control planes of the cluster."""
     kubeconfig: Secret = ""
     """Kubeconfig with an entry for each control plane."""
     talosconfig: Secret = ""
@@ -28,13 +31,18 @@ class ClusterAccess(Properties):
 
     @contextmanager
     def locked(self) -> Iterator[Talosctl]:
-        """The cluster's Talos credentials in place, while no other run works on it. OxideError where another run does not end."""
+        """Lock the cluster against other runs, and yield a talosctl client for it.
+
+        Raises OxideError if another run does not release the lock in time.
+        """
         with cluster_lock(self._lock_key), Talosctl(self.talosconfig) as talosctl:
             yield talosctl
 
     @property
     def _lock_key(self) -> str:
-        """The name and a public address, which no two clusters share; private ones have a certificate authority of their own."""
+        """A key that is unique per cluster: its name and first IP, plus its CA if the IP is
+        private.
+        """
         first = self.control_planes[0]
         key = f"{self.cluster_name} {first.public_address}"
         if first.is_public:

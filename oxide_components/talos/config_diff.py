@@ -1,7 +1,7 @@
-"""
-What differs between two machine configs, as paths without any value, because values may be secrets.
+"""Compare two machine configs. Results contain only paths, because values can be secrets.
 
-A config is a text of several YAML documents: the main one, which has no kind, and others with apiVersion, kind and maybe a name.
+A config is a multi-document YAML string. The main document has no `kind`. The others have an
+`apiVersion`, a `kind` and sometimes a `name`.
 """
 
 import json
@@ -39,11 +39,11 @@ IMMEDIATE_MACHINE_KEYS: Final = (
     "features.imageCache",
     "features.nodeAddressSortAlgorithm",
 )
-"""What Talos takes over at once below `machine`."""
+"""The keys under `machine` that Talos applies without a reboot."""
 
 _MAIN_SECTIONS: Final = ("version", "debug", "persist", "machine", "cluster")
 _IMMEDIATE: Final = ("debug", "cluster", *(f"machine.{key}" for key in IMMEDIATE_MACHINE_KEYS))
-"""What it takes over at once in the main document, whatever changes in it."""
+"""The paths in the main document that Talos applies without a reboot."""
 
 _PLAIN_KEY: Final = re.compile(r"[\w-]+", re.ASCII)
 _PLAIN_NAME: Final = re.compile(r"[\w.:/-]+", re.ASCII)
@@ -56,22 +56,23 @@ _COMPONENTS = (
     "cluster.proxy",
 )
 _TAGGED: Final = re.compile(r"(?P<name>[^@]*):(?P<tag>[^@:/]+)")
-"""An image with a tag; one that is pinned by digest has none to change."""
+"""Matches an image reference with a tag. References pinned by digest do not match."""
 
 
 def changed_keys(old: str, new: str) -> list[str]:
-    """Sorted paths that differ between two configs; never a value.
+    """Return the sorted paths that differ between two machine configs, without values.
 
-    A path is dotted, with keys that are no plain words in brackets: `machine.nodeLabels["oxide/pool"]`. Other documents begin with
-    their kind and name: `LinkConfig/eth1.mtu`, and `StaticHostConfig/10.0.0.12` where the whole document comes or goes. Lists are
-    compared as a whole. A missing key equals an empty one: null, {} and [], but not false, 0 or an empty text.
+    Paths are dotted, with special keys in brackets: `machine.nodeLabels["oxide/pool"]`. Paths in
+    other documents start with the kind and name: `LinkConfig/eth1.mtu`, or just
+    `StaticHostConfig/10.0.0.12` if the whole document is added or removed. Lists are compared as a
+    whole. A missing key equals null, {} and [], but not false, 0 or an empty string.
 
-    Raises OxideError if a text is no machine config.
+    Raises OxideError if either string is not a machine config.
     """
     if old == new:
         return []
     before, after = documents_by_name(old), documents_by_name(new)
-    # Documents that come or go count as one; only the main one has no name.
+    # An added or removed document is a single change. Only the main one has an empty name.
     found = {name for name in before.keys() ^ after.keys() if name}
     for name in (before.keys() | after.keys()) - found:
         found.update(_changes(name, before.get(name), after.get(name)))
@@ -79,11 +80,11 @@ def changed_keys(old: str, new: str) -> list[str]:
 
 
 def reboot_keys(keys: Iterable[str]) -> list[str]:
-    """Those of the changed keys that take effect with a reboot, in the given order.
+    """Return the changed keys that need a reboot, in their original order.
 
-    The rule is `CanApplyImmediate` of siderolabs/talos, internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go, which is
-    the same in release-1.12 and release-1.13: everything in the main document but the keys above. Documents other than the main
-    one need no reboot. Talos 1.14 has no such rule: it takes every change, and services that run stay as they were started.
+    These are all keys of the main document except `_IMMEDIATE`. The rule is `CanApplyImmediate` in
+    siderolabs/talos (internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go), the same in
+    1.12 and 1.13. Talos 1.14 accepts every change, but running services keep their old settings.
     """
     return [
         key for key in keys if _is_below(key, _MAIN_SECTIONS) and not _is_below(key, _IMMEDIATE)
@@ -91,10 +92,10 @@ def reboot_keys(keys: Iterable[str]) -> list[str]:
 
 
 def taints_of(config: str) -> list[tuple[str, str, str]]:
-    """Taints with which a worker registers: key, value and effect of each. Raises as `changed_keys` does."""
+    """Return the (key, value, effect) of each taint with which a worker's kubelet registers."""
     kubelet = value_at(documents_by_name(config).get("", {}), "machine.kubelet")
     if argument := value_at(kubelet, "extraArgs.register-with-taints"):
-        # A kubelet prefers its arguments to its configuration.
+        # The kubelet's flag takes precedence over its config file.
         return argument_taints(argument)
     value = value_at(kubelet, "extraConfig.registerWithTaints")
     taints = value if isinstance(value, list) else []
@@ -106,7 +107,7 @@ def taints_of(config: str) -> list[tuple[str, str, str]]:
 
 
 def summary(keys: Sequence[str], most: int = 6) -> str:
-    """Changed keys as part of a sentence: the first `most` and the number of the others. Empty without keys."""
+    """Format keys for a message: the first `most` keys, then the number of remaining ones."""
     shown = list(keys[:most])
     if len(keys) > most:
         return f"{', '.join(shown)} and {len(keys) - most} more"
@@ -114,28 +115,32 @@ def summary(keys: Sequence[str], most: int = 6) -> str:
 
 
 def load_documents(config: str) -> list[Any]:
-    """The documents of a machine config, read as Talos reads them. Raises OxideError if it is no YAML."""
+    """Parse a machine config into documents as Talos does. Raise OxideError on invalid YAML."""
     try:
         documents = go_yaml.load_all(config)
-        # A text that holds itself is valid YAML.
+        # Reject recursive anchors, which are valid YAML.
         json.dumps(documents, default=str)
     except (go_yaml.YAMLError, ValueError, RecursionError):
-        # The parser quotes the place where it stopped, which may be a secret.
+        # Omit the parser's message: it quotes the input, which may be a secret.
         raise OxideError("a machine config is not valid YAML; correct the config patches") from None
     return documents
 
 
 def documents_by_name(config: str) -> dict[str, Any]:
-    """Documents by kind and name, without their empty values; the main one is under the empty text. Raises as `changed_keys` does."""
+    """Parse a machine config into a mapping from `kind/name` to document, without empty values.
+
+    The main document's key is the empty string. Raises OxideError if the config is invalid.
+    """
     found: dict[str, Any] = {}
     for document in map(_without_empty, load_documents(config)):
         if document is None:
             continue
         if not isinstance(document, dict):
             raise OxideError(
-                "a machine config holds a document that is no mapping; correct the config patches"
+                "a machine config contains a document that is not a mapping; correct the config "
+                "patches"
             )
-        # Talos refuses two documents of the same kind and name, so no one is lost here.
+        # Keys are unique, because Talos rejects two documents with the same kind and name.
         found[_identity(document)] = document
     return found
 
@@ -164,7 +169,7 @@ def _join(path: str, key: str) -> str:
 
 
 def _without_empty(value: Any) -> Any:
-    """A value without the keys that are empty, at any depth; elements of lists stay."""
+    """Recursively remove keys with empty values. List elements are kept."""
     if isinstance(value, list):
         return [_without_empty(item) for item in value]
     if not isinstance(value, dict):
@@ -174,7 +179,7 @@ def _without_empty(value: Any) -> Any:
 
 
 def _canonical(value: Any) -> str:
-    """A text that tells true from 1 and 1 from 1.0, which are equal in Python and different to a kubelet."""
+    """Serialize a value for comparison, so that true, 1 and 1.0 differ as they do for a kubelet."""
     return json.dumps(value, sort_keys=True, default=str)
 
 
@@ -183,11 +188,10 @@ def _is_below(key: str, paths: Iterable[str]) -> bool:
 
 
 def with_versions_of(live: str, wanted: str) -> str:
-    """
-    The wanted config with the component versions of the live one.
+    """Return the `wanted` config with the Kubernetes image tags of the `live` config.
 
-    Other versions in a config would move all components of a node at once, without the checks, the order and the
-    pulls of an upgrade. A changed registry or repository is kept.
+    Applying new tags directly would upgrade all of a node's components at once, without the checks,
+    order and pre-pulls of `talosctl upgrade-k8s`. A changed registry or repository is kept.
     """
     documents = load_documents(wanted)
     main, running = _main(documents), _main(load_documents(live))

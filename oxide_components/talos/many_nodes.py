@@ -1,4 +1,4 @@
-"""Reads from many nodes with one talosctl process, whose start costs more than a request."""
+"""Query many nodes with one talosctl process, because starting it costs more than a request."""
 
 import json
 from collections.abc import Iterator, Sequence
@@ -11,17 +11,17 @@ from .talosctl import Talosctl, TalosError
 
 
 class TalosNodes:
-    """
-    Some nodes by their private addresses. Each method returns a value per node that has answered.
+    """Queries several nodes at once. Each method maps private IPs to the nodes' values.
 
-    talosctl asks them in turn, so a node that hangs fails the call for all: TalosError.
+    talosctl queries the nodes in sequence, so one hanging node fails the whole call with a
+    TalosError.
     """
 
     def __init__(
         self, talosctl: Talosctl, addresses: Sequence[str], control_planes: Sequence[Endpoint]
     ) -> None:
         self._talosctl, self._addresses = talosctl, addresses
-        # talosctl uses those to which it gets a connection.
+        # Pass all endpoints: talosctl uses whichever it can connect to.
         self._endpoints = ",".join(one.public_address for one in control_planes)
 
     def configs(self) -> dict[str, str]:
@@ -31,7 +31,7 @@ class TalosNodes:
         return {one["node"]: one["spec"]["version"] for one in self._get("version")}
 
     def schematics(self) -> dict[str, str]:
-        """A node whose image is not from the Image Factory has an empty schematic."""
+        """Return each node's schematic ID. Empty for an image not from the Image Factory."""
         found = dict.fromkeys(self._addresses, "")
         for one in self._get("extensions"):
             metadata = one["spec"].get("metadata") or {}
@@ -47,11 +47,11 @@ class TalosNodes:
         with suppress(ValueError):
             return list(_documents(text))
         # The parser's message could quote a machine config.
-        raise TalosError(f"talosctl get {resource[0]}: the answer is not JSON")
+        raise TalosError(f"talosctl get {resource[0]}: the output is not JSON")
 
 
 def _documents(text: str) -> Iterator[dict[str, Any]]:
-    """talosctl prints one JSON object after another."""
+    """Parse talosctl's output, which is a stream of JSON objects."""
     decoder = json.JSONDecoder()
     while text := text.lstrip():
         document, end = decoder.raw_decode(text)

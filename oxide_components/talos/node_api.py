@@ -1,4 +1,4 @@
-"""One existing node as the operator reaches it: its Talos API, through whichever control plane gets there."""
+"""The Talos API of one node, reached through any control plane that can forward to it."""
 
 import re
 from collections.abc import Sequence
@@ -22,20 +22,23 @@ _LOST = re.compile(
 
 @dataclass(frozen=True, kw_only=True)
 class Service:
-    """One of Talos' own services on one node."""
+    """The state of one Talos service, such as etcd or the kubelet, on one node."""
 
     state: str
     event: str
-    """What happened to it last."""
+    """The service's most recent event."""
 
     @property
     def is_running(self) -> bool:
-        """Whether it has started, which says nothing about its health."""
+        """Whether the service is running. It may still be unhealthy."""
         return self.state == "Running"
 
     @property
     def is_given_up(self) -> bool:
-        """Whether it has failed before it could start, as where no registry has its image for two minutes. Talos does not try again."""
+        """Whether the service failed before it started, in which case Talos does not retry it.
+
+        This happens, for example, when its image cannot be pulled for two minutes.
+        """
         return self.state == "Failed" and "run pre stage" in self.event
 
     def __str__(self) -> str:
@@ -43,24 +46,24 @@ class Service:
 
 
 def service_of(answer: str) -> Service:
-    """The service that an answer of `talosctl service NAME` is about."""
+    """Parse the output of `talosctl service NAME`."""
     values = {}
     for line in answer.splitlines():
         heading, _, value = line.partition("  ")
         if heading:
             values[heading] = value.strip()
     if "STATE" not in values:
-        raise TalosError("talosctl service: no state in the answer")
-    # The newest comes first: `[Failed]: Failed to run pre stage: ... (5s ago)`.
+        raise TalosError("talosctl service: the output has no state")
+    # The newest event comes first: `[Failed]: Failed to run pre stage: ... (5s ago)`.
     event = values.get("EVENTS", "").partition("]: ")[2].rpartition(" (")[0]
     return Service(state=values["STATE"], event=event)
 
 
 class TalosNode:
-    """
-    The Talos API of one node. A call that the node refuses, or that no control plane gets to it, raises a TalosError.
+    """The Talos API of one node. Methods raise TalosError if a call fails or cannot be routed.
 
-    `address` is its private one. A control plane is reached through the others first, which stay while it restarts.
+    `address` is the node's private IP. A control plane is reached through the other control planes
+    first, because they stay up while it restarts.
     """
 
     def __init__(
@@ -72,7 +75,7 @@ class TalosNode:
         self._endpoints = sorted(control_planes, key=lambda via: via.name == name)
 
     def silent_reason(self) -> str | None:
-        """None when the node answers, else why not."""
+        """Return the error if the node's Talos API is unreachable, or None if it responds."""
         try:
             self.ask("version")
         except TalosError as error:
@@ -80,17 +83,20 @@ class TalosNode:
         return None
 
     def config(self, timeout: float = 30) -> str:
-        """The machine config that the node runs with."""
-        # As YAML the resource is a document whose spec is the config's text.
+        """Return the node's running machine config."""
+        # In YAML output, the resource's `spec` is the config as a string.
         answer = self.ask("get", "machineconfig", "v1alpha1", "-o", "yaml", timeout=timeout)
         try:
             return str(go_yaml.load(answer)["spec"])
         except (go_yaml.YAMLError, KeyError, TypeError):
-            # The parser would quote the config.
-            raise TalosError(f"{self.name} has not answered with a machine config") from None
+            # Omit the parser's message, which would quote the config.
+            raise TalosError(f"{self.name} did not return a machine config") from None
 
     def apply(self, config: str, *, staged: bool = False) -> bool:
-        """Hand the node a config; a staged one takes effect with the next boot. False, and nothing changes, where it needs a reboot."""
+        """Apply a config without a reboot, or stage it for the next boot.
+
+        Return False, and change nothing, if an unstaged config requires a reboot.
+        """
         mode = "staged" if staged else "no-reboot"
         with self._talosctl.file(config) as file:
             try:
@@ -98,7 +104,7 @@ class TalosNode:
             except TalosError as error:
                 if not staged and _NEEDS_REBOOT.search(str(error) + error.output):
                     return False
-                # Talos' answer may quote the config.
+                # Remove values from the error: Talos may quote the config.
                 said = without_values(error.output or str(error), go_yaml.values(config))
                 reason = _REFUSED.sub("", said)[:300]
                 raise TalosError(f"talosctl apply-config on {self._address}: {reason}") from None
@@ -108,14 +114,14 @@ class TalosNode:
         return service_of(self.ask("service", name))
 
     def boot_id(self) -> str:
-        """What is different after every boot; the node's kubelet reports it too."""
+        """Return the kernel's boot ID, which changes with each boot. The kubelet reports it too."""
         return self.ask("read", "/proc/sys/kernel/random/boot_id").strip()
 
     def version(self) -> str:
-        """Talos version that the node runs, such as v1.13.9."""
+        """Return the Talos version that the node runs, such as v1.13.9."""
         found = _TAG.search(self.ask("version").partition("Server:")[2])
         if found is None:
-            raise TalosError(f"{self.name} has not answered with its version")
+            raise TalosError(f"{self.name} did not return its Talos version")
         return found[1]
 
     def schematic(self) -> str:
@@ -123,7 +129,7 @@ class TalosNode:
         try:
             documents = go_yaml.load_all(self.ask("get", "extensions", "-o", "yaml"))
         except go_yaml.YAMLError:
-            raise TalosError(f"{self.name} has not answered with its extensions") from None
+            raise TalosError(f"{self.name} did not return its extensions") from None
         for document in documents:
             metadata = ((document or {}).get("spec") or {}).get("metadata") or {}
             if metadata.get("name") == "schematic":
@@ -131,7 +137,9 @@ class TalosNode:
         return ""
 
     def reboot(self) -> None:
-        """Ask the node to restart. A lost answer is no error: a node that restarts may not get to it."""
+        """Request a reboot. A lost connection is ignored: the node may go down before it
+        replies.
+        """
         try:
             self.run("reboot", "--wait=false", timeout=60)
         except TalosError as error:
@@ -139,21 +147,25 @@ class TalosNode:
                 raise
 
     def ask(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> str:
-        """What the node answers to a call that may be made more than once."""
+        """Run an idempotent talosctl command, retrying it through each control plane."""
         return self._through(*args, timeout=timeout)[1]
 
     def run(self, *args: str, timeout: float = 30) -> str:
-        """One call, made exactly once, through a control plane that has just got a harmless one to the node."""
+        """Run a talosctl command that must not be repeated.
+
+        It is sent exactly once, through a control plane that has just reached the node.
+        """
         via, _ = self._through("version")
-        # All such calls change the node: apply-config, upgrade, reboot, etcd leave.
+        # Check for Ctrl-C: these commands change the node (apply-config, upgrade, reboot, etcd
+        # leave).
         stop_if_interrupted(f"`talosctl {args[0]}` on {self.name}")
         return self._talosctl.run(
             *args, node=self._address, endpoint=via.public_address, timeout=timeout
         )
 
     def _through(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> tuple[Endpoint, str]:
-        """The first control plane that gets a call to the node, and the answer; it may be made through several."""
-        error = TalosError(f"{self.name}: no control plane to go through")
+        """Try a command through each control plane. Return the first that works, and the output."""
+        error = TalosError(f"{self.name}: no control plane is available as an endpoint")
         for via in self._endpoints:
             try:
                 answer = self._talosctl.run(
@@ -162,7 +174,7 @@ class TalosNode:
             except TalosError as caught:
                 error = caught
             else:
-                # The next call starts with this one, unless it is the node itself.
+                # Try this endpoint first next time, unless it is the node itself.
                 if via.name != self.name:
                     self._endpoints = [via, *(one for one in self._endpoints if one != via)]
                 return via, answer
@@ -170,5 +182,5 @@ class TalosNode:
 
 
 def is_lost(error: Exception) -> bool:
-    """Whether only the answer to a call was lost: the node may do what it was asked for."""
+    """Return whether an error is a lost connection or timeout, so the call may have succeeded."""
     return isinstance(error, TalosError) and bool(_LOST.search(str(error)))

@@ -1,4 +1,4 @@
-"""Finds out from Talos why a node, or a component of its control plane, has not started."""
+"""Ask Talos why a node or one of its control plane components has not started."""
 
 import re
 from contextlib import suppress
@@ -18,7 +18,7 @@ _LONGEST: Final = 400
 
 
 def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
-    """A service that waits, or the error of a component that exits. Empty if Talos shows none."""
+    """Describe a service that is not running or a component that crashes. Empty if none does."""
     with suppress(TalosError):
         for name in ("etcd", "kubelet") if is_control_plane else ("kubelet",):
             if not (service := node.service(name)).is_running:
@@ -29,7 +29,7 @@ def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
 
 
 def _exited_component(node: TalosNode) -> str:
-    # talosctl 1.13 has no --namespace yet.
+    # Use --kubernetes, because talosctl 1.13 has no --namespace flag.
     containers = _CONTAINER.findall(node.ask("containers", "--kubernetes"))
     for component in _COMPONENTS:
         states = {state: id_ for id_, name, state in containers if name == component}
@@ -42,7 +42,7 @@ def _exited_component(node: TalosNode) -> str:
 
 
 def _last_error(log: str) -> str:
-    """The line with which a Kubernetes component gave up, or else its last line."""
+    """Return the last fatal error in a Kubernetes component's log, or else its last line."""
     lines = [line.strip() for line in log.splitlines() if line.strip()]
     fatal = [line for line in lines if _FATAL.search(line)]
     return _LOG_PREFIX.sub("", (fatal or lines or [""])[-1])

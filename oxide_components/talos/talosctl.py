@@ -1,4 +1,4 @@
-"""Runs talosctl: the Talos client that Oxide's life cycle drives."""
+"""Run the `talosctl` command, with timeouts, private credential files and Ctrl-C handling."""
 
 import contextlib
 import functools
@@ -24,22 +24,24 @@ _MISSING = f"talosctl is not on PATH; install the version of your talosVersion (
 _VERSION = re.compile(r"v\d+\.\d+\.\d+[\w.-]*")
 
 INTERRUPTED_PATIENCE = 10.0
-"""Seconds that a call may still take once the user has pressed Ctrl-C: most end by themselves, and then nothing is left half-way."""
+"""Seconds that a running call may continue after Ctrl-C. Most calls finish in that time, which
+avoids half-finished operations.
+"""
 
 _STEP = 0.5
-"""Seconds after which a wait for talosctl listens for Ctrl-C."""
+"""Seconds between checks for Ctrl-C while waiting for talosctl."""
 
 _T = TypeVar("_T")
 
 
 def write_private(path: Path, text: str) -> None:
-    """Write a new file that only its owner can read. It fails where there is one."""
+    """Create a file with mode 0600. Fail if it already exists."""
     with open(path, "x", opener=functools.partial(os.open, mode=0o600)) as file:
         file.write(text)
 
 
 class TalosError(OxideError):
-    """A talosctl call failed. The text is talosctl's own last line; `output` is all it said."""
+    """A talosctl call failed. The message has its last line, and `output` its full output."""
 
     def __init__(self, message: str, output: str = "") -> None:
         super().__init__(message)
@@ -47,11 +49,14 @@ class TalosError(OxideError):
 
 
 class NoAnswerError(TalosError):
-    """A talosctl call did not end in time."""
+    """A talosctl call timed out."""
 
 
 class Talosctl:
-    """One set of Talos credentials, ready to use inside a `with` block. OxideError if no talosctl is on PATH."""
+    """Runs talosctl with one talosconfig. Use it as a context manager.
+
+    Raises OxideError if talosctl is not on PATH.
+    """
 
     def __init__(self, talosconfig: str) -> None:
         executable = shutil.which("talosctl")
@@ -69,27 +74,27 @@ class Talosctl:
         self._files.close()
 
     def file(self, text: str) -> contextlib.AbstractContextManager[Path]:
-        """A path at which talosctl can read this text while the block runs: see `private_file`."""
+        """Provide `text` as a private file for talosctl during a `with` block."""
         return private_file(text.encode())
 
     def client_version(self) -> str:
-        """Version of talosctl itself, such as v1.13.0. TalosError if it does not tell."""
+        """Return the version of the talosctl binary, such as v1.13.0."""
         command = [self._executable, "version", "--client", "--short"]
         code, output, _ = _run("talosctl version", command, 30)
         found = _VERSION.search(output)
         if code != 0 or found is None:
-            raise TalosError("talosctl does not tell its version")
+            raise TalosError("talosctl does not report its version")
         return found[0]
 
     def generate(self, *args: str) -> str:
-        """What `talosctl gen` prints: see `offline`."""
+        """Run `talosctl gen` and return its output. See `offline` for errors."""
         return self.offline("gen", *args)
 
     def offline(self, *args: str) -> str:
-        """
-        The output of a command that contacts no node.
+        """Run a talosctl command that contacts no node, and return its output.
 
-        The text of its TalosError has no value of an input file, but the error's `output` may.
+        On failure, the TalosError's message omits values from input files, but its `output` may
+        contain them.
         """
         what = " ".join(["talosctl", *(arg for arg in args[:2] if not arg.startswith("-"))])
         code, output, errors = _run(what, [self._executable, *args], 30)
@@ -105,18 +110,18 @@ class Talosctl:
         timeout: float = 30,
         progress: Callable[[str], None] | None = None,
     ) -> str:
-        """
-        What one command prints, for the node at a private address, through the control plane at the public address `endpoint`.
+        """Run a talosctl command on a node, and return its output.
 
-        `progress` gets every line as it is printed. A call that fails or does not end in time is a TalosError. One that the user has
-        interrupted is an OxideError, and the node may continue with what it was asked for.
+        `node` is the target's private IP, and `endpoint` the address of a control plane. `progress`
+        is called with each output line. A failure or timeout raises TalosError. Ctrl-C raises
+        OxideError, and the node may still complete the operation.
         """
         target = [f"--nodes={node}", f"--endpoints={endpoint}"]
         command = [self._executable, f"--talosconfig={self._config_path}", *target, *args]
         what = f"talosctl {args[0]} on {node}"
         code, output, errors = _run(what, command, timeout, progress)
         if code != 0:
-            # The message names the node already, and so does talosctl from 1.14 on.
+            # Remove the node's address, which talosctl 1.14 adds and the message already has.
             address = re.compile(rf"(error [a-z ]*(from|on|to) node )?{re.escape(node)}: ")
             output, errors = address.sub("", output), address.sub("", errors)
             said = errors.strip() or output.strip() or f"exit code {code}"
@@ -126,7 +131,7 @@ class Talosctl:
 
 
 def ask(talosctl: Talosctl, node: Endpoint, *args: str, timeout: float = 20) -> str:
-    """Run one command against a control plane, through itself: see `Talosctl.run`."""
+    """Run a talosctl command on a control plane, using that control plane as the endpoint."""
     return talosctl.run(
         *args, node=node.private_address, endpoint=node.public_address, timeout=timeout
     )
@@ -134,14 +139,14 @@ def ask(talosctl: Talosctl, node: Endpoint, *args: str, timeout: float = 20) -> 
 
 @when_engine_is_gone
 def end_running() -> None:
-    """End every talosctl that this process started."""
+    """Kill all talosctl processes that this process has started."""
     for process in tuple(_running):
         process.kill()
 
 
 @functools.cache
 def client_problem(talos_version: str) -> str | None:
-    """Why the talosctl on PATH cannot look after nodes of this version, with the fix; None if it can."""
+    """Return an error message if talosctl is missing or unfit for this Talos version, else None."""
     if shutil.which("talosctl") is None:
         return _MISSING
     return talosctl_problem(Talosctl("").client_version(), talos_version)
@@ -153,7 +158,10 @@ def _run(
     timeout: float,
     progress: Callable[[str], None] | None = None,
 ) -> tuple[int, str, str]:
-    """Exit code and both outputs. What does not end in time is a TalosError, and an OxideError where the user has interrupted the run."""
+    """Run a process, and return its exit code, stdout and stderr.
+
+    Raises NoAnswerError on timeout, and OxideError if the user interrupted the run.
+    """
     with subprocess.Popen(
         command,
         stdin=subprocess.DEVNULL,
@@ -181,14 +189,17 @@ def _run(
 
 
 def _awaited(wait: Callable[[float], _T], timeout: float) -> _T:
-    """What a wait returns that takes its seconds. `TimeoutExpired` when time is up, which Ctrl-C brings closer."""
+    """Call `wait(seconds)` in short steps until it returns, and return its result.
+
+    Raises TimeoutExpired after `timeout`, or soon after Ctrl-C.
+    """
     begin = time.monotonic()
     while True:
         try:
             return wait(max(0.0, min(_STEP, begin + timeout - time.monotonic())))
         except subprocess.TimeoutExpired:
             passed = time.monotonic() - begin
-            # What a run does after Ctrl-C, to put a node back, gets its time, too.
+            # Calls that start after Ctrl-C, to return a node to service, get the grace period too.
             given_up = is_interrupted(INTERRUPTED_PATIENCE) and passed >= INTERRUPTED_PATIENCE
             if given_up or passed >= timeout:
                 raise
@@ -197,7 +208,7 @@ def _awaited(wait: Callable[[float], _T], timeout: float) -> _T:
 def _followed(
     process: subprocess.Popen[str], timeout: float, progress: Callable[[str], None]
 ) -> tuple[str, str]:
-    """Both outputs of a process whose lines are shown as they come."""
+    """Wait for a process, passing each line to `progress`. Return its stdout and stderr."""
     said: dict[str, list[str]] = {"stdout": [], "stderr": []}
 
     def follow(name: str) -> None:

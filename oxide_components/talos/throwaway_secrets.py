@@ -1,4 +1,4 @@
-"""Machine secrets for configs that are only checked, and that no node ever gets."""
+"""Dummy machine secrets for validating configs that are never applied to a node."""
 
 import base64
 from collections.abc import Mapping
@@ -7,8 +7,8 @@ from typing import Any
 
 
 def throwaway_secrets() -> Mapping[str, Any]:
-    """Secrets with which nothing is ever made. Talos signs with the authority, so that is a whole one."""
-    # Few previews need it.
+    """Return dummy machine secrets. The CA is a real one, because Talos signs with it."""
+    # Import lazily: few previews need it.
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
     from cryptography.hazmat.primitives.asymmetric import ec

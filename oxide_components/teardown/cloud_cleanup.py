@@ -1,4 +1,4 @@
-"""What the cluster's own controllers have made at Hetzner: a destroy removes it, because Pulumi does not know of it."""
+"""On destroy, delete the Hetzner objects that controllers created and Pulumi does not track."""
 
 import shlex
 from collections.abc import Collection, Iterator, Sequence
@@ -36,85 +36,91 @@ SAVE_PASSPHRASE = (
 """Command that prints the passphrase of encrypted volumes."""
 
 DETACH_TIMEOUT = 60.0
-"""Seconds that Hetzner may take to detach a volume from a server that has just been deleted."""
+"""Seconds to wait for Hetzner to detach a volume from a deleted server."""
 
 GONE_TIMEOUT = 30.0
-"""Seconds that Hetzner may still list a server that has just been deleted."""
+"""Seconds for which Hetzner may still list a deleted server."""
 
 
 @record
 class ClusterNetwork(Properties):
-    """Where a cluster is at Hetzner."""
+    """A cluster's private network and subnets at Hetzner."""
 
     cluster_name: str
     network_id: str
     subnets: Sequence[str]
-    """Ranges of the cluster's own subnets."""
+    """The CIDRs of the cluster's subnets."""
 
     @property
     def id(self) -> str:
         return self.cluster_name
 
     def has(self, thing: BoundServer | BoundLoadBalancer) -> bool:
-        """Whether it has an address in these subnets, which belong to the cluster alone in a shared network, too."""
+        """Return whether a server or load balancer has an IP in the cluster's subnets.
+
+        Even in a shared network, these subnets belong only to this cluster.
+        """
         return any(
             link.network.id == int(self.network_id) and self.has_address(link.ip)
             for link in thing.private_net
         )
 
     def has_address(self, address: str) -> bool:
-        """Whether an IP address is in one of the cluster's subnets."""
+        """Return whether an IP address is in one of the cluster's subnets."""
         return any(ip_address(address) in IPv4Network(subnet) for subnet in self.subnets)
 
     def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
-        """
-        Whether the cluster's cloud controller has created a load balancer for a Service.
+        """Return whether this cluster's cloud controller created the load balancer for a Service.
 
-        Its labels do not name a cluster. In a shared network, Hetzner can give the load balancer of
-        a different cluster an address in these subnets, so its targets have to agree too.
+        Its labels do not name the cluster. In a shared network, another cluster's load balancer can
+        get an IP in these subnets, so its targets are checked too.
         """
         targets = {one.server.id for one in balancer.targets or () if one.server}
         is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
         return SERVICE_LABEL in balancer.labels and is_ours
 
     def in_the_way(self, things: Sequence[Thing]) -> list[str]:
-        """What to do about servers and load balancers in the network that this stack does not delete."""
+        """Return error messages for servers and load balancers that block the network's
+        deletion.
+        """
         joined = [
             one.name
             for kind, one in things
             if kind == "server" and one.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
         ]
         found = [
-            f"{kind} {one.name}: not the cluster's, and yet in its network, which cannot be deleted before that is out. Take "
-            f"it out (`hcloud {noun(kind)} detach-from-network {shlex.quote(one.name)} --network {self.network_id}`)"
+            f"{kind} {one.name}: not the cluster's, but attached to its network, which blocks the "
+            f"network's deletion. Detach it (`hcloud {noun(kind)} detach-from-network "
+            f"{shlex.quote(one.name)} --network {self.network_id}`)"
             for kind, one in things
             if kind != "server" or one.name not in joined
         ]
         if not (names := " ".join(joined)):
             return found
         return [
-            f"{names}: nodes of the cluster that this stack does not know. Run `pulumi destroy` in the program that has made them; if "
-            f"there is none any more, delete them (`hcloud server delete {names}`)",
+            f"{names}: nodes of the cluster that this stack does not manage. Run `pulumi destroy` "
+            "in the program that created them; if it no longer exists, delete them (`hcloud "
+            f"server delete {names}`)",
             *found,
         ]
 
 
 @record
 class CloudCleanupProps(ClusterNetwork):
-    """What a destroy clears."""
+    """Settings that determine which Hetzner objects a destroy cleans up."""
 
     pod_cidr: str
-    """Range of pod addresses, to which routes may lead."""
+    """The pod CIDR. Network routes into it may belong to the cluster."""
     route_prefix_length: int | None = None
-    """Size of the routes to nodes; 0 without native routing. None if an older release made the record."""
+    """Prefix length of the routes to nodes. 0 without native routing, None in older states."""
     delete_volumes: bool
-    """Delete volumes, too."""
+    """Whether a destroy also deletes the cluster's volumes."""
     encrypted_volumes: bool = False
-    """Whether the cluster has a storage class of encrypted volumes, whose passphrase only its state knows."""
+    """Whether the cluster has an encrypted storage class. A destroy deletes its passphrase."""
 
 
 class Leftovers:
-    """Objects at Hetzner that hang on one cluster and that no Pulumi resource stands for."""
+    """A cluster's load balancers, routes and volumes at Hetzner that Pulumi does not manage."""
 
     def __init__(self, project: Project, props: CloudCleanupProps) -> None:
         self._project, self._props, self._urn = project, props, props.urn
@@ -126,11 +132,11 @@ class Leftovers:
         self._kept = [one for one in self._volumes if not props.delete_volumes or is_protected(one)]
 
     def announce(self) -> None:
-        """Tell what a destroy does to them."""
+        """Log which load balancers and volumes a destroy would delete or keep."""
         for balancer in self._balancers:
             fate = "will be deleted with the cluster"
             if is_protected(balancer):
-                fate = "is protected: it will be kept, out of the cluster's network"
+                fate = "is protected: it will be kept, and detached from the cluster's network"
             log_info(self._urn, f"load balancer {balancer.name} {fate}")
         why = "protected" if self._props.delete_volumes else "deleteVolumes"
         for volume in self._volumes:
@@ -139,12 +145,12 @@ class Leftovers:
         if self._kept and self._props.encrypted_volumes:
             log_warning(
                 self._urn,
-                "a destroy takes the passphrase of encrypted volumes with it; without it volumes that are kept cannot be opened. "
-                f"Save it before: {SAVE_PASSPHRASE}",
+                "a destroy deletes the passphrase of encrypted volumes, and the volumes that are "
+                f"kept cannot be decrypted without it. Save it first: {SAVE_PASSPHRASE}",
             )
 
     def clear(self) -> list[str]:
-        """Delete all that can and may go, and return why others could not."""
+        """Delete all objects that are not to be kept, and return an error for each that failed."""
         failures: list[str] = []
         for balancer in self._balancers:
             with _noted(failures, f"load balancer {balancer.name} of a Service"):
@@ -166,10 +172,11 @@ class Leftovers:
             log_warning(
                 self._urn,
                 f"{name} is protected against deletion: it is kept with its address "
-                f"{balancer.public_net.ipv4.ip}, and paid for. It has left the cluster's network",
+                f"{balancer.public_net.ipv4.ip}, and is still billed. It was detached from the "
+                "cluster's network",
             )
             return
-        # Its place in the subnet is taken until Hetzner is done with it, and the subnets go next.
+        # Wait until its IP in the subnet is released, because the subnets are deleted next.
         balancer.delete().action.wait_until_finished()
         log_info(self._urn, f"deleted {name}")
 
@@ -184,7 +191,7 @@ class Leftovers:
         ]
         if props.route_prefix_length is None and routes and not self._project.owns(self._network):
             self._tell_kept_routes(routes)
-        # No route has the size 0 or None.
+        # A size of 0 or None matches no route.
         size = props.route_prefix_length
         routes = [one for one in routes if IPv4Network(one.destination).prefixlen == size]
         for route in routes:
@@ -211,7 +218,7 @@ class Leftovers:
     def _delete_volume(self, volume: BoundVolume) -> None:
         log_progress(self._urn, f"waiting for volume {volume.name} to be detached")
         volumes = self._project.client.volumes
-        # The deletion tells what is wrong.
+        # Ignore errors here: the deletion below reports them.
         with suppress(*ERRORS):
             comes_true(lambda: not volumes.get_by_id(volume.id).server, DETACH_TIMEOUT)
         volume.delete()
@@ -222,36 +229,36 @@ class Leftovers:
         ids = " ".join(str(volume.id) for volume in self._kept)
         log_warning(
             self._urn,
-            f"volumes of the cluster are kept, and paid for: {names}. Remove those that you do not need: hcloud volume delete {ids}",
+            f"these volumes were kept and are still billed: {names}. Delete those that you do not "
+            f"need: hcloud volume delete {ids}",
         )
         if self._props.encrypted_volumes:
             log_warning(
                 self._urn,
-                "encrypted ones among them can be opened with the passphrase alone, which was in this stack's state: "
-                "take it out of a backup of the state if you have not saved it",
+                "encrypted volumes among them need the passphrase that was in this stack's "
+                "state: if you have not saved it, recover it from a backup of the state",
             )
 
 
 class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
-    """
-    Deletes load balancers and routes when the cluster is gone, and volumes where that is wanted. What somebody has protected stays.
+    """Deletes the cluster's load balancers, routes and optionally volumes, unless protected.
 
-    Asks Hetzner alone, so that it works with a dead cluster.
+    It only uses the Hetzner API, so it works even if the cluster is down.
     """
 
     def diff(self, olds: CloudCleanupProps, news: CloudCleanupProps) -> bool:
-        """Another wish or another network is recorded."""
+        """Return whether the settings or the network changed, so that the state is updated."""
         return olds != news
 
     def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
-        """Tell what a destroy would clear."""
+        """Log what a destroy would delete or keep."""
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             Leftovers(Project.for_preview(props.run, props.cluster_name), props).announce()
         return props
 
     def delete(self, props: CloudCleanupProps) -> None:
-        """Clear what the cluster has left behind."""
+        """Delete the autoscaled servers, then the load balancers, routes and volumes."""
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
         _remove_autoscaled(project, props)
 
@@ -263,10 +270,12 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
             leftovers = Leftovers(project, props)
         except HetznerError as error:
             raise OxideError(
-                f"what the cluster has made at Hetzner cannot be listed: {error}; run `pulumi destroy` again"
+                f"the cluster's objects at Hetzner cannot be listed: {error}; run `pulumi "
+                "destroy` again"
             ) from None
         if foreign:
-            # They may use what would be cleared, and once this resource is gone no later run would remove it.
+            # Fail and stay in the state: these servers may use the objects, and no later run could
+            # clean up without this resource.
             reasons = "; ".join(props.in_the_way(foreign))
             raise OxideError(f"{reasons}. Then run `pulumi destroy` again")
         if failures := leftovers.clear():
@@ -274,15 +283,17 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
 
 
 class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle):
-    """
-    Its deletion clears what the cluster's controllers have made at Hetzner.
+    """Deleting this resource deletes the Hetzner objects that the cluster's controllers created.
 
-    Servers have to depend on it, and it on the subnets: then it is deleted after the servers and before the subnets.
+    Servers must depend on it, and it on the subnets, so that it is deleted between the two.
     """
 
 
 def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
-    """Delete the autoscaler's servers. What it was just creating may be locked for a while, or not be listed at first."""
+    """Delete the autoscaler's servers, repeating until none is listed.
+
+    A server that was just being created may be locked, or may only be listed later.
+    """
     network_id, removed = int(props.network_id), set[int]()
     # Hetzner still lists a server for some seconds after its deletion.
     while servers := [
@@ -298,7 +309,7 @@ def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
 
 @contextmanager
 def _noted(failures: list[str], what: str) -> Iterator[None]:
-    """Note why what happens inside fails, and continue. What is gone is no failure."""
+    """Append a Hetzner error from the block to `failures` and continue. Ignore "not found"."""
     try:
         with unless_gone():
             yield

@@ -1,4 +1,4 @@
-"""What a `pulumi destroy` deletes first: it looks for all that would stop the destroy later, before anything is gone."""
+"""The first resource that `pulumi destroy` deletes. It fails early if the destroy would fail."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -22,26 +22,30 @@ from oxide_components.hetzner.project import Project
 from .cloud_cleanup import ClusterNetwork
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
-"""What else the stack has made, and its label tells."""
+"""The other kinds of Hetzner objects that the stack creates, identified by their labels."""
 
 
 @record
 class DestroyGuardProps(ClusterNetwork):
-    """Where to look, and what is the stack's own."""
+    """The cluster's network, and the labels that identify the stack's own objects."""
 
     pools: Sequence[str]
-    """Names of the cluster's own pools. A separate pool cannot reuse one of these names."""
+    """Names of the pools that the stack manages."""
     stack: str
-    """Label of the stack's servers."""
+    """Value of the stack label on the stack's servers."""
     own_network: bool = False
-    """Whether the network goes with the cluster. Where an earlier release has recorded nothing, its label tells."""
+    """Whether the network is deleted with the cluster. For older states, its label is checked."""
     delete_volumes: bool = False
-    """Whether volumes go, too."""
+    """Whether a destroy also deletes the cluster's volumes."""
     is_gone: bool | None = None
-    """Whether a refresh has found nothing of the cluster."""
+    """Whether a refresh found none of the cluster's objects at Hetzner."""
 
     def is_own(self, server: BoundServer, *, is_marked: bool) -> bool:
-        """Whether the stack or its autoscaler has created a server in the network. `is_marked`: servers there have the stack's label."""
+        """Return whether this stack or its autoscaler created a server.
+
+        Set `is_marked` if any server in the network has the stack's label. Otherwise all servers of
+        the cluster count.
+        """
         labels = server.labels
         return belongs(labels, self.cluster_name, self.run.cluster(self.cluster_name).uid) and (
             not is_marked
@@ -52,10 +56,10 @@ class DestroyGuardProps(ClusterNetwork):
 
 
 def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
-    """
-    Everything at Hetzner that would stop a destroy after the nodes are gone, or take something from others, each with its fix.
+    """Return an error message for each object that would block a destroy or that others use.
 
-    A label tells the stack's nodes from those of other stacks. Where no server has it, the cluster is half gone, and all pass.
+    A label distinguishes this stack's nodes from those of other stacks. If no server has it, the
+    cluster is already partly destroyed, and all its nodes count as this stack's.
     """
     cluster, network_id = props.cluster_name, int(props.network_id)
     network = project.network(network_id)
@@ -73,7 +77,8 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     marked = [one for one in inside if one.labels.get(naming.LABEL_STACK) == props.stack]
     known = [network, *marked] if network_goes else marked
     uids = (one.labels.get(naming.LABEL_UID) for one in known)
-    # A destroy does not check the identity. The cleanup after this guard needs the uid too.
+    # Read the UID from labels, because a destroy skips `ClusterIdentity`. `CloudCleanup` needs it
+    # too.
     project.uid = props.run.cluster(cluster).uid = next(filter(None, uids), project.uid)
     nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
     foreign: list[Thing] = [("server", one) for one in inside if one not in nodes]
@@ -81,11 +86,11 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     foreign += [
         ("load balancer", one)
         for one in project.all("load balancer")
-        # Those of Services go before the subnets.
+        # Ignore load balancers of Services: `CloudCleanup` deletes them before the subnets.
         if is_inside(one) and not project.owns(one) and not props.is_of_service(one, others)
     ]
     found = props.in_the_way(foreign)
-    # Those that are being made, or whose creation failed half-way, are in no network.
+    # Include servers in no network: they are being created, or their creation failed.
     nodes += [one for one in servers if not one.private_net and props.is_own(one, is_marked=True)]
     things: list[Thing] = [("server", one) for one in nodes]
     if network_goes:
@@ -98,28 +103,36 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     names, command = protection(things)
     if names:
         found.append(
-            f"{names}: protected against deletion. If the protection may go, lift it (`{command}`)"
+            f"{names}: protected against deletion. To allow the deletion, disable the protection "
+            f"(`{command}`)"
         )
     if props.delete_volumes:
-        # Protected ones are kept.
+        # Protected volumes are kept, so they block nothing.
         things += [("volume", one) for one in project.volumes(network_id) if not is_protected(one)]
     return found + used_by_others(project, things, {one.id for one in (*inside, *nodes)})
 
 
 def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:
-    """Whether every deletion would find nothing, which counts as success and empties the state."""
+    """Return whether the project has none of the cluster's objects.
+
+    Every deletion would then succeed without doing anything, and empty the state.
+    """
     return project.network(int(props.network_id)) is None and not project.own("server", *_LABELLED)
 
 
 class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
-    """Asks Hetzner alone, and once, so that it lets a dead cluster go, a half-made one, and what an earlier destroy has left."""
+    """Checks whether a destroy can succeed.
+
+    It only queries Hetzner, so it also allows destroying a cluster that is down, partly created or
+    partly destroyed.
+    """
 
     def diff(self, olds: DestroyGuardProps, news: DestroyGuardProps) -> bool:
-        """Another place to look at is recorded."""
+        """Return whether any input changed, so that the state is updated."""
         return replace(olds, is_gone=None) != news
 
     def read(self, props: DestroyGuardProps) -> DestroyGuardProps:
-        """Tell what a destroy would be refused for: its own preview asks the plugin for nothing."""
+        """Log what would block a destroy. The preview of a destroy never calls the provider."""
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             project = Project.for_preview(props.run, props.cluster_name)
@@ -129,7 +142,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         return props
 
     def delete(self, props: DestroyGuardProps) -> None:
-        """Refuse if something stands in the way, or if Hetzner does not answer, without which nothing can be deleted either."""
+        """Raise if anything would block the destroy, or if Hetzner is unreachable."""
         project = Project.of(props.run, props.cluster_name)
         try:
             found = obstacles(project, props)
@@ -146,10 +159,13 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
                 f"`pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then `pulumi destroy` again"
             )
         if found:
-            # Terminals show the beginning alone.
-            end = "Then run `pulumi destroy` again: nothing was deleted, because this would stop the destroy half-way"
+            # Put the reasons first, because terminals may cut off the end.
+            end = (
+                "Then run `pulumi destroy` again: nothing was deleted, because the destroy would "
+                "have failed halfway"
+            )
             raise OxideError("\n  ".join([*found, end]))
 
 
 class DestroyGuard(Resource[DestroyGuardProps], life_cycle=DestroyGuardLifeCycle):
-    """Its deletion refuses a destroy that would end half-way. It has to depend on what the program declares last."""
+    """Stops a destroy that would fail halfway. It must depend on all other cluster resources."""

@@ -60,7 +60,7 @@ def test_csi_stays_while_volumes_of_its_driver_exist(cluster: Cluster) -> None:
 
     (refusal,) = switch_off_refusals(["csi"], [], "kubeconfig")
 
-    assert "oxide:addons.csi cannot be switched off" in refusal
+    assert "oxide:addons.csi cannot be disabled" in refusal
     assert "1 PersistentVolume " in refusal
     assert "(pv-1)" in refusal
     assert "kubectl get pvc -A" in refusal
@@ -72,7 +72,7 @@ def test_the_passphrase_stays_while_volumes_need_it(cluster: Cluster) -> None:
 
     (refusal,) = switch_off_refusals(before, ["csi"], "kubeconfig")
 
-    assert "oxide:addons.csi.encryptedStorageClass cannot be switched off" in refusal
+    assert "oxide:addons.csi.encryptedStorageClass cannot be disabled" in refusal
     assert "1 PersistentVolume of hcloud-volumes-encrypted" in refusal
     assert "(pv-4)" in refusal
     # One reason is enough where the whole driver would go.
@@ -90,7 +90,7 @@ def test_the_controller_stays_while_it_keeps_load_balancers(cluster: Cluster) ->
 
     (refusal,) = switch_off_refusals(["cloudController"], [], "kubeconfig")
 
-    assert "oxide:addons.cloudController cannot be switched off" in refusal
+    assert "oxide:addons.cloudController cannot be disabled" in refusal
     assert "(shop/web)" in refusal
 
 

@@ -228,7 +228,7 @@ def test_the_passphrase_of_kept_volumes_is_to_be_saved_before_it_goes(
 
     said.clear()
     destroy(encrypted_volumes=True)
-    assert "take it out of a backup of the state" in said[-1]
+    assert "recover it from a backup of the state" in said[-1]
 
     said.clear()
     ByText(CloudCleanupLifeCycle()).read("demo", {**encrypted, "delete_volumes": True})
@@ -242,7 +242,7 @@ def test_what_somebody_has_protected_is_kept_and_named(cloud: Cloud, said: list[
         kept.protection = {"delete": True}
     ByText(CloudCleanupLifeCycle()).read("demo", {**PROPS, "delete_volumes": True})
     assert said == [
-        "load balancer ours is protected: it will be kept, out of the cluster's network",
+        "load balancer ours is protected: it will be kept, and detached from the cluster's network",
         "volume pvc-1 (12 GB) will be kept (protected)",
     ]
     destroy(delete_volumes=True)

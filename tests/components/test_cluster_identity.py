@@ -214,7 +214,7 @@ def test_definitions_that_cannot_be_had_are_refused_before_a_node_leaves(
 
     def unavailable(version: str, source: str, _urn: str | None) -> str:
         asked.append((version, source))
-        return f"{source} cannot be had"
+        return f"{source} cannot be downloaded"
 
     monkeypatch.setattr(identity, "unavailable_reason", unavailable)
     recorded = {**_recorded(), "gateway_api": ""}

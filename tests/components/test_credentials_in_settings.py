@@ -131,7 +131,7 @@ def test_a_variable_in_an_address_is_not_expanded_in_messages(
 def test_a_failed_download_shows_no_credentials(tmp_path: Path) -> None:
     reason = unavailable_reason("", f"{tmp_path.as_uri()}/hush/a.yaml#sha256={'0' * 64}", None)
 
-    assert "a.yaml cannot be had" in str(reason)
+    assert "a.yaml cannot be downloaded" in str(reason)
     assert "hush" not in str(reason)
 
 

@@ -90,9 +90,9 @@ def test_they_are_switched_off_only_when_nothing_needs_them(addons: Stack) -> No
     for arguments in (["preview"], ["up", "--yes", "--skip-preview"]):
         refused = addons.run(*arguments)
         assert refused.code != 0
-        assert "oxide:addons.cloudController cannot be switched off" in refused.text
+        assert "oxide:addons.cloudController cannot be disabled" in refused.text
         assert "default/web" in refused.text
-        assert "oxide:addons.csi cannot be switched off" in refused.text
+        assert "oxide:addons.csi cannot be disabled" in refused.text
         assert volume.name in refused.text
         assert TRACEBACK not in refused.text
     assert "hcloud-csi" in addons.helm("list", "--namespace", "kube-system", "--short")
@@ -200,7 +200,7 @@ def test_a_destroy_clears_load_balancers_and_keeps_volumes_and_what_is_protected
     told = addons.ok("refresh", "--yes").text
     assert "will be deleted with the cluster" in told
     assert f"volume {volume.name} (12 GB) will be kept" in told
-    assert "a destroy takes the passphrase of encrypted volumes with it" in told
+    assert "a destroy deletes the passphrase of encrypted volumes" in told
 
     run = addons.destroy()
 

@@ -246,7 +246,7 @@ def test_a_pool_takes_its_nodes_with_it(scaled: Stack) -> None:
     scaled.kubectl("delete", "deployment", "web")
     scaled.up()
 
-    assert "No node would take pod default/web" in refused.text
+    assert "No node could run pod default/web" in refused.text
 
     assert _scaled(scaled) == []
     # The cloud controller removes Nodes whose servers are gone.

@@ -160,7 +160,7 @@ def test_a_file_that_cannot_be_had_is_named_before_a_node_leaves(down: Stack) ->
     down.set("cilium.gatewayApi", "true")
     down.set("cilium.gatewayApiManifest", nowhere)
     down.set("workers", "1")
-    _refuse(down, "crds.yaml cannot be had")
+    _refuse(down, "crds.yaml cannot be downloaded")
 
     down.unset("cilium.gatewayApiManifest")
     down.unset("cilium.gatewayApi")

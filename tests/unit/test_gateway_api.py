@@ -82,7 +82,7 @@ def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path) -> None:
     assert _refusals(gone, gone) == []
 
     (reason,) = _refusals(news, gone)
-    assert "crds.yaml cannot be had" in reason
+    assert "crds.yaml cannot be downloaded" in reason
     assert _refusals({}, {**gone, "version": Unknown()}) == []
 
 
@@ -103,7 +103,7 @@ def test_a_kept_file_that_somebody_has_changed_is_fetched_again(tmp_path: Path, 
     [
         ({}, {VERSION: "v1.4.1"}, ""),
         ({VERSION: "v1.3.0"}, {VERSION: "v1.4.1"}, ""),
-        ({VERSION: "v1.10.0"}, {VERSION: "v1.4.1"}, "is older"),
+        ({VERSION: "v1.10.0"}, {VERSION: "v1.4.1"}, "is newer than v1.4.1"),
         ({CHANNEL: "experimental"}, {CHANNEL: "standard"}, "experimental channel"),
         ({CHANNEL: "standard"}, {CHANNEL: "experimental"}, ""),
     ],

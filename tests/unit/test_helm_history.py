@@ -191,7 +191,7 @@ def test_an_operation_that_goes_on_meanwhile_is_not_overwritten() -> None:
 def test_an_install_forgets_a_release_that_the_state_does_not_know() -> None:
     storage = Storage("pending-install")
     assert history_of(storage).clear_for_install() == [
-        "forgot revision 1 of cilium (pending-install)"
+        "deleted revision 1 of cilium (pending-install)"
     ]
     assert storage.secrets == {}
 

@@ -79,7 +79,7 @@ def test_a_node_that_nobody_reaches_says_why() -> None:
 
 @pytest.mark.parametrize("answer", ["", "{[planted-value", "- a\n- b\n", "metadata: {}\n"])
 def test_an_answer_that_is_no_config_fails_without_being_quoted(answer: str) -> None:
-    with pytest.raises(TalosError, match="demo-cp-2 has not answered with a machine config") as e:
+    with pytest.raises(TalosError, match="demo-cp-2 did not return a machine config") as e:
         _machine(_Talosctl(get=answer)).config()
 
     assert "planted" not in str(e.value)
@@ -134,5 +134,5 @@ def test_the_version_is_the_nodes_and_not_talosctls() -> None:
     answer = "Client:\n\tTag:         v1.12.0\nServer:\n\tNODE:  10.0.0.12\n\tTag:   v1.13.9\n"
 
     assert _machine(_Talosctl(version=answer)).version() == "v1.13.9"
-    with pytest.raises(TalosError, match="has not answered with its version"):
+    with pytest.raises(TalosError, match="did not return its Talos version"):
         _machine(_Talosctl(version="Client:\n\tTag: v1.12.0\n")).version()

@@ -312,12 +312,12 @@ def test_a_dead_node_is_no_place_and_gets_time_to_come_back(clock: list[float]) 
 
 def test_where_all_locations_are_known_the_refusal_comes_at_once(clock: list[float]) -> None:
     api: Any = Api([_pod(claim="data")], [_node("demo-worker-1")])
-    with pytest.raises(LeftBehindError, match=r"No node would take pod shop/db-0 .*Nothing was"):
+    with pytest.raises(LeftBehindError, match=r"No node could run pod shop/db-0 .*Nothing was"):
         places.refuse_left_behind(api, [OLD], Change(), None)
     assert clock == [0]
 
     api.silent = 10**6
-    with pytest.raises(UntouchedError, match="does not tell where"):
+    with pytest.raises(UntouchedError, match="Cannot check with the Kubernetes API whether"):
         places.refuse_left_behind(api, [OLD], Change(), None)
 
 
