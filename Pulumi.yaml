@@ -17,82 +17,82 @@ plugins:
 config:
   clusterName:
     default: ''
-    description: 'Name of the cluster and prefix of all its names at Hetzner: lower-case letters, digits, inner hyphens. Unique in the Hetzner project. Default: the stack''s name. Fixed.'
+    description: 'Name of the cluster, and prefix of its resources'' names at Hetzner: lowercase letters, digits and inner hyphens. Must be unique in the Hetzner project. Default: the stack''s name. Cannot be changed later.'
   location:
     default: nbg1
-    description: 'Hetzner location of control planes, load balancers and pools that name no other: nbg1, fsn1, hel1, ash, hil or sin. For new nodes only.'
+    description: 'Hetzner location of the control planes and load balancers, and default location of the pools: nbg1, fsn1, hel1, ash, hil or sin. For new nodes only.'
   controlPlanes:
     default: 3
-    description: 'Number of control planes: 1, 3, 5, 7 or 9. Even numbers are refused: four survive as many failures as three.'
+    description: 'Number of control planes: 1, 3, 5, 7 or 9. Even numbers are rejected, because four etcd members tolerate no more failures than three.'
   controlPlaneLocations:
     default: []
-    description: 'Locations that the control planes take in turn, all in one network zone, such as [nbg1, fsn1, hel1]. Default: location for all. For new nodes only.'
+    description: 'Locations over which the control planes are spread round-robin, such as [nbg1, fsn1, hel1]. All must be in one network zone. Default: location. For new nodes only.'
   controlPlaneServerType:
     default: cx33
     description: Hetzner server type of the control planes. cax types are Arm, all others x86. A change drains the nodes.
   workers:
     default: 2
-    description: Nodes of the default pool, which is named worker.
+    description: Number of workers in the default pool, which is named worker.
   workersWithout:
     default: []
-    description: 'Numbers of the nodes to remove from the default pool: workers: 3 with [2] keeps workers 1 and 3.'
+    description: 'Numbers of the nodes to remove from the default pool. For example, workers: 3 with [2] keeps workers 1 and 3.'
   workerServerType:
     default: cx33
-    description: Server type of the default pool, and of pools that name no other. A change drains the nodes.
+    description: Hetzner server type of the default pool, and default type of the other pools. A change drains the nodes.
   fallbackServerTypes:
     default: []
-    description: Server types that a new server takes, in this order, if its own is sold out, such as [cpx32]. Each pool uses those with its architecture and at least its memory. A node on a listed type keeps it.
+    description: Server types to try, in order, if the type of a new server is sold out, such as [cpx32]. Each pool uses only the types with the same architecture and at least as much memory as its own. A node that has a listed type keeps it.
   workerPools:
     default: []
-    description: More pools.
+    description: Additional worker pools.
   placementGroups:
     default: true
-    description: Whether servers join a placement group, which puts up to ten of a pool on different hosts. Without, Hetzner has more hosts to choose from, and one host's failure can stop several nodes. For new nodes only.
+    description: Whether servers join a placement group, which spreads up to ten servers of a pool over different hosts. If false, Hetzner has more hosts to choose from, but one host failure can stop several nodes. For new nodes only.
   talosVersion:
     default: ''
-    description: 'Talos version, 1.13 or 1.14. Default: the cluster''s. A change drains the nodes.'
+    description: 'Talos version, a release of 1.13 or 1.14. Default: new clusters get the version that this release of Oxide recommends, and existing clusters keep their version. A change drains the nodes.'
   kubernetesVersion:
     default: ''
-    description: 'Kubernetes version. Default: the cluster''s.'
+    description: 'Kubernetes version. Default: new clusters get the version that this release of Oxide recommends, and existing clusters keep their version.'
   podCidr:
     default: 10.0.16.0/20
-    description: Range of all pods. Fixed.
+    description: CIDR of the pods' IP addresses. Cannot be changed later.
   serviceCidr:
     default: 10.0.8.0/21
-    description: Range of Kubernetes services, /12 to /28. Fixed.
+    description: CIDR of the cluster IPs of Kubernetes Services, /12 to /28. Cannot be changed later.
   adminCidrs:
     default: ''
-    description: 'Addresses and ranges that reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Needs an IPv4 one for yourself, or current: the public IPv4 address of whoever runs pulumi up. Default: your own public address when the cluster was created.'
+    description: 'IP addresses and CIDRs that are allowed to reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Include your own IPv4 address, or current for the public IPv4 address of the machine that runs pulumi up. Default: your public IP address at the time the cluster was created.'
   apiHostname:
     default: ''
-    description: DNS name of the Kubernetes API for people, such as api.example.com; it goes into the certificates and the kubeconfig.
+    description: DNS name of the Kubernetes API for external clients, such as api.example.com. It is added to the certificates and used in the kubeconfig.
   addons:
     default: {}
-    description: 'Add-ons of the cluster. Each is true, false, or a mapping, which switches it on. Without a setting it is off; projects from bin/new switch cloudController and csi on. Its keys: cloudController, csi, metricsServer.'
+    description: 'Cluster add-ons. Each is true, false, or a mapping of options, which also enables it. Add-ons are disabled by default; projects from bin/new enable cloudController and csi. Its keys: cloudController, csi, metricsServer.'
   deletionProtection:
     default: true
-    description: While true, a destroy is refused. Set it to false and run pulumi up before pulumi destroy.
+    description: Blocks pulumi destroy while true. To destroy the cluster, set it to false and run pulumi up first.
   deleteVolumes:
     default: false
-    description: A destroy also deletes the volumes of claims. Run pulumi up before it.
+    description: Whether pulumi destroy also deletes the Hetzner volumes of PVCs. Run pulumi up after you change it and before the destroy.
   cilium:
     default: {}
-    description: 'Cilium, the cluster''s network. Its keys: version, values, chart, repository, routingMode, encryption, hubble, gatewayApi, egressGateway, bandwidthManager, nodeIpam, timeout, ipsecKeyId, gatewayApiManifest.'
+    description: 'Cilium, the cluster''s network plugin (CNI). Its keys: version, values, chart, repository, routingMode, encryption, hubble, gatewayApi, egressGateway, bandwidthManager, nodeIpam, timeout, ipsecKeyId, gatewayApiManifest.'
   network:
     default: {}
-    description: 'Addresses of the nodes. Its keys: id, cidr, controlPlaneSubnet, workerSubnet, nodeCidrMaskSize, publicNodes, natGateway, ipv6, rdns.'
+    description: 'The private network, and the public IP addresses of the nodes. Its keys: id, cidr, controlPlaneSubnet, workerSubnet, nodeCidrMaskSize, publicNodes, natGateway, ipv6, rdns.'
   api:
     default: {}
-    description: 'How clients outside reach the Kubernetes API. Its keys: loadBalancer, loadBalancerType, allowPublic.'
+    description: 'Access to the Kubernetes API from outside the cluster. Its keys: loadBalancer, loadBalancerType, allowPublic.'
   firewall:
     default: {}
-    description: 'What is open beside the APIs. Its keys: workerPorts, rules, metadataAccess.'
+    description: 'Firewall rules in addition to those for the Kubernetes and Talos APIs. Its keys: workerPorts, rules, metadataAccess.'
   talos:
     default: {}
-    description: 'Image and machine configs of the nodes. Its keys: image, extensions, schematicId, diskEncryption, workloadIsolation, filesystemTrim, signedKubeletCertificates, patches.'
+    description: 'The Talos image, system extensions and machine config patches of the nodes. Its keys: image, extensions, schematicId, diskEncryption, workloadIsolation, filesystemTrim, signedKubeletCertificates, patches.'
   rollout:
     default: {}
-    description: 'How changes reach existing nodes. Its keys: maxUnavailable, skipNodes, canary, pause, drainTimeout, nodeTimeout, waitFor, untestedVersions, workersGeneration.'
+    description: 'Settings for rolling updates of existing nodes. Its keys: maxUnavailable, skipNodes, canary, pause, drainTimeout, nodeTimeout, waitFor, untestedVersions, workersGeneration.'
   backup:
     default: {}
-    description: 'Snapshots of etcd. Its keys: directory, bucket, schedule, restoreFrom, ageKeyFile, secretsFile, movedFrom.'
+    description: 'Backup and restore of etcd. Its keys: directory, bucket, schedule, restoreFrom, ageKeyFile, secretsFile, movedFrom.'

@@ -1,4 +1,4 @@
-"""Errors that Oxide shows to people: what is wrong, why, and the fix."""
+"""Defines Oxide's user-facing errors, and formats values in messages without leaking secrets."""
 
 import json
 import re
@@ -13,15 +13,15 @@ import yaml
 _PLAIN_TEXT = re.compile(r"[\w./:@=,+-]+")
 _SHOWN_LENGTH = 80
 _SEARCHED_LENGTH = 8000
-"""Characters of a value that are searched for credentials that begin in its shown part."""
+"""How many leading characters of a value are searched for credentials before it is truncated."""
 
 _CREDENTIAL = re.compile(r"\b(?![0-9a-f]{64})[A-Za-z0-9]{64}\b|(?i:AGE-SECRET-KEY-1\w*)")
-"""Tokens of Hetzner and private keys of age, which people paste into the wrong place."""
+"""Matches Hetzner tokens and private age keys, which users may paste into the wrong setting."""
 
 _KEY = re.compile(r"[a-z_][a-z0-9_-]*", re.IGNORECASE)
 _HUMP = re.compile(r"(?<=[a-z0-9])([A-Z])")
 _OWN_NAMES = re.compile(r"^.*?(?= |\.(?:labels|annotations|values)\b|$)")
-"""What of a path Oxide has named. The rest are names of the user's, of Talos or of a chart."""
+"""Matches the start of a setting's path that Oxide defines, without user, Talos or chart keys."""
 
 _UNKNOWN_KEYS = re.compile(r"(?<=unknown keys found) during decoding:")
 _QUOTED_VALUE = re.compile(r"(!!\w+) `.*?`(?= into | as a |$)", re.DOTALL)
@@ -32,27 +32,28 @@ _URL_CREDENTIALS = re.compile(r"(?<=://)\S+(?=@(?!sha256:))")
 _URL_QUERY = re.compile(r"""(://[^\s?]{1,2000}\?)[^\s"#]+""")
 
 SECRET_TEXT = "[secret]"
-"""What a message shows in place of a value that is stored encrypted."""
+"""The placeholder that messages show instead of a secret value."""
 
 
 def listed(names: Sequence[str], most: int = 5, before_count: str = ", ") -> str:
-    """The first few names for a message, and how many more there are."""
+    """Join the first `most` names for a message, followed by the count of the remaining ones."""
     more = f"{before_count}{len(names) - most} more" if len(names) > most else ""
     return ", ".join(names[:most]) + more
 
 
 class OxideError(Exception):
-    """An error whose text is meant for the user and needs no traceback."""
+    """An error with a user-facing message, shown without a traceback."""
 
 
 class UntouchedError(OxideError):
-    """A change that was given up before anything was touched: whatever is recorded of the cluster stays true."""
+    """An operation was aborted before it changed anything, so the state is still accurate."""
 
 
 class ConfigError(OxideError):
-    """Everything that is wrong with a stack's configuration, reported at once.
+    """
+    All problems of a stack's configuration, reported together.
 
-    `str()` is one header line followed by one line per problem.
+    `str()` returns a header line followed by one line per problem.
     """
 
     problems: tuple[str, ...]
@@ -69,10 +70,13 @@ class ConfigError(OxideError):
 
 
 Correction = tuple[str, str]
-"""A setting, and the one value that puts it right."""
+"""The path of a setting, and the value that fixes it."""
 
 Level = Literal["refused", "refused in new clusters", "warned of"]
-"""What becomes of a setting with a problem. Clusters that exist may have got theirs before it was refused, and are warned."""
+"""
+The severity of a problem. `ONLY_NEW` is an error for new clusters, but a warning for existing ones,
+which may have had the setting before the check was added.
+"""
 
 ONLY_NEW: Final = "refused in new clusters"
 WARNING: Final = "warned of"
@@ -80,48 +84,53 @@ WARNING: Final = "warned of"
 
 @dataclass(frozen=True)
 class Problem:
-    """What is wrong with one setting, or deserves attention."""
+    """A validation error or warning for one setting."""
 
     setting: str
     """Key of the setting and the path inside it, for example `workerPools[0].count`."""
     value: str
     """The offending value as it appears in the message."""
     reason: str
-    """What is wrong, as the rest of a sentence that begins with the value."""
+    """The reason, as a phrase that follows the value, such as "is not a valid CIDR"."""
     fix: str = "remove it"
-    """What to do instead, as an instruction."""
+    """The fix, as an instruction to the user."""
     correction: Correction | None = None
-    """Where there is one, the text ends with the whole command."""
+    """The setting and value that fix the problem. If set, the message ends with that command."""
     level: Level = "refused"
     remove: str = ""
-    """Setting to remove first, because Pulumi sets nothing below a single value."""
+    """
+    A setting to remove before the correction, because Pulumi cannot set a key inside a scalar.
+    """
     namespace: str = ""
-    """Prefix of the key, where it is not that of the cluster's settings."""
+    """The config namespace of the key, if it differs from that of the cluster's settings."""
     is_erasable: bool = False
-    """Whether any `pulumi config set` removes the evidence from the stack file."""
+    """Whether any `pulumi config set` would erase the evidence when it rewrites the stack file."""
     replacement: str = ""
     """The corrected value, which follows the fix. It is left out for a secret setting."""
 
     def as_argument(self, *, in_python: bool = True) -> Self:
-        """The same about the argument of a program, which no command sets."""
+        """Return this problem for a component's argument: with its Python name and no command."""
         name = _OWN_NAMES.sub(lambda own: _HUMP.sub(r"_\1", own[0]).lower(), self.setting)
         return replace(self, setting=name if in_python else self.setting, correction=None)
 
     def text(self, namespace: str = "oxide") -> str:
-        """The line that is shown, under the project's configuration namespace."""
+        """Format the problem as one line, with the key prefixed by the config namespace."""
         first = f"{remove_command(self.remove)}, then " if self.remove else ""
         command = f": {first}{set_command(*self.correction)}" if self.correction else ""
         command = command or (self.replacement and f": {self.replacement}")
-        # With escapes or placeholders in it, the command would set something else.
+        # Omit a command that would need escapes or redaction: it would set a different value.
         if not command.isprintable() or without_credentials(command) != command:
             command = ""
         setting = without_credentials(self.setting)
-        line = f"{self.namespace or namespace}:{setting}: {self.value} {self.reason}; {self.fix}{command}"
+        line = (
+            f"{self.namespace or namespace}:{setting}: {self.value} {self.reason}; "
+            f"{self.fix}{command}"
+        )
         return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line)
 
 
 def inside(path: str, key: str) -> str:
-    """The path of an entry, as `pulumi config --path` takes it."""
+    """Append a key to a config path, quoted as `pulumi config --path` requires."""
     if not _KEY.fullmatch(key):
         # Pulumi's paths have no other escape.
         escaped = key.replace('"', r"\"")
@@ -132,7 +141,11 @@ def inside(path: str, key: str) -> str:
 def set_command(
     path: str, value: str | None = None, *, secret: bool = False, file: str | None = None
 ) -> str:
-    """The whole command that sets a value. Without one, Pulumi reads it from `file`, or asks."""
+    """
+    Return the `pulumi config set` command for a setting, in backticks.
+
+    Without a `value`, the command reads it from `file` or prompts for it.
+    """
     words = ["--secret"] * secret + _as_words(path)
     if value is not None:
         words += ["--"] * (value.startswith("-") and "--" not in words) + [shlex.quote(value)]
@@ -142,45 +155,51 @@ def set_command(
 
 
 def remove_command(path: str, *, whole: bool = False) -> str:
-    """The whole command that removes a setting; `whole` is for a key that has dots in its name."""
+    """
+    Return the `pulumi config rm` command for a setting, in backticks.
+
+    Set `whole` if the dots in `path` are part of a top-level key's name.
+    """
     return f"`pulumi config rm {' '.join(_as_words(path, whole=whole))}`"
 
 
 def _as_words(path: str, *, whole: bool = False) -> list[str]:
-    """A setting as arguments of a shell command. It may contain any key that a user has typed."""
+    """
+    Return the shell-quoted arguments that select a setting. `path` can contain any user input.
+    """
     word, end_of_options = shlex.quote(path), ["--"] * path.startswith("-")
-    # Without --path Pulumi takes dots and brackets for a part of the name.
+    # Without --path, Pulumi treats dots and brackets as part of the key.
     if whole or not re.search(r"[.\[]", path):
         return [*end_of_options, word]
     return ["--path", *end_of_options, f"'{word}'" if word == path else word]
 
 
 def show(value: object) -> str:
-    """A value as it appears in a message: one line, quoted where that avoids doubt, bounded in length, and without credentials."""
+    """Format a value for a message: on one line, quoted if needed, truncated and redacted."""
     if isinstance(value, str) and (value == SECRET_TEXT or _PLAIN_TEXT.fullmatch(value)):
         text = value
     else:
         try:
             text = json.dumps(value, ensure_ascii=False, default=str)
         except (TypeError, ValueError, RecursionError):
-            # YAML can build what JSON cannot: mappings with dates as keys, lists that contain themselves.
+            # YAML allows values that JSON does not, such as date keys and recursive lists.
             text = repr(value)
     text = without_credentials(text[:_SEARCHED_LENGTH])
     return text if len(text) <= _SHOWN_LENGTH else text[: _SHOWN_LENGTH - 3] + "..."
 
 
 def without_credentials(text: str) -> str:
-    """The text without Hetzner tokens, age keys, and the user, password and query of URLs."""
+    """Redact Hetzner tokens, private age keys, and the user, password and query of URLs."""
     text = _URL_CREDENTIALS.sub(SECRET_TEXT, _CREDENTIAL.sub(SECRET_TEXT, text))
     return _URL_QUERY.sub(rf"\1{SECRET_TEXT}", text)
 
 
 def redacted(text: str, values: Collection[str]) -> str:
     """
-    The text with `[secret]` in place of these values and of their parts.
+    Replace these values, and fragments of them, with `[secret]` in a message.
 
-    Go programs print a value whole, or a part of it, often in quotes. Outside of quotes, a part
-    that consists of letters alone is left: it cannot be told from a word of the message.
+    Go programs print a value whole or in part, often in quotes. An unquoted fragment of only
+    letters is kept, because it cannot be distinguished from a word of the message.
     """
 
     def is_part(part: str) -> bool:
@@ -203,16 +222,16 @@ def redacted(text: str, values: Collection[str]) -> str:
 
 def without_values(text: str, values: Collection[str] = ()) -> str:
     """
-    Talos' message about a machine config as one line, with keys but without values.
+    Reduce a Talos error about a machine config to one line that shows keys but no values.
 
-    Pass the `values` of the config (`go_yaml.values`) where they are known. Without them, only the
-    forms in which Talos' decoder quotes a value are recognized.
+    Pass the config's `values` (see `go_yaml.values`) if they are known. Without them, a value is
+    only recognized where Talos' decoder quotes it.
     """
     said = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)[0]
     said = _QUOTED_VALUE.sub(rf"\1 {SECRET_TEXT}", said)
     said = without_credentials(redacted(said, [*values, *_UNPARSED_URL.findall(said)]))
     line = " ".join(said.split())
-    # A key without a value may be the rest of a value, after a comma without quotes.
+    # Hide a key without a value: it may be the rest of a secret that has an unquoted comma.
     keys = {
         ".".join(path if value is not None else (*path[:-1], SECRET_TEXT))
         for path, value in unknown_keys(text)
@@ -221,9 +240,9 @@ def without_values(text: str, values: Collection[str] = ()) -> str:
 
 
 def unknown_keys(text: str) -> list[tuple[tuple[str, ...], Any]]:
-    """Path and value of each key that Talos' message lists as unknown."""
+    """Return the path and value of each key that a Talos error lists as unknown."""
     _, *quoted = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)
-    # Where other text follows the config, its beginning cannot be found.
+    # Parsing fails if other text follows the quoted config.
     with suppress(yaml.YAMLError, ValueError):
         if quoted and isinstance(config := yaml.safe_load(quoted[0]), dict) and config:
             return list(_leaves(config, ()))
@@ -242,7 +261,7 @@ def _leaves(value: Any, above: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...
 
 
 def refuse(title: str, problems: Iterable[Problem]) -> None:
-    """Raise ConfigError if something is wrong with the arguments of a component. Warnings do not count."""
+    """Raise ConfigError for the problems of a component's arguments, ignoring warnings."""
     lines = [one.as_argument().text(title) for one in problems if one.level != WARNING]
     if lines:
         raise ConfigError(dict.fromkeys(lines))

@@ -1,4 +1,4 @@
-"""Checks for the internals of other packages that Oxide uses where there is no public API."""
+"""Verifies that the private APIs that Oxide uses in other packages still exist."""
 
 from pulumi import RunError
 
@@ -6,7 +6,7 @@ from .errors import OxideError
 
 
 class UnsupportedVersionError(OxideError, RunError):
-    """An installed package lacks an internal that Oxide uses. Pulumi shows it without traceback."""
+    """An installed package lacks a private API that Oxide uses. Pulumi shows no traceback."""
 
     def __init__(self, package: str, name: str) -> None:
         from importlib.metadata import version
@@ -18,7 +18,7 @@ class UnsupportedVersionError(OxideError, RunError):
 
 
 def require(package: str, owner: object, *names: str) -> None:
-    """Raise UnsupportedVersionError unless an object of the package has these attributes."""
+    """Raise UnsupportedVersionError unless `owner`, from `package`, has these attributes."""
     for name in names:
         if not hasattr(owner, name):
             raise UnsupportedVersionError(package, name)

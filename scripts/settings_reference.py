@@ -25,7 +25,7 @@ DOCUMENT = ROOT / "docs" / "configuration.md"
 _ROW = re.compile(r"^\| (?:<a .*></a>)?`([\w\[\].]+)` \| .*\|$", re.MULTILINE)
 
 _LATER = re.compile(
-    r" (?:(?P<never>Fixed)|A change (?P<does>(?:may )?\w+ (?:the nodes|Cilium))|For (?P<only>new \w+ only))\.$"
+    r" (?:(?P<never>Fixed|Cannot be changed later)|A change (?P<does>(?:may )?\w+ (?:the nodes|Cilium))|For (?P<only>new \w+ only))\.$"
 )
 """What a change does to a running cluster: the last sentence of a meaning. Without one, nothing restarts."""
 

@@ -1,4 +1,4 @@
-"""The Hetzner account of a cluster. This is the only module that looks up a token."""
+"""Looks up the Hetzner token and endpoint of a cluster. No other module reads the token."""
 
 import os
 from collections.abc import Mapping
@@ -17,20 +17,22 @@ class Account:
 
     token: str = field(default="", repr=False)
     endpoint: str = ""
-    """URL of the API. Empty for Hetzner's own."""
+    """The URL of the Hetzner Cloud API. Empty for the default."""
     provider: str = field(default="", compare=False)
-    """URN of the explicit hcloud provider with these values. Empty for the stack's settings."""
+    """The URN of the explicit hcloud provider. Empty if the values come from the stack config."""
 
     @property
     def is_known(self) -> bool:
-        """False in a preview if the provider's token comes from a resource that does not exist yet."""
+        """
+        Whether the token and endpoint are known. In a preview, they can be unresolved outputs.
+        """
         from pulumi.runtime.rpc import UNKNOWN
 
         return UNKNOWN not in (self.token, self.endpoint)
 
     @property
     def provider_name(self) -> str:
-        """The name that the program gives the explicit provider. Empty if there is none."""
+        """The Pulumi name of the explicit hcloud provider. Empty if there is none."""
         return self.provider.rpartition("::")[2]
 
     @property
@@ -64,7 +66,7 @@ def account_of(opts: "pulumi.ResourceOptions | None") -> Account:
     if not provider:
         config = pulumi.Config("hcloud")
         return Account(token=config.get("token") or "", endpoint=config.get("endpoint") or "")
-    # The settings are checked before anything is declared, so outputs would come too late.
+    # Read the provider's state synchronously: settings are validated before outputs resolve.
     recorded: Any = pulumi.runtime.invoke("pulumi:pulumi:getResource", {"urn": provider.urn}).value
     token, endpoint = (
         UNKNOWN if isinstance(value := recorded["state"].get(key), Unknown) else value or ""
@@ -74,7 +76,7 @@ def account_of(opts: "pulumi.ResourceOptions | None") -> Account:
 
 
 def hcloud_provider(opts: "pulumi.ResourceOptions | None") -> "pulumi.ProviderResource | None":
-    """Return the hcloud provider that the options name themselves, without that of the parent."""
+    """Return the hcloud provider set in these options, ignoring the parent's providers."""
     if opts is None:
         return None
     providers = opts.providers or ()

@@ -1,4 +1,4 @@
-"""What Hetzner bills a cluster for now, and its prices for everything but servers."""
+"""Looks up a cluster's billed resources at Hetzner, and all prices except those of servers."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -25,7 +25,7 @@ class BilledServer(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Billing:
-    """Amounts are monthly list prices without VAT. NaN is a price that Hetzner does not list."""
+    """Prices and current costs, per month and without VAT. NaN means that no price is listed."""
 
     currency: str
     servers: Sequence[BilledServer] = ()
@@ -35,13 +35,13 @@ class Billing:
     """Price of a load balancer by type and location."""
     api_balancer: float = 0.0
     service_balancers: float = 0.0
-    """All load balancers that the cloud controller has created."""
+    """The monthly cost of all load balancers that the cloud controller has created."""
     volumes: float = 0.0
-    """All volumes that the CSI driver has created."""
+    """The monthly cost of all volumes that the CSI driver has created."""
 
 
 def billed_server(server: Any) -> BilledServer:
-    """Convert a server of Hetzner's client."""
+    """Convert a server from the hcloud client to a `BilledServer`."""
     return BilledServer(
         node=naming.node_name(server.name, server.labels),
         pool=server.labels.get(naming.LABEL_POOL, ""),
@@ -56,9 +56,9 @@ def look_up_billing(
     client: Client, cluster: str, subnet: IPv4Network, servers: Sequence[Any]
 ) -> Billing:
     """
-    Query the price list, and what the cluster with these servers has besides them.
+    Query Hetzner's price list, and the cluster's load balancers and volumes.
 
-    `subnet` is that of the workers, which has the load balancers of Services.
+    `subnet` is the worker subnet, which contains the load balancers of Services.
     """
     # Hetzner's client has no call for the price list.
     pricing = client.request(method="GET", url="/pricing")["pricing"]
@@ -96,7 +96,11 @@ def _monthly(kind: Mapping[str, Any]) -> dict[str, float]:
 
 
 def _serves(balancer: Any, networks: set[int], worker_subnet: IPv4Network) -> bool:
-    """Whether a load balancer belongs to a Service of the cluster. A network can be shared."""
+    """
+    Return whether a load balancer belongs to a Service of this cluster.
+
+    The subnet is checked too, because clusters can share a network.
+    """
     return SERVICE_LABEL in balancer.labels and any(
         link.network.id in networks and IPv4Address(link.ip) in worker_subnet
         for link in balancer.private_net or ()

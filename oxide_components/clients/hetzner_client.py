@@ -1,4 +1,4 @@
-"""The client of Hetzner's API: it alone decides what is asked again, and for how long."""
+"""Creates the Hetzner API client, and defines which requests are retried and for how long."""
 
 import time
 from collections.abc import Callable
@@ -11,7 +11,7 @@ from requests import RequestException
 from oxide_components.private_names import require
 
 ERRORS: Final = (APIException, ActionException, RequestException)
-"""All that a request to Hetzner, or the action that it starts, may raise."""
+"""The exceptions that a Hetzner request, or waiting for its action, can raise."""
 
 _REFUSALS: Final = """
     unauthorized forbidden token_readonly not_found method_not_allowed invalid_input json_error protected uniqueness_error
@@ -21,17 +21,17 @@ _REFUSALS: Final = """
     load_balancer_already_attached load_balancer_not_attached_to_network volume_already_attached firewall_already_applied
     primary_ip_assigned private_net_only_server
 """
-"""Codes with which the same request fails again (hcloud/error.go of hetznercloud/hcloud-go explains them). All others may pass."""
+"""The error codes that are not retried. See hcloud/error.go in hetznercloud/hcloud-go."""
 
 _PASSING_STATUS: Final = frozenset({408, 409, 423, 425, 429})
-"""HTTP statuses below 500 that may pass. Answers of proxies have no code but their status."""
+"""The 4xx HTTP statuses that are retried. A proxy's response has a status but no error code."""
 
 _FIRST_PAUSE = 0.5
 _LONGEST_PAUSE = 10.0
 
 
 def is_refusal(error: Exception) -> bool:
-    """Whether Hetzner refuses for good. Everything else, a silent Hetzner included, may pass."""
+    """Return whether a Hetzner error is permanent. Other errors and timeouts can be retried."""
     code = getattr(error, "code", None)
     if isinstance(error, ActionFailedException):
         code = (error.action.error or {}).get("code")
@@ -41,14 +41,18 @@ def is_refusal(error: Exception) -> bool:
 
 
 def way_out(error: Exception) -> str:
-    """What the user can do about a request that failed."""
+    """Return the fix to suggest for a failed Hetzner request."""
     if getattr(error, "code", None) == "rate_limit_exceeded":
         return "wait ten minutes, then try again"
     return "check hcloud:token and the connection"
 
 
 def by_id(part: Any, id_: int | str | None) -> Any:
-    """The object with this id, from a part of the client; None without an id, or if Hetzner says that there is none."""
+    """
+    Get an object from a sub-client such as `client.servers`.
+
+    Return None if `id_` is None or the object does not exist.
+    """
     try:
         return None if id_ is None else part.get_by_id(int(id_))
     except APIException as error:
@@ -65,23 +69,27 @@ def hetzner_client(
     in_all: bool = False,
     given_up: Callable[[], bool] = lambda: False,
 ) -> Client:
-    """A client that repeats a request until Hetzner carries it out, refuses it for good, or time is up.
+    """
+    Return a client that retries each request until it succeeds, fails permanently or times out.
 
-    `patience` is the seconds for one request with its repetitions, or with `in_all` for all requests together. `given_up` tells that nobody waits any more.
+    Args:
+        patience: The timeout in seconds for one request, including retries.
+        in_all: Whether the timeout applies to all requests together instead.
+        given_up: Returns true to stop retrying, for example after Ctrl-C.
     """
     client = Client(token=token, **({"api_endpoint": endpoint} if endpoint else {}))
     # hcloud has no public way to set the retry policy or to wrap the requests of all its clients.
     require("hcloud", client, "_client")
     base = client._client
     require("hcloud", base, "_retry_max_retries", "request")
-    # Its own repetitions would know nothing of the deadline.
+    # Disable the client's own retries, which would ignore the deadline.
     base._retry_max_retries = 0
     ask, common_end = base.request, time.monotonic() + patience
 
     def request(method: str, url: str, **options: Any) -> Any:
         if not (token.isascii() and token.isprintable()):
             # The error of `requests` would show the token.
-            reason = "the token has a line break, or another character that no token has"
+            reason = "the token contains a line break or another invalid character"
             raise APIException("unauthorized", reason, None)
         end, pause = (common_end if in_all else time.monotonic() + patience), _FIRST_PAUSE
         while True:

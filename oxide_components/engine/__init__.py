@@ -1,1 +1,1 @@
-"""What Pulumi's engine needs: the base of Oxide's own resources, arguments and messages of components."""
+"""Integration with the Pulumi engine: custom resources, the plugin server and Output helpers."""

@@ -1,4 +1,4 @@
-"""What components share: options of their children, and errors inside callbacks in the one form that Pulumi shows without a traceback."""
+"""Helpers for components: child options, functions on Outputs, and errors without tracebacks."""
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -19,10 +19,10 @@ def child_options(
     parent: pulumi.Resource, opts: pulumi.ResourceOptions | None, **options: Any
 ) -> pulumi.ResourceOptions:
     """
-    Options for a child of `parent`, which was made with `opts`.
+    Return the options for a child of the component `parent`, which was created with `opts`.
 
-    Pulumi does not hand a component's `depends_on` down; here its children wait for the same resources, so that a
-    refused cluster identity stops them all.
+    The child inherits `depends_on`, which Pulumi does not pass down. A failed check of
+    `ClusterIdentity` therefore stops all children.
     """
     own = pulumi.ResourceOptions(parent=parent, **options)
     inherited = pulumi.ResourceOptions(depends_on=opts.depends_on if opts else None)
@@ -30,7 +30,11 @@ def child_options(
 
 
 def computed(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | _R":
-    """`function` of some inputs: a plain value where all of them are plain, so that it can name resources."""
+    """
+    Call `function` on Pulumi inputs. Return an Output only if an input is an Output.
+
+    A plain result can be used in resource names.
+    """
     if any(isinstance(one, pulumi.Output) for one in inputs):
         return apply_all(function, *inputs)
     return function(*inputs)
@@ -40,9 +44,10 @@ def apply_all(
     function: "Callable[..., pulumi.Output[_R] | _R]", *inputs: Any
 ) -> "pulumi.Output[_R]":
     """
-    `function` of some inputs, once they are known.
+    Return an Output of `function`, called with the inputs once they have resolved.
 
-    `Output.all` makes further outputs of all that is inside of their values, which took half of a program's time.
+    This replaces `Output.all`, which wraps every nested value in an Output and took half of the
+    program's run time.
     """
 
     def bound(known: Sequence[Any], left: Sequence[Any]) -> Any:
@@ -69,7 +74,7 @@ def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
     """
     Make these outputs of a resource unknown if the engine skips its creation, as with `--target`.
 
-    Pulumi makes only the id of such a resource unknown. Its other outputs are None.
+    Pulumi makes only the ID of such a resource unknown. Its other outputs are None.
     """
     if pulumi.runtime.is_dry_run():
         return
@@ -81,9 +86,10 @@ def without_skipped(
     addresses: Sequence[pulumi.Input[str]],
 ) -> "pulumi.Output[list[str]] | list[str]":
     """
-    Leave out the IP addresses of skipped resources.
+    Return the IP addresses without those of resources that the engine skipped.
 
-    Credentials must not become unknown: the engine updates providers and outputs in each run.
+    Credentials that contain the addresses must not become unknown, because the engine updates
+    providers and stack outputs in every run.
     """
     return computed(lambda *known: [one for one in known if one], *addresses)
 
@@ -95,13 +101,13 @@ def _first(value: _R, _other: object) -> _R:
 def secret_after(
     resources: Sequence[pulumi.Resource], text: pulumi.Input[str]
 ) -> pulumi.Output[str]:
-    """The same text (secret), known once these resources are finished."""
+    """Return `text` as a secret Output that resolves after these resources have been created."""
     ids = [resource.id for resource in resources if isinstance(resource, pulumi.CustomResource)]
     return pulumi.Output.secret(pulumi.Output.all(text, *ids).apply(lambda values: values[0]))
 
 
 def with_run_error(function: Callable[_P, _R]) -> Callable[_P, _R]:
-    """The same function for `apply`: its OxideError reaches the user as one message."""
+    """Wrap an `apply` callback so that its OxideError is shown without a traceback."""
 
     def wrapper(*args: _P.args, **kwargs: _P.kwargs) -> _R:
         try:
@@ -116,9 +122,9 @@ def with_explanation(
     output: "pulumi.Output[_R]", what: str, fix: str, patches: Sequence[str] = ()
 ) -> "pulumi.Output[_R]":
     """
-    The same output of a provider's function, whose failure is one message: `what: reason; fix`.
+    Wrap the Output of a provider function so that a failure reads `what: reason; fix`.
 
-    The reason shows no value of `patches`, which are read only when the function has failed.
+    The values in `patches` are redacted from the reason. They are parsed only after a failure.
     """
 
     def fail(error: Exception) -> _R:

@@ -1,8 +1,9 @@
 """
-What Pulumi records as dependencies: only what has to be deleted in order.
+Limits the dependencies in the state to those that are needed for the order of deletion.
 
-After a refused deletion, the engine follows every path through them, and each dense part of the graph multiplies the paths of those behind
-it. So data is handed on as `fact`, and what has to wait for a resource names the last one of a chain.
+After a failed deletion, the engine walks every path in the dependency graph, which takes
+exponential time in a dense graph. So data is passed through `fact`, and a resource that must wait
+for a chain of resources depends only on the last one.
 """
 
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
@@ -19,10 +20,10 @@ _T = TypeVar("_T")
 
 def fact(value: _T) -> _T:
     """
-    The same value without the resources that it comes from: what uses it waits for it, and does not depend on them.
+    Return the value without its Pulumi dependencies. Consumers still wait for it to resolve.
 
-    With `--continue-on-error`, a run continues without the values of what has failed. Those keep their resources, because the engine leaves out
-    what depends on them, and would make all else without the values.
+    A value from a failed resource keeps its dependencies. With `--continue-on-error`, the engine
+    then skips its consumers instead of creating them without the value.
     """
     found: Any = value
     if isinstance(value, Mapping):
@@ -49,14 +50,18 @@ def fact(value: _T) -> _T:
 
 
 def waits_for(resources: Sequence[pulumi.Resource]) -> list[pulumi.Input[pulumi.Resource]]:
-    """The value of `depends_on` for what is to wait for resources, and may be deleted without regard to them."""
+    """Return a `depends_on` value that waits for resources without recording a dependency."""
     finished = pulumi.Output.all(*map(_any_output, resources))
     nothing: pulumi.Output[Any] = finished.apply(lambda _: None)
     return [fact(nothing)]
 
 
 def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:
-    """An output that is missing where the resource has failed, as its URN and its id are not. The URN of one without any other."""
+    """
+    Return an output that is unknown if the resource has failed, unlike its URN and ID.
+
+    Fall back to the URN if the resource has no other output.
+    """
     others = (
         one
         for name, one in vars(resource).items()
@@ -67,7 +72,7 @@ def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:
 
 @dataclass(frozen=True)
 class _Awaited:
-    """What a function gives. Unlike a coroutine, nobody has to await it, as where another part has failed."""
+    """An awaitable that calls `function` lazily. Unlike a coroutine, it need not be awaited."""
 
     function: Callable[[], Coroutine[Any, Any, Any]]
 

@@ -1,4 +1,4 @@
-"""What lives behind a resource of Oxide's own: how it is checked, compared, made, changed, read and deleted."""
+"""Defines the base class of the lifecycle (CRUD) handlers of Oxide's custom resources."""
 
 from collections.abc import Iterable
 from typing import Any, ClassVar, Generic, TypeVar, get_args, get_origin
@@ -12,10 +12,11 @@ P = TypeVar("P", bound=Properties)
 
 class UnfinishedError(OxideError):
     """
-    A change that was begun and not finished.
+    A create or update failed after it had started to change something.
 
-    The engine records these properties, marks the resource as unfinished and updates it in the next run, also with
-    unchanged inputs. Otherwise a setting that is reverted would show no difference, and the node would stay broken.
+    The engine saves `recorded` in the state and updates the resource in the next run, even if its
+    inputs are unchanged. Otherwise a reverted setting would show no diff, and the node would stay
+    broken.
     """
 
     def __init__(self, reason: str, recorded: Properties) -> None:
@@ -25,26 +26,31 @@ class UnfinishedError(OxideError):
 
 class LifeCycle(Generic[P]):
     """
-    Base of all of them; `P` are the properties of the resource. `servicer` calls the methods for the engine.
+    The base class of a resource's CRUD handler. `P` is the class of its properties.
 
-    `delete` does nothing and `read` returns what is recorded, so that destroy and refresh work with a dead cluster.
-    The methods run in threads, many at a time.
+    `Servicer` calls the methods concurrently, in threads. By default, `delete` does nothing and
+    `read` returns the recorded state, so that destroy and refresh work with an unreachable cluster.
     """
 
     shares_credentials: ClassVar[bool] = False
-    """Whether its resources are so many that the state holds the cluster's credentials elsewhere: see `shared_credentials`."""
+    """
+    Whether to omit the cluster's credentials from this resource's state. See `shared_credentials`.
+    """
 
     tells_changes: ClassVar[bool] = False
-    """Whether `diff` says in words what changes. Pulumi's list of properties would push these words, and the progress, out of the terminal."""
+    """
+    Whether `diff` logs its own description of a change. Pulumi's list of changed properties is then
+    hidden, because it would push the description and the progress off the screen.
+    """
 
     reads_inputs: ClassVar[bool] = False
-    """Whether `read` gets the inputs of the last run; outputs are those of the last change, which may be years old."""
+    """Whether `read` gets the inputs of the last run instead of the outputs of the last change."""
 
     secret_outputs: ClassVar[tuple[str, ...]] = ()
-    """Outputs that are secret also in a refresh of a state that does not know them yet."""
+    """The outputs to mark as secret, even when refreshing an older state that lacks them."""
 
     kind: ClassVar[type[Any]]
-    """`P`."""
+    """The class of the properties, taken from the type argument `P`."""
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
@@ -53,36 +59,38 @@ class LifeCycle(Generic[P]):
                 (cls.kind,) = get_args(base)
 
     def filled(self, _olds: P | None, news: P) -> P:
-        """The inputs with what they leave open; `_olds` is None for a new resource."""
+        """Return the inputs with defaults filled in. `_olds` is None for a new resource."""
         return news
 
     def check(self, _olds: P | None, _news: P) -> Iterable[str]:
-        """Why the inputs are refused, one text for each reason."""
+        """Validate the inputs, and return one error message for each problem."""
         return ()
 
     def diff(self, _olds: P, _news: P) -> bool:
-        """Whether the resource has to be updated. None of Oxide's own is ever replaced."""
+        """Return whether the resource needs an update. Oxide's resources are never replaced."""
         return False
 
     def create(self, props: P) -> P:
-        """Make what the resource stands for, and return what is recorded of it."""
+        """Create the resource, and return the properties to save in the state."""
         return props
 
     def update(self, _olds: P, news: P) -> P:
-        """Change it, and return what is recorded; by itself as if it was new."""
+        """Update the resource, and return the properties to save. The default calls `create`."""
         return self.create(news)
 
     def previewed(self, _olds: P, news: P) -> P:
-        """What a preview takes for recorded after an update."""
+        """Return the properties that a preview assumes as the result of an update."""
         return news
 
     def call(self, _props: P) -> dict[str, Any]:
-        """Answer a program that invokes the resource's type as a function. Nothing is recorded."""
+        """Handle an invoke of the resource's type token. Nothing is saved in the state."""
         return {}
 
     def delete(self, _props: P) -> None:
-        """Leave the cluster alone: a whole destroy must work when nothing answers."""
+        """
+        Delete the resource. The default does nothing, so a destroy needs no reachable cluster.
+        """
 
     def read(self, props: P) -> P:
-        """What is recorded after a refresh."""
+        """Return the properties to save after a refresh."""
         return props

@@ -1,4 +1,4 @@
-"""Two processes on one machine never work on one cluster at once: the plugins of two pools, or two runs."""
+"""A file lock that keeps two processes on one machine from changing a cluster at once."""
 
 import contextlib
 import hashlib
@@ -13,22 +13,22 @@ from oxide_components.errors import OxideError
 from .progress import comes_true, log_progress
 
 PATIENCE = 1800.0
-"""Seconds that a process waits for another one: as long as two nodes may take to join or to restart."""
+"""The timeout in seconds for acquiring the lock: enough for two nodes to join or reboot."""
 
 _held = threading.local()
-"""`paths` has the paths, without suffix, of the locks that the thread holds."""
+"""Thread-local state. `paths` has the paths, without suffix, of the locks that the thread holds."""
 
 _guard = threading.Lock()
-"""Held for a moment only, never while anybody waits: others need it to release theirs."""
+"""Guards the file locks. Never wait while holding it: other threads need it to release theirs."""
 
 
 @contextlib.contextmanager
 def cluster_lock(key: str) -> Iterator[None]:
     """
-    Keep other processes on this machine away from a cluster. The threads of one process share it.
+    Lock a cluster against other processes on this machine. Threads of one process share the lock.
 
-    A process that waits holds a second lock, the queue, which every thread has to pass. Otherwise
-    threads that overlap would never release the cluster.
+    A waiting process holds a second lock, the queue, which every thread must pass first. Otherwise
+    overlapping threads could hold the cluster lock forever.
     """
     digest = hashlib.sha256(key.encode()).hexdigest()[:16]
     path = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{digest}"
@@ -45,7 +45,9 @@ def cluster_lock(key: str) -> Iterator[None]:
 
 
 def keep_others_waiting() -> None:
-    """Extend the timeout of other processes. Call it often in a wait that can take hours."""
+    """
+    Extend the timeout of processes that wait for this thread's locks. Call it during long waits.
+    """
     for path in vars(_held).get("paths", ()):
         path.with_suffix(".alive").touch(0o600)
 
@@ -58,7 +60,7 @@ def _last_sign_of_life(path: Path) -> int:
 
 @contextlib.contextmanager
 def _file_lock(path: Path) -> Iterator[None]:
-    # Its import takes longer than what a preview needs of this module.
+    # Import late: filelock is slow to import, and a preview does not need it.
     from filelock import FileLock, Timeout
 
     with _guard:
@@ -76,8 +78,8 @@ def _file_lock(path: Path) -> Iterator[None]:
         before, seen = seen, _last_sign_of_life(path)
         if seen == before:
             raise OxideError(
-                "other changes of this cluster do not end: another run on this machine may hang; "
-                "end it"
+                "timed out waiting for other changes to this cluster: another run on this "
+                "machine may be stuck; stop it"
             )
     try:
         yield

@@ -1,7 +1,7 @@
 """
-Ends provider plugins that outlived a killed engine: otherwise they would work beside the next run.
+Terminates provider plugins that outlived a killed engine and would disturb the next run.
 
-Without psutil: where that is installed, OpenTelemetry imports it in every process of Pulumi.
+This module avoids psutil: if it is installed, OpenTelemetry imports it in every Pulumi process.
 """
 
 import contextlib
@@ -16,7 +16,7 @@ from .progress import comes_true
 from .watchdog import is_gone
 
 GRACE = 5.0
-"""Seconds that a plugin gets to end by itself."""
+"""The seconds to wait for a plugin to exit after each signal."""
 
 _PROC = Path("/proc")
 
@@ -38,7 +38,7 @@ class Plugin:
 
 
 def plugins(processes: str) -> list[Plugin]:
-    """Provider plugins among lines of id and command: each names its engine's address."""
+    """Find the provider plugins, with their engines' addresses, in the output of `processes`."""
     return [
         Plugin(int(found["pid"]), found["name"], (found["host"].strip("[]"), int(found["port"])))
         for line in processes.splitlines()
@@ -47,7 +47,7 @@ def plugins(processes: str) -> list[Plugin]:
 
 
 def end_orphans() -> list[str]:
-    """End the plugins whose engine is gone and return what they were. A plugin of a running engine is left alone."""
+    """Terminate the plugins whose engine has exited, and return their names and PIDs."""
     orphans = [
         plugin
         for plugin in plugins(processes())
@@ -62,18 +62,18 @@ def end_orphans() -> list[str]:
 
 
 def processes() -> str:
-    """A line for each process: its id and its command, whole."""
+    """Return one line per running process, with its PID and full command line."""
     if _PROC.is_dir():
         return "\n".join(
             f"{entry.name} {_command(entry)}" for entry in _PROC.iterdir() if entry.name.isdecimal()
         )
     try:
-        # Without -ww the lines are cut, and the engine's address with them.
+        # Without -ww, ps truncates the lines and cuts off the engine's address.
         return subprocess.run(
             ["ps", "-axww", "-o", "pid=,command="], check=True, capture_output=True, text=True
         ).stdout
     except (OSError, subprocess.CalledProcessError):
-        # Without a list no plugin can be found; they end by themselves within minutes.
+        # Find no plugins. They exit by themselves within minutes.
         return ""
 
 
@@ -85,11 +85,11 @@ def _command(entry: Path) -> str:
 
 
 def _shares_network(pid: int) -> bool:
-    """Whether the process sees the same loopback: one in a container has its engine on another."""
+    """Return whether a process is in this network namespace, and so has the same loopback."""
     try:
         return os.readlink(f"/proc/{pid}/ns/net") == os.readlink("/proc/self/ns/net")
     except OSError:
-        # No /proc, so no containers either; or a process that is not ours to end.
+        # Either there is no /proc, and so no containers, or the process belongs to another user.
         return not _PROC.is_dir()
 
 

@@ -1,4 +1,4 @@
-"""Whether Pulumi will find Oxide's plugin: its own error does not say where the plugin comes from."""
+"""Warns if Pulumi will not find Oxide's plugin. Pulumi's own error does not give the fix."""
 
 import os
 import shutil
@@ -11,7 +11,11 @@ _PLUGIN = "pulumi-resource-oxide"
 
 
 def warn_of_missing_plugin() -> None:
-    """Say what the project lacks. Pulumi has more ways to find a plugin, so that this refuses nothing."""
+    """
+    Log a warning if the project does not declare Oxide's plugin and it is not installed.
+
+    This is not an error, because Pulumi has more ways to find a plugin.
+    """
     try:
         project = yaml.safe_load(Path(pulumi.get_root_directory(), "Pulumi.yaml").read_text())
         named = [one["name"] for one in project.get("plugins", {}).get("providers", ())]
@@ -22,7 +26,7 @@ def warn_of_missing_plugin() -> None:
     if "oxide" in named or shutil.which(_PLUGIN) or any(home.glob("plugins/resource-oxide-*")):
         return
     pulumi.log.warn(
-        f"Pulumi.yaml does not name Oxide's plugin ({_PLUGIN}), which is installed with the package. "
-        f"Create the script bin/{_PLUGIN} (docs/project.md, 'The files'), and add:\n"
-        "plugins:\n  providers:\n    - name: oxide\n      path: bin"
+        f"Pulumi.yaml does not declare Oxide's plugin ({_PLUGIN}), which is installed with the "
+        f"package. Create the script bin/{_PLUGIN} (docs/project.md, 'The files'), and "
+        "add:\nplugins:\n  providers:\n    - name: oxide\n      path: bin"
     )

@@ -12,7 +12,7 @@ ALLOW_DOWNGRADE: Final = "OXIDE_ALLOW_DOWNGRADE"
 """The environment variable that disables the check."""
 
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\+(\d{14}))?")
-"""A release, and the build time that `bin/new` appends to it."""
+"""Matches a release version and the optional build timestamp that `bin/new` appends."""
 
 
 def installed_version(release: str, packages: Path = Path(__file__).parents[2]) -> str:
@@ -32,9 +32,10 @@ def downgrade_problem(recorded: str, installed: str) -> str | None:
     if not is_older or os.environ.get(ALLOW_DOWNGRADE):
         return None
     return (
-        f"Oxide {recorded} has updated this stack, but Oxide {installed} is installed here. An older "
-        "version can revert changes that the cluster needs. Pull the latest version of your project "
-        f"and run `pulumi install`. To downgrade on purpose, run `{ALLOW_DOWNGRADE}=1 pulumi up`"
+        f"Oxide {recorded} has updated this stack, but Oxide {installed} is installed here. An "
+        "older version can revert changes that the cluster needs. Pull the latest version of "
+        "your project and run `pulumi install`. To downgrade on purpose, run "
+        f"`{ALLOW_DOWNGRADE}=1 pulumi up`"
     )
 
 

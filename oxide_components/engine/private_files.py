@@ -1,4 +1,4 @@
-"""Temporary files with credentials, which must not outlive a process that is killed."""
+"""Creates temporary files for credentials that are cleaned up even if the process is killed."""
 
 import fcntl
 import os
@@ -13,7 +13,7 @@ from typing import Final
 SCRATCH_PREFIX: Final = ".oxide-"
 
 _MARK: Final = ".oxide-scratch"
-"""Tells a scratch directory that has been locked from a new one, and from one of the user's."""
+"""The marker file of a scratch directory. It is created once the directory is locked."""
 
 _DESCRIPTOR: Final = re.compile(r"(?:^|[=@])/proc/self/fd/([0-9]+)$")
 
@@ -21,10 +21,10 @@ _DESCRIPTOR: Final = re.compile(r"(?:^|[=@])/proc/self/fd/([0-9]+)$")
 @contextmanager
 def private_file(content: bytes) -> Iterator[Path]:
     """
-    A path at which this process can read the content while the block runs.
+    Provide a temporary path with this content, readable only by this user.
 
-    On Linux the file is in memory and has no name, so it ends with the process. A child process
-    that gets the path needs `descriptors`. Other systems get a file in a `scratch_directory`.
+    On Linux the file is anonymous and in memory, so it disappears with the process. A child process
+    must inherit it: see `descriptors`. Other systems get a file in a `scratch_directory`.
     """
     if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
         with open(os.memfd_create("oxide"), "wb") as file:
@@ -40,14 +40,16 @@ def private_file(content: bytes) -> Iterator[Path]:
 
 
 def descriptors(command: Iterable[str]) -> list[int]:
-    """The file descriptors that a command must inherit to read the private files that it names."""
+    """
+    Return the file descriptors that a command must inherit to read the private files that it names.
+    """
     return [int(found[1]) for word in command if (found := _DESCRIPTOR.search(word))]
 
 
 @contextmanager
 def scratch_directory(parent: str | Path | None = None) -> Iterator[Path]:
     """
-    A directory that only its owner can enter, in `parent` or in the system's temporary directory.
+    Create a private temporary directory in `parent` or in the system's temporary directory.
 
     It is locked while the block runs. If the process is killed, the next call deletes it.
     """

@@ -1,7 +1,8 @@
 """
-What lifts the protection of a cluster, said beside Pulumi's refusal to destroy it: its text does not know Oxide's settings.
+Explains how to disable deletion protection when Pulumi rejects a destroy.
 
-While a destroy is planned, the engine asks the plugin for nothing and only hands over the provider's configuration.
+Pulumi's own error does not mention Oxide's setting. While the engine plans a destroy, it only
+configures the provider, so the advice is logged at that point.
 """
 
 import os
@@ -12,27 +13,27 @@ from pathlib import Path
 from .orphans import processes
 from .progress import log_warning
 
-# Terminals cut what comes later.
+# The command comes first, because terminals truncate the line.
 _ADVICE = (
-    "`pulumi config set deletionProtection false && pulumi up` lets `pulumi destroy` delete this cluster. "
-    "Where a program sets deletionProtection, change it there, then run `pulumi up`"
+    "`pulumi config set deletionProtection false && pulumi up` lets `pulumi destroy` delete this "
+    "cluster. If a program sets deletionProtection, change it there, then run `pulumi up`"
 )
 
 _NAMES = {"destroy", "down", "dn"}
-"""All names of Pulumi's command."""
+"""The name and the aliases of `pulumi destroy`."""
 
 _SWITCHES = {
     *("-e", "--emoji", "-Q", "--fully-qualify-stack-names", "--disable-integrity-checking"),
     *("--logflow", "--logtostderr", "--non-interactive"),
 }
-"""Options before Pulumi's command that take no value; all others there do."""
+"""Pulumi's global options that take no value. All other global options take one."""
 
 _IN_PARTS = ("-t", "--target", "-x", "--exclude", "--ignore-protect")
-"""How options begin with which protected resources are left out, or none is."""
+"""The prefixes of options that destroy only some resources or that ignore protection."""
 
 
 def explain_protection() -> None:
-    """Say what to do if the engine was started to destroy the whole stack."""
+    """Log how to disable deletion protection if the engine is destroying the whole stack."""
     if destroys_all(engine_command()):
         log_warning(None, _ADVICE)
 
@@ -43,7 +44,7 @@ def engine_command() -> list[str]:
 
 
 def destroys_all(command: Sequence[str]) -> bool:
-    """Whether this is `pulumi destroy` for everything in the stack."""
+    """Return whether a command line is a `pulumi destroy` of the whole stack."""
     words = list(command[1:])
     while words and words[0].startswith("-"):
         option = words.pop(0)
@@ -54,9 +55,9 @@ def destroys_all(command: Sequence[str]) -> bool:
 
 
 def _words(process: int) -> list[str]:
-    """The command of a process, word by word."""
+    """Return the command-line arguments of the process with this PID."""
     with suppress(OSError):
         return Path(f"/proc/{process}/cmdline").read_text(errors="replace").split("\0")
-    # Elsewhere only the whole line is known, in which a message falls into its words.
+    # Without /proc, split the output of ps. This also splits arguments that contain spaces.
     lines = (line.split() for line in processes().splitlines())
     return next((words for number, *words in lines if number == str(process)), [])

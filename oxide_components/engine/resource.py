@@ -1,4 +1,4 @@
-"""What a program declares of Oxide's own resources; their life cycles run in the plugin `oxide`."""
+"""Declares Oxide's custom resources and their provider in a Pulumi program."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -25,23 +25,28 @@ HCLOUD_PROVIDER = "hcloud_provider"
 """URN of the explicit hcloud provider that has this token. The command `oxide` reads it."""
 
 FOR_RESOURCES = "for_resources"
-"""Tells the plugin that this provider serves resources: it gets their secrets in plain text, and the engine marks them again."""
+"""
+The provider property that makes the plugin receive secrets in plain text. The engine marks them as
+secret again in the results.
+"""
 
 PROTECTED = "deletion_protection"
-"""Tells the plugin to explain a refused destroy."""
+"""The provider property that makes the plugin explain why a destroy is rejected."""
 
 
 class Resource(pulumi.CustomResource, Generic[P]):
     """
-    Base of the declarations: `class Node(Resource[NodeProps], life_cycle=NodeLifeCycle)` declares an `oxide:index:Node`.
+    The base class of Oxide's custom resources, whose handlers run in the plugin.
 
-    It depends on what its options name, and on nothing that its properties come from, except for those in `asked_by`.
+    `class Node(Resource[NodeProps], life_cycle=NodeLifeCycle)` defines the type `oxide:index:Node`.
+    A resource depends only on the resources in its options, and not on the sources of its
+    properties, except for the properties in `asked_by`.
     """
 
     type_token: ClassVar[str]
-    """Type in the state."""
+    """The Pulumi type token, such as `oxide:index:Node`."""
     life_cycle: ClassVar[type[LifeCycle[Any]]]
-    """What the plugin runs for it."""
+    """The lifecycle handler that the plugin runs for this type."""
     _secret_outputs: ClassVar[Sequence[str]]
     _asked_by: ClassVar[tuple[str, ...]]
 
@@ -52,10 +57,12 @@ class Resource(pulumi.CustomResource, Generic[P]):
         asked_by: Sequence[str] = (),
     ) -> None:
         """
+        Register the type token and the lifecycle handler of a resource class.
+
         Args:
-            secret_outputs: Properties that only the life cycle knows.
-            asked_by: Beginnings of the names of properties by which the engine asks before it replaces what they come from: it
-                makes them unknown then.
+            secret_outputs: The secret properties that the handler adds.
+            asked_by: The name prefixes of properties that keep their dependencies. Before the
+                engine replaces such a dependency, it calls `diff` with the property unknown.
         """
         super().__init_subclass__()
         cls.type_token, cls.life_cycle = f"{PACKAGE}:index:{cls.__name__}", life_cycle
@@ -75,10 +82,10 @@ class Resource(pulumi.CustomResource, Generic[P]):
 
 class Provider(pulumi.ProviderResource):
     """
-    The plugin's configuration: Hetzner's token and endpoint, as the hcloud provider has them.
+    The provider of Oxide's resources, configured with the Hetzner token and endpoint.
 
-    Nothing that a run has yet to make may come in here. While the engine does not know a provider's configuration, its previews
-    ask neither for a check nor for a comparison, so that nothing would be refused or announced.
+    Its configuration must not depend on resources that a run has yet to create. With an unknown
+    configuration, a preview skips `check` and `diff`, and so would show no errors or changes.
     """
 
     def __init__(
@@ -92,7 +99,7 @@ class Provider(pulumi.ProviderResource):
             FOR_RESOURCES: True,
             PROTECTED: protected or None,
         }
-        # The stand-in that another language has for a parent does not tell whether it is protected.
+        # Set `protect` explicitly: a parent from another language does not expose it.
         options = pulumi.ResourceOptions(parent=parent, protect=False)
         super().__init__(PACKAGE, f"{name}-{PACKAGE}", properties, options)
 
@@ -106,21 +113,21 @@ def configured_account(values: Mapping[str, Any]) -> Account:
 
 
 _started: dict[str, Provider] = {}
-"""Providers that components have not asked for yet, by the component's name."""
+"""The providers from `start_plugin` that are not in use yet, by the name of their component."""
 
 
 def start_plugin(name: str, *, protected: bool) -> None:
     """
-    Let the engine start the plugin for the component of this name, which is declared later.
+    Start the plugin early for the component with this name, which is declared later.
 
-    Otherwise it starts when the program has declared everything, and the program waits for it.
+    Otherwise the plugin starts after the program has declared everything, which delays the run.
     """
     _started[name] = Provider(name, None, account_of(None), protected=protected)
-    # No promise of the SDK's, and nothing depends on it but time.
+    # This private API is only an optimization, so it may be missing.
     with suppress(ImportError):
         from pulumi.runtime.sync_await import _sync_await
 
-        # The request goes out once the engine knows the stack.
+        # Run the event loop briefly, so that the registration is sent once the stack is known.
         _sync_await(asyncio.sleep(0.05))
 
 
@@ -149,17 +156,21 @@ def with_own_provider(
 
 def _wait_in_turn() -> None:
     """
-    Let the SDK wait for one request after the other at the end of the program.
+    Make the SDK await its pending requests one by one at the end of the program.
 
-    If it finds none there, because none has begun yet, it looks at all outputs of the program after each answer: a fifth of
-    the program's time with five nodes, and most of it with a hundred.
+    If no request is pending yet, the SDK rescans all outputs after each response. That takes a
+    fifth of the program's run time with five nodes, and most of it with a hundred.
     """
     with suppress(AttributeError):
         runtime._get_rpc_manager().rpcs.append(asyncio.ensure_future(asyncio.sleep(0)))
 
 
 def in_this_stack(urn: pulumi.Input[str]) -> pulumi.Resource:
-    """The resource with this URN for the options of others; none at all if it belongs to another stack."""
+    """
+    Return a reference to the resource with this URN, for use in resource options.
+
+    The reference has an empty URN, and so no effect, if the resource is in another stack.
+    """
     here = f"urn:pulumi:{pulumi.get_stack()}::{pulumi.get_project()}::"
     found = DependencyResource("")
     found.__dict__["urn"] = pulumi.Output.from_input(urn).apply(

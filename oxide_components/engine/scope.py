@@ -1,4 +1,4 @@
-"""Where the resources of a component stand: under it, and with names that begin with its own."""
+"""Gives the child resources of a component their parent and their name prefix."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -8,15 +8,15 @@ import pulumi
 
 @dataclass(frozen=True)
 class Scope:
-    """Parent and names of resources: two clusters of one program would share the names otherwise."""
+    """The parent and name prefix of resources, which keep two clusters in one program apart."""
 
     parent: pulumi.Resource
     prefix: str
 
     def name(self, name: str) -> str:
-        """The name that a resource has here."""
+        """Return a resource name with this scope's prefix."""
         return f"{self.prefix}{name}"
 
     def options(self, **options: Any) -> pulumi.ResourceOptions:
-        """Options of a resource here."""
+        """Return resource options with this scope's parent."""
         return pulumi.ResourceOptions(parent=self.parent, **options)

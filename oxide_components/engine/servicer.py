@@ -1,4 +1,4 @@
-"""The engine's questions about Oxide's own resources, answered by their life cycles."""
+"""Implements Pulumi's gRPC provider protocol by calling the resources' lifecycle handlers."""
 
 # ruff: noqa: ARG002, N802  names and parameters are the protocol's
 
@@ -28,23 +28,27 @@ from .run import Run
 from .shared_credentials import CREDENTIALS, NOT_RECORDED, SharedCredentials, expired
 
 THREADS: Final = 64
-"""Calls at a time. Each may wait for minutes; the SDK's server has one event loop, which none of them may stop."""
+"""The most concurrent handler calls. They run in threads, because each can block for minutes."""
 
 _SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
 """The signature of a secret value in Pulumi's protocol."""
 
 
 class ComponentInputs(dict[str, Any]):
-    """Inputs of a component: secrets and what hangs on resources are outputs."""
+    """The inputs of a component. Secrets and values with dependencies are Outputs."""
 
     plain: dict[str, Any]
-    """The same without outputs, for what has to be known before the component is made."""
+    """The inputs as plain values, for those that are needed before the component is created."""
     secret_keys: frozenset[str]
     """Keys of inputs that hold secrets."""
 
 
 def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
-    """Run a method in a thread, with the request's life cycle. Its error reaches the user in one line, and an unfinished change the state."""
+    """
+    Decorate a gRPC method to run in a thread, with the lifecycle handler of the request.
+
+    An error reaches the user without a traceback. An UnfinishedError also updates the state.
+    """
 
     def with_outcome(self: "Servicer", life_cycle: LifeCycle[Any], request: Any) -> Any:
         outcome = "failed"
@@ -73,10 +77,10 @@ def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
 
 class Servicer(ProviderServicer):
     """
-    Pulumi's protocol on one side, plain dictionaries on the other.
+    The gRPC service that translates between Pulumi's protocol and the lifecycle handlers.
 
-    For resources the engine keeps secrets to itself: it hands over plain values and marks those of the same name as secret in what
-    comes back. Components get them as secrets.
+    For resources, the engine passes secrets as plain values, and marks outputs with the same names
+    as secret. Components receive them as secrets.
     """
 
     def __init__(
@@ -85,7 +89,7 @@ class Servicer(ProviderServicer):
         components: Provider,
         engine: str,
     ) -> None:
-        """`engine` is the address of the engine."""
+        """Set up the service. `engine` is the engine's host and port."""
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
         self._version = installed_version(components.version or "")
@@ -100,7 +104,7 @@ class Servicer(ProviderServicer):
         return proto.CheckResponse(inputs=request.news)
 
     async def DiffConfig(self, request: Any, context: Any) -> Any:
-        # Unknown: the engine compares by itself.
+        # An empty response lets the engine compare the configurations itself.
         return proto.DiffResponse()
 
     async def Configure(self, request: Any, context: Any) -> Any:
@@ -126,7 +130,7 @@ class Servicer(ProviderServicer):
     @_in_thread
     def Check(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         self._run.has_program = True
-        # Nothing is recorded of a new resource.
+        # A new resource has no old inputs.
         olds = self._loaded(life_cycle, request, request.olds) if request.olds.fields else None
         news = life_cycle.filled(olds, self._loaded(life_cycle, request, request.news))
         if life_cycle.shares_credentials:
@@ -138,7 +142,7 @@ class Servicer(ProviderServicer):
     def Diff(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         has_changed = life_cycle.diff(*self._both(life_cycle, request))
         changes = proto.DiffResponse.DIFF_SOME if has_changed else proto.DiffResponse.DIFF_NONE
-        # A detailed difference that names nothing is shown as none.
+        # An empty detailed diff hides Pulumi's list of changed properties.
         return proto.DiffResponse(changes=changes, hasDetailedDiff=life_cycle.tells_changes)
 
     @_in_thread
@@ -157,7 +161,7 @@ class Servicer(ProviderServicer):
 
     @_in_thread
     def Delete(self, life_cycle: LifeCycle[P], request: Any) -> Any:
-        # Inputs are recorded in every run: credentials that were renewed since the last change are there alone.
+        # Prefer the inputs, which every run records: only they have renewed credentials.
         life_cycle.delete(self._loaded(life_cycle, request, request.properties, request.old_inputs))
         return empty_pb2.Empty()
 
@@ -165,7 +169,7 @@ class Servicer(ProviderServicer):
     def Read(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         # Only an import has no properties yet.
         outputs = request.properties or request.inputs
-        # Inputs are recorded in every run, and so are newer.
+        # Prefer the inputs, which every run records and which are therefore newer.
         known = self._loaded(life_cycle, request, outputs, request.inputs)
         self._credentials.find(known)
         if not life_cycle.reads_inputs:
@@ -178,7 +182,7 @@ class Servicer(ProviderServicer):
     def Invoke(self, life_cycle: LifeCycle[P], request: Any) -> Any:
         arguments = rpc.deserialize_properties(request.args)
         result = life_cycle.call(load(life_cycle.kind, {**arguments, "run": self._run}))
-        # The field's name is a keyword.
+        # `return` is a Python keyword, so it cannot be passed by name.
         fields: dict[str, Any] = {"return": result}
         return proto.InvokeResponse(**fields)
 
@@ -200,17 +204,19 @@ class Servicer(ProviderServicer):
     def _life_cycle(self, request: Any) -> LifeCycle[Any]:
         kind = getattr(request, "tok", "") or request.urn.split("::")[2].rpartition("$")[2]
         if kind not in self._life_cycles:
-            raise OxideError(f"{kind} is no resource of this version of the plugin")
+            raise OxideError(f"{kind} is not a resource type of this version of the plugin")
         return self._life_cycles[kind]
 
     def _both(self, life_cycle: LifeCycle[P], request: Any) -> tuple[P, P]:
-        """What is recorded and what is wanted."""
+        """Return the old and the new properties of a request."""
         news = self._credentials.restored(self._loaded(life_cycle, request, request.news))
         renewed = _credentials_in(request.old_inputs)
         return self._loaded(life_cycle, request, request.olds, renewed), news
 
     def _loaded(self, life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
-        """Properties of the request's resource; later ones take precedence."""
+        """
+        Merge raw property sets into the resource's typed properties. Later sets take precedence.
+        """
         values: dict[str, Any] = {}
         for one in recorded:
             values |= rpc.deserialize_properties(one, keep_unknowns=True)
@@ -219,7 +225,7 @@ class Servicer(ProviderServicer):
 
 
 def _credentials_in(inputs: Any) -> Any:
-    """Select the credentials. Each run records them in the inputs, but only a change in the outputs."""
+    """Return only the credentials from the inputs, which are newer than those in the outputs."""
     given = {name: value for name, value in inputs.fields.items() if name in CREDENTIALS}
     return struct_pb2.Struct(fields={name: one for name, one in given.items() if one.string_value})
 
@@ -230,7 +236,7 @@ def _message(error: Exception) -> str:
 
 
 def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
-    """Properties as the engine records them. For threads only, because it runs an event loop."""
+    """Serialize properties for the engine. Call it only in a thread: it runs its own event loop."""
     left_out = NOT_RECORDED if life_cycle.shares_credentials else ()
     values = {name: value for name, value in dump(properties).items() if name not in left_out}
     for name in filter(values.get, life_cycle.secret_outputs):
@@ -239,7 +245,7 @@ def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
 
 
 def _unfinished(life_cycle: LifeCycle[Any], request: Any, error: UnfinishedError) -> Any:
-    """What makes the engine record a resource although its change has failed."""
+    """Return the gRPC error details that make the engine save a resource whose change failed."""
     text, id_ = str(error), getattr(request, "id", "") or error.recorded.id
     recorded = _recorded(life_cycle, error.recorded)
     detail = any_pb2.Any()

@@ -1,9 +1,9 @@
 """
-Credentials that stand in the state once per cluster, and not with each of its nodes.
+Stores credentials in the state once per cluster instead of once per node.
 
-A program hands them to each node's resources in every run. The engine has those inputs checked before anything else, so the
-plugin keeps them in memory and gives back inputs without the credentials. A refresh runs no program: it finds them with the
-resources that the cluster has once.
+The program passes them to each node's resources in every run. The engine calls `Check` first, so
+the plugin keeps them in memory and removes them from the inputs. A refresh runs no program, so it
+takes them from the cluster-level resources.
 """
 
 import threading
@@ -17,17 +17,20 @@ from .life_cycle import P
 from .properties import Properties
 
 CREDENTIALS: Final = frozenset({"kubeconfig", "talosconfig"})
-"""Names of the properties that a refresh needs, too."""
+"""The names of the credential properties, which a refresh needs too."""
 
 NOT_RECORDED: Final = CREDENTIALS | {"etcd_snapshot_bucket"}
-"""Names of all properties with secrets that nodes get and do not record."""
+"""The names of all secret properties that node resources receive but do not save in the state."""
 
 PATIENCE: Final = 10.0
-"""Seconds that a refresh waits for them: it reads all resources side by side, and none where only some are its targets."""
+"""
+The seconds that a refresh waits for another resource to supply the credentials. It reads resources
+in parallel, and with `--target` it may never read that resource.
+"""
 
 
 class SharedCredentials:
-    """What the plugin remembers of them during one run."""
+    """An in-memory cache of the clusters' credentials for one run."""
 
     def __init__(self) -> None:
         self._given: dict[str | None, Properties] = {}
@@ -35,18 +38,20 @@ class SharedCredentials:
         self._change = threading.Condition()
 
     def keep(self, inputs: Properties) -> None:
-        """Keep what the program has given to a resource."""
+        """Cache the inputs of a resource, including its credentials."""
         self._given[inputs.urn] = inputs
 
     def restored(self, inputs: P) -> P:
-        """Checked inputs of a resource with what the program has given to it in this run."""
+        """Return checked inputs with their credentials restored from the cache."""
         given = self._given.get(inputs.urn)
         if given is None:
             return inputs
         return replace(inputs, **{name: getattr(given, name) for name in NOT_RECORDED})
 
     def find(self, recorded: Properties) -> None:
-        """Keep the valid credentials that a resource records of its cluster."""
+        """
+        Cache the unexpired credentials in a resource's state, for the cluster's other resources.
+        """
         valid = CREDENTIALS - expired(recorded)
         known = {name: text for name in valid if (text := getattr(recorded, name, None))}
         if known and (cluster := getattr(recorded, "cluster_name", None)):
@@ -55,7 +60,9 @@ class SharedCredentials:
                 self._change.notify_all()
 
     def with_credentials(self, props: P, names: Set[str]) -> P:
-        """Take these credentials from the cluster's other resources. Wait up to `PATIENCE`."""
+        """
+        Return `props` with the named credentials from the cache. Wait up to `PATIENCE` for them.
+        """
         with self._change:
             found = self._found.setdefault(getattr(props, "cluster_name", ""), {})
             self._change.wait_for(lambda: found.keys() >= names, PATIENCE)

@@ -1,4 +1,4 @@
-"""The plugin ends when its engine ends: otherwise it would work beside the next run."""
+"""Exits the plugin when its engine is gone, so that it cannot disturb the next run."""
 
 import os
 import socket
@@ -7,23 +7,27 @@ import time
 from collections.abc import Callable
 
 _endings: list[Callable[[], None]] = []
-"""What this process does before it ends itself."""
+"""The cleanup functions to call before the process exits."""
 
 
 def when_engine_is_gone(function: Callable[[], None]) -> Callable[[], None]:
-    """Call a function before this process ends itself because its engine is gone."""
+    """Register a function to call before this process exits because its engine is gone."""
     _endings.append(function)
     return function
 
 
 def watch_engine(address: str) -> None:
-    """End this process once nothing listens at the engine's address any more: a killed engine cannot tell its plugins."""
+    """
+    Start a thread that exits this process once the engine's port is closed.
+
+    A killed engine cannot stop its plugins.
+    """
     host, _, port = address.rpartition(":")
     threading.Thread(target=_watch, args=[(host, int(port))], daemon=True).start()
 
 
 def is_gone(engine: tuple[str, int]) -> bool:
-    """Whether nothing listens at an engine's host and port. One that is slow to answer is not gone."""
+    """Return whether the engine's port refuses connections. A timeout does not count."""
     try:
         socket.create_connection(engine, timeout=2).close()
     except OSError as error:

@@ -1,1 +1,1 @@
-"""What is known without a question to a cluster or to Hetzner: names, versions, addresses, ports and limits."""
+"""Constants and pure functions for names, versions, IP addresses, ports and limits."""

@@ -1,54 +1,56 @@
-"""The address plan of a cluster: which node gets which address."""
+"""Calculates the IP addresses and capacities that follow from a cluster's CIDRs."""
 
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final, TypedDict
 
 FIRST_CONTROL_PLANE_OFFSET: Final = 11
-"""Distance of the first control plane from its subnet's network address; .1 to .10 stay free."""
+"""The offset of the first control plane's IP address in its subnet. .1 to .10 stay free."""
 
 KUBELET_MAX_PODS: Final = 110
-"""Pods that a kubelet runs unless it is configured otherwise."""
+"""The kubelet's default `maxPods`."""
 
 RFC1918: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
 
 
 class Ranges(TypedDict):
-    """Ranges that a cluster has for good."""
+    """The immutable CIDRs of a cluster, as strings."""
 
     control_subnet_cidr: str
-    """Subnet of the control planes."""
+    """The CIDR of the control plane subnet."""
     worker_subnet_cidr: str
-    """Subnet of the workers."""
+    """The CIDR of the worker subnet."""
     pod_cidr: str
-    """Range of pod addresses."""
+    """The CIDR of the pods' IP addresses."""
     service_cidr: str
-    """Range of service addresses."""
+    """The CIDR of the Services' cluster IPs."""
     node_cidr_mask_size: int
-    """Prefix length of a node's block of pod addresses."""
+    """The prefix length of each node's block of the pod CIDR."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class AddressPlan:
-    """All ranges of a cluster and the addresses that follow from them."""
+    """The CIDRs of a cluster, and the IP addresses derived from them."""
 
     network: IPv4Network
-    """The Hetzner network; contains both subnets."""
+    """The CIDR of the Hetzner network, which contains both subnets."""
     control_subnet: IPv4Network
-    """Subnet of control planes and load balancer, whose addresses are fixed."""
+    """
+    The subnet of the control planes and the API load balancer, which have static IP addresses.
+    """
     worker_subnet: IPv4Network
-    """Subnet of workers, whose addresses Hetzner assigns."""
+    """The subnet of the workers, whose IP addresses Hetzner assigns."""
     pods: IPv4Network
-    """Range of pod addresses, cut into one block per node."""
+    """The pod CIDR, which is divided into one block per node."""
     services: IPv4Network
     node_cidr_mask_size: int
-    """Prefix length of a node's block of pod addresses."""
+    """The prefix length of each node's block of the pod CIDR."""
     native_routing: bool = False
-    """Whether the Hetzner network routes pods, so that their range has to be a part of it."""
+    """Whether the Hetzner network routes pod traffic. If so, it must contain the pod CIDR."""
 
     @property
     def texts(self) -> Ranges:
-        """The ranges of nodes, pods and services as components take them."""
+        """The subnet, pod and service CIDRs as strings, for the arguments of components."""
         return Ranges(
             control_subnet_cidr=str(self.control_subnet),
             worker_subnet_cidr=str(self.worker_subnet),
@@ -59,7 +61,7 @@ class AddressPlan:
 
     @property
     def subnets(self) -> dict[str, IPv4Network]:
-        """Those of the nodes by their settings."""
+        """The control plane and worker subnets, by the key of their setting."""
         return {
             "network.controlPlaneSubnet": self.control_subnet,
             "network.workerSubnet": self.worker_subnet,
@@ -67,22 +69,22 @@ class AddressPlan:
 
     @property
     def cluster_ranges(self) -> dict[str, IPv4Network]:
-        """Those that Kubernetes gives out by their settings."""
+        """The pod and service CIDRs, by the key of their setting."""
         return {"podCidr": self.pods, "serviceCidr": self.services}
 
     @property
     def gateway(self) -> IPv4Address:
-        """Hetzner's gateway: the first address of the network, in whatever subnet that falls."""
+        """The IP address of Hetzner's gateway, which is the first one in the network."""
         return self.network.network_address + 1
 
     @property
     def load_balancer_address(self) -> IPv4Address:
-        """Fixed address of the API load balancer: the last usable one of the control subnet."""
+        """The static IP address of the API load balancer: the last usable one in its subnet."""
         return self.control_subnet.broadcast_address - 1
 
     @property
     def control_plane_capacity(self) -> int:
-        """How many control planes fit between the first fixed address and the load balancer."""
+        """The number of control planes that fit in their subnet, below the load balancer's IP."""
         first = int(self.control_subnet.network_address) + FIRST_CONTROL_PLANE_OFFSET
         return max(0, int(self.load_balancer_address) - first)
 
@@ -93,7 +95,7 @@ class AddressPlan:
 
     @property
     def pod_node_capacity(self) -> int:
-        """How many nodes get a block of pod addresses."""
+        """The number of per-node blocks in the pod CIDR, which limits the number of nodes."""
         bits = self.node_cidr_mask_size - self.pods.prefixlen
         return 1 << bits if bits >= 0 else 0
 
@@ -102,6 +104,6 @@ class AddressPlan:
         return max(0, (1 << (32 - self.node_cidr_mask_size)) - 2)
 
     def control_plane_addresses(self, count: int) -> tuple[IPv4Address, ...]:
-        """Fixed private addresses of the first `count` control planes: .11, .12 and so on."""
+        """Return the static private IP addresses of `count` control planes: .11, .12 and so on."""
         first = self.control_subnet.network_address + FIRST_CONTROL_PLANE_OFFSET
         return tuple(first + index for index in range(count))

@@ -1,4 +1,4 @@
-"""The dates on which the certificates in a kubeconfig or a talosconfig expire."""
+"""Reads the expiry dates of the certificates in a kubeconfig or a talosconfig."""
 
 import base64
 import re
@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 NOTICE: Final = timedelta(days=28)
-"""Time before the expiry in which Oxide warns. The providers renew within the last month."""
+"""How long before a certificate expires Oxide warns. The providers renew it in its last month."""
 
 RENEWAL: Final = 'run `pulumi up` without `--refresh`, then `eval "$(bin/oxide access)"`'
-"""A refresh comes before the renewal, so it would still use the old certificates."""
+"""The fix for an expired certificate. A refresh would run before the renewal, and so would fail."""
 
 _CLIENT: Final = re.compile(r"\b(?:client-certificate-data|crt)\W+([\w+/=]+)")
 _AUTHORITY: Final = re.compile(r"\b(?:certificate-authority-data|ca)\"?:\W+([\w+/=]+)")
@@ -21,18 +21,22 @@ def client_expiry(config: str) -> datetime | None:
 
 
 def authority_expiry(config: str) -> datetime | None:
-    """Return the same for its CA."""
+    """Return when the CA certificate of a kubeconfig or talosconfig expires, if it has one."""
     return _expiry(_AUTHORITY, config)
 
 
 def has_expired(config: str) -> bool:
-    """Whether the cluster rejects the client certificate because of its date."""
+    """Return whether the client certificate of a kubeconfig or talosconfig has expired."""
     end = client_expiry(config)
     return end is not None and end <= datetime.now(UTC)
 
 
 def expiry_notice(**configs: str) -> str | None:
-    """Describe the client certificates that have expired or expire soon, by the given names."""
+    """
+    Describe the client certificates that have expired or expire soon, or return None.
+
+    The message refers to each config by the name of its keyword argument.
+    """
     now, groups = datetime.now(UTC), dict[str, list[str]]()
     for name, config in configs.items():
         if (end := client_expiry(config)) and end < now + NOTICE:

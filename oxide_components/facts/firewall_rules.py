@@ -1,7 +1,8 @@
-"""Firewall rules: who may reach which port from outside.
+"""
+Builds the rules of a cluster's Hetzner firewalls.
 
-Everything inbound that no rule names is dropped on public addresses; the private network is not filtered. ICMP stays
-closed too: nothing in Oxide needs it, and the APIs themselves tell whether a node is up.
+The firewalls drop all other inbound traffic on public IP addresses, and do not filter the private
+network. ICMP is dropped too: Oxide uses the APIs to check whether a node is up.
 """
 
 import re
@@ -15,7 +16,7 @@ from .ports import KUBERNETES_API_PORT, TALOS_API_PORT
 ANYWHERE: Final = ("0.0.0.0/0", "::/0")
 
 DEFAULT_WORKER_INGRESS_PORTS: Final = (80, 443)
-"""Ports that workers open to everybody unless told otherwise."""
+"""The TCP ports that are open to the internet on workers by default."""
 
 Direction = Literal["in", "out"]
 Protocol = Literal["tcp", "udp", "icmp", "esp", "gre"]
@@ -30,7 +31,10 @@ CLUSTER_PORTS: Final[dict[int, str]] = {
     2383: "etcd",
     10250: "the kubelet",
 }
-"""Ports of the cluster's own services, which no setting opens to the world."""
+"""
+The TCP ports of cluster services. Rules that open them to the whole internet are rejected, except
+for the two APIs with `api.allowPublic`.
+"""
 
 METRICS_PORTS: Final[dict[int, str]] = {
     2381: "etcd's metrics",
@@ -45,13 +49,13 @@ CURRENT: Final = "current"
 """The entry of adminCidrs that stands for the public IP of the machine that runs Pulumi."""
 
 FOR_CURRENT: Final = " for the current address"
-"""The end of the descriptions of its rules."""
+"""The suffix of the description of each rule for the `current` entry of adminCidrs."""
 
 OPEN_FIREWALL: Final = "pulumi up --target '**Firewall**'"
 """The command that updates the firewalls without reaching the cluster."""
 
 _WIDE: Final = {4: 2**24, 6: 2**112}
-"""Addresses of an IPv4 /8 and of an IPv6 /16: more than the network of any operator."""
+"""The number of addresses in an IPv4 /8 and an IPv6 /16, which no operator's network reaches."""
 
 
 @dataclass(frozen=True, order=True)
@@ -63,20 +67,20 @@ class Rule:
     port: str
     """A port, a range such as 8000-8100, or any; empty for protocols without ports."""
     source_ips: tuple[str, ...]
-    """Ranges that an inbound rule admits."""
+    """The CIDRs that an inbound rule allows."""
     description: str
     destination_ips: tuple[str, ...] = ()
-    """Ranges that an outbound rule admits."""
+    """The CIDRs that an outbound rule allows."""
 
     @property
     def traffic(self) -> tuple[str, ...]:
-        """What the rule admits, whatever it is called: two rules with the same traffic are duplicates."""
+        """The direction, protocol, port and CIDRs. Two rules with equal values are duplicates."""
         peers = self.source_ips if self.direction == "in" else self.destination_ips
         return (self.direction, self.protocol, self.port, *peers)
 
     @property
     def effective(self) -> int:
-        """How many effective rules it is to Hetzner. Ranges that are yet to be found out count as one."""
+        """How many effective rules Hetzner counts for this rule: one per CIDR, and at least one."""
         return max(1, len(self.source_ips) + len(self.destination_ips))
 
 
@@ -89,13 +93,18 @@ _APIS: Final = {
 def rules_for(
     role: str, admin_cidrs: Sequence[str], ports: Iterable[int] = (), extra: Iterable[Rule] = ()
 ) -> list[Rule]:
-    """The rules of role controlPlane or worker: its APIs for administrators, TCP `ports` for everybody, then the user's `extra`."""
+    """
+    Return the firewall rules for the role `controlPlane` or `worker`.
+
+    They open the role's APIs to `admin_cidrs` and the TCP `ports` to the internet. The user's
+    `extra` rules come last.
+    """
     rules = [
         Rule("in", "tcp", str(port), normalise(admin_cidrs), f"{name} for administrators")
         for port, name in _APIS[role].items()
     ]
     rules += (Rule("in", "tcp", str(one), ANYWHERE, f"Ingress on port {one}") for one in set(ports))
-    # Another order would be another firewall to Pulumi.
+    # Sort the rules: Pulumi would show a different order as a change.
     rules.sort(key=lambda rule: (rule.source_ips == ANYWHERE, int(rule.port)))
     return [*rules, *sorted(extra)]
 
@@ -123,14 +132,16 @@ def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:
 
 
 def normalise(cidrs: Iterable[str]) -> tuple[str, ...]:
-    """Ranges in canonical form, each once, IPv4 before IPv6; a bare address becomes a range of one."""
+    """
+    Return CIDRs in canonical form, sorted and without duplicates. An IP becomes a /32 or /128.
+    """
     networks = {ip_network(cidr) for cidr in cidrs}
     ordered = sorted(networks, key=lambda n: (n.version, int(n.network_address), n.prefixlen))
     return tuple(map(str, ordered))
 
 
 def is_public(cidrs: Iterable[str]) -> bool:
-    """Whether ranges together admit every IPv4 or every IPv6 address."""
+    """Return whether these CIDRs together cover all IPv4 addresses or all IPv6 addresses."""
     networks = [ip_network(cidr) for cidr in cidrs]
     v4 = collapse_addresses(n for n in networks if isinstance(n, IPv4Network))
     v6 = collapse_addresses(n for n in networks if isinstance(n, IPv6Network))
@@ -138,14 +149,14 @@ def is_public(cidrs: Iterable[str]) -> bool:
 
 
 def is_private(cidr: str) -> bool:
-    """Whether no address of a CIDR is routed on the internet."""
+    """Return whether a CIDR contains only private IP addresses."""
     network = ip_network(cidr)
     # Older Pythons look only at the first and the last address, and call 0.0.0.0/0 private.
     return network.is_private and network.prefixlen >= 7
 
 
 def is_wide(cidrs: Iterable[str]) -> bool:
-    """Whether CIDRs together cover a large part of the internet."""
+    """Return whether CIDRs together cover a large part of the internet."""
     networks = [ip_network(cidr) for cidr in cidrs]
     v4 = collapse_addresses(n for n in networks if isinstance(n, IPv4Network))
     v6 = collapse_addresses(n for n in networks if isinstance(n, IPv6Network))
@@ -156,7 +167,11 @@ def is_wide(cidrs: Iterable[str]) -> bool:
 
 
 def covers_port(ports: str, port: int) -> bool:
-    """Whether a port, a range such as 8000-8100, or `any` includes a port. Never true for 0."""
+    """
+    Return whether `ports` (a port, a range such as 8000-8100, or `any`) includes `port`.
+
+    Port 0 is never included.
+    """
     if found := re.fullmatch(r"([0-9]{1,5})(?: *- *([0-9]{1,5}))?", ports):
         return 0 < int(found[1]) <= port <= int(found[2] or found[1])
     return ports == "any" and port > 0

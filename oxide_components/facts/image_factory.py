@@ -1,15 +1,17 @@
-"""Talos' Image Factory: what it makes images from, and where they are."""
+"""Builds schematics and image URLs for the Talos Image Factory."""
 
 import hashlib
 from collections.abc import Iterable
 from typing import Final
 
 SCHEMATICS: Final = "https://factory.talos.dev/schematics"
-"""Takes a schematic as the body of a POST. The factory makes images only of those that it has got once."""
+"""
+The URL to which a schematic is POSTed. The factory builds images only for registered schematics.
+"""
 
 
 def schematic_of(extensions: Iterable[str]) -> str:
-    """The schematic with these official system extensions in any order, character by character as the factory writes it."""
+    """Return the schematic YAML for these official extensions, exactly as the factory writes it."""
     names = "".join(f"            - {name}\n" for name in sorted(set(extensions)))
     if not names:
         return "customization: {}\n"
@@ -17,7 +19,7 @@ def schematic_of(extensions: Iterable[str]) -> str:
 
 
 def schematic_id(schematic: str) -> str:
-    """Id of a schematic, as pkg/schematic/schematic.go of siderolabs/image-factory makes it."""
+    """Return a schematic's ID, as in pkg/schematic/schematic.go of siderolabs/image-factory."""
     return hashlib.sha256(schematic.encode()).hexdigest()
 
 
@@ -26,6 +28,6 @@ def installer_image(schematic_id: str, talos_version: str) -> str:
 
 
 def disk_image(schematic_id: str, talos_version: str, architecture: str) -> str:
-    """Address of the packed disk image for Hetzner Cloud."""
+    """Return the URL of the compressed Talos disk image for Hetzner Cloud."""
     suffix = {"x86": "amd64", "arm": "arm64"}[architecture]
     return f"https://factory.talos.dev/image/{schematic_id}/{talos_version}/hcloud-{suffix}.raw.xz"

@@ -1,4 +1,4 @@
-"""Kubernetes' own rules for labels, taints and annotations, checked before a kubelet can refuse them."""
+"""Validates labels, taints and annotations by Kubernetes' rules, before a kubelet rejects them."""
 
 import re
 from typing import Final
@@ -29,63 +29,64 @@ _KUBELET_LABELS: Final = (
 )
 
 RESERVED_FIX: Final = (
-    "use a label of your own domain, or node.kubernetes.io/...; roles that only `kubectl get nodes` shows can be set with "
-    "`kubectl label`"
+    "use a label in your own domain or in node.kubernetes.io/; to show a role in `kubectl get "
+    "nodes`, set it with `kubectl label`"
 )
-"""What to do instead of a label that a worker cannot give itself."""
+"""The fix for a label that a worker's kubelet is not allowed to set."""
 
 CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"
-"""Label and taint of control planes."""
+"""The key of the label and the taint of control planes."""
 
 
 def qualified_name_problem(key: str) -> str | None:
-    """Why a text is no key of a label, taint or annotation; None if it is one."""
+    """Return why a string is not a valid label, taint or annotation key, or None if it is valid."""
     prefix, slash, name = key.rpartition("/")
     if not name or len(name) > MAX_NAME_LENGTH or not _NAME.fullmatch(name):
         return (
-            f"is not a Kubernetes name: its last part is 1 to {MAX_NAME_LENGTH} letters, digits, '-', '_' or '.', "
-            "with a letter or digit at both ends"
+            f"is not a Kubernetes name: its last part must be 1 to {MAX_NAME_LENGTH} letters, "
+            "digits, '-', '_' or '.', with a letter or digit at both ends"
         )
     if slash and (len(prefix) > MAX_PREFIX_LENGTH or not _PREFIX.fullmatch(prefix)):
-        return "is not a Kubernetes name: the part before '/' is a DNS name in lower case"
+        return "is not a Kubernetes name: the part before '/' must be a lowercase DNS name"
     return None
 
 
 def is_label_value(value: str) -> bool:
-    """Whether a text is a value of a label or taint, which may be empty."""
+    """Return whether a string is a valid label or taint value. An empty string is valid."""
     return not value or (len(value) <= MAX_NAME_LENGTH and _NAME.fullmatch(value) is not None)
 
 
 def node_label_problem(key: str) -> str | None:
-    """Why a worker cannot give itself a label; None if it can.
+    """
+    Return why a worker's kubelet cannot set a label, or None if it can.
 
-    Workers label their own Node object, and the NodeRestriction admission plugin lets kubelets set labels of Kubernetes' own
-    domains only from a short list.
+    The NodeRestriction admission plugin allows kubelets to set only a few labels in the Kubernetes
+    domains.
     """
     if key in _OWNED_LABELS:
         return "is set by the kubelet itself"
-    # With a dot before it, a domain ends as those below it do.
+    # Prepend a dot, so that one suffix test matches both a domain and its subdomains.
     domain = f".{key.rpartition('/')[0]}"
     is_free = key in _KUBELET_LABELS or domain.endswith(_KUBELET_DOMAINS)
     if is_free or not domain.endswith(_RESERVED_DOMAINS):
         return None
-    return "is reserved: NodeRestriction lets no kubelet set it"
+    return "is reserved: NodeRestriction does not allow kubelets to set it"
 
 
 def taint_effect_problem(effect: str) -> str | None:
-    """Why a text is no taint effect; None if it is one."""
+    """Return why a string is not a valid taint effect, or None if it is valid."""
     return None if effect in TAINT_EFFECTS else f"is not one of {', '.join(TAINT_EFFECTS)}"
 
 
 def argument_entries(argument: object) -> list[str]:
-    """The entries of a kubelet's argument: a text with commas between them, or a list of such texts."""
+    """Split a kubelet argument, a comma-separated string or a list of them, into its entries."""
     texts = argument if isinstance(argument, list) else [argument]
     entries = [one.strip() for text in texts if isinstance(text, str) for one in text.split(",")]
     return [one for one in entries if one]
 
 
 def argument_taints(argument: object) -> list[tuple[str, str, str]]:
-    """Key, value and effect of each taint in a kubelet's argument `register-with-taints`, where they are KEY=VALUE:EFFECT."""
+    """Parse the kubelet's `register-with-taints` argument into (key, value, effect) tuples."""
     found = []
     for entry in argument_entries(argument):
         taint, _, effect = entry.rpartition(":")

@@ -1,4 +1,4 @@
-"""The nodes of a cluster as they are planned, by the names of their servers, and the ways into it."""
+"""Data classes for a cluster's desired nodes and its control plane endpoints."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -6,59 +6,63 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, kw_only=True)
 class Endpoint:
-    """A control plane, as the way into its cluster."""
+    """A control plane through which Oxide reaches the Talos and Kubernetes APIs."""
 
     name: str
     private_address: str
-    """Fixed address in the cluster's network."""
+    """The static IP address in the cluster's private network."""
     public_address: str
-    """Address that takes Talos and Kubernetes API calls."""
+    """The IP address for API calls. It is the private one if the node has no public address."""
 
     @property
     def is_public(self) -> bool:
-        """Whether it takes them from outside of the cluster's network."""
+        """Whether the control plane is reached at a public IP address."""
         return self.public_address != self.private_address
 
 
 @dataclass(frozen=True, kw_only=True)
 class PlannedNode:
-    """One node that a cluster is meant to have."""
+    """The name and position of one node that the settings require."""
 
     name: str
     role: str
-    """control-plane or worker."""
+    """The node's role: `control-plane` or `worker`."""
     pool: str
     index: int
-    """Number in the pool, from 1; the highest leaves first."""
+    """The node's 1-based number in its pool. Scaling down removes the highest number first."""
     location: str = ""
-    """Hetzner location. Plain, a change is refused in the preview, because servers cannot move."""
+    """
+    The Hetzner location. Servers cannot move, so the preview rejects a change to a known value.
+    """
     private_address: str = ""
-    """Address in the cluster's network; empty where it is not fixed."""
+    """The static private IP address. Empty if Hetzner assigns one."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class WantedNode:
-    """What a node is meant to be. In a preview, values can be unknown."""
+    """The desired state of a node. In a preview, values can be unknown."""
 
     name: str
     role: str
     pool: str
     server_type: str
     fallback_types: Sequence[str] = ()
-    """Other server types that are as good. A server with one of them keeps it."""
+    """Other acceptable server types. A server that has one of them keeps it."""
     image_id: str = ""
     """The image of a new or rebuilt server."""
     config: str = field(default="", repr=False)
-    """The machine config, unpacked. Empty if the run does not know it."""
+    """The uncompressed machine config. Empty if the run does not know it."""
     talos_version: str
     schematic_id: str = ""
     needs_schematic: bool = False
-    """Whether another schematic alone is a reason to install. If not, the node keeps its own."""
+    """Whether a different schematic triggers an install even if the Talos version is unchanged."""
     is_held: bool = False
-    """Whether the node keeps the Talos that it runs, as with `rollout.pause`."""
+    """Whether Talos upgrades are paused for this node, for example by `rollout.pause`."""
     has_changed: bool = False
-    """Whether the last run wanted something else."""
+    """Whether the desired state differs from that of the last run."""
     is_unfinished: bool = False
     """Whether an earlier run has started to change the node, and has not finished."""
     reverts_change: bool = False
-    """Whether that run wanted another config or Talos, which may be why the node is down."""
+    """
+    Whether the unfinished change had another config or Talos version, and may have broken the node.
+    """

@@ -1,7 +1,8 @@
-"""Where the APIs of the nodes listen.
+"""
+Defines the ports of the APIs on the nodes.
 
-KubePrism is the proxy of the Kubernetes API on every Talos node. Machine configs open it, and Cilium, which replaces kube-proxy and
-therefore cannot rely on the `kubernetes` service, reaches the API through it.
+KubePrism is the Kubernetes API proxy on every Talos node. Cilium uses it because it replaces
+kube-proxy, and so cannot rely on the `kubernetes` Service.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""Versions of Talos, Kubernetes, Cilium and the add-ons, and the tables of what runs with what."""
+"""The default versions of Talos, Kubernetes, Cilium and the add-ons, and compatibility tables."""
 
 import re
 from collections.abc import Sequence
@@ -11,24 +11,35 @@ DEFAULT_KUBERNETES_VERSION: Final = "1.36.8"
 DEFAULT_CILIUM_VERSION: Final = "1.20.5"
 
 HCLOUD_CCM_CHART_VERSION: Final = "1.39.0"
-"""Chart hcloud-cloud-controller-manager. Source: releases of hetznercloud/hcloud-cloud-controller-manager, October 2026."""
+"""Source: releases of hetznercloud/hcloud-cloud-controller-manager, October 2026."""
 
 HCLOUD_CSI_CHART_VERSION: Final = "2.22.1"
 """Chart hcloud-csi. Source: chart/Chart.yaml of hetznercloud/csi-driver, August 2026."""
 
 METRICS_SERVER_CHART_VERSION: Final = "3.13.1"
-"""Chart metrics-server. Source: charts/metrics-server/Chart.yaml of kubernetes-sigs/metrics-server, August 2026."""
+"""
+Chart metrics-server. Source: charts/metrics-server/Chart.yaml of kubernetes-sigs/metrics-server,
+August 2026.
+"""
 
 CERTIFICATE_APPROVER_IMAGE: Final = "ghcr.io/alex1989hu/kubelet-serving-cert-approver:0.11.0"
-"""Approver of kubelets' serving certificates. Source: release v0.11.0 of alex1989hu/kubelet-serving-cert-approver, whose images carry the version without v."""
+"""
+The image that approves the kubelets' serving certificates. Source: release v0.11.0 of
+alex1989hu/kubelet-serving-cert-approver. Its image tags have no `v`.
+"""
 
 TALOS_BACKUP_IMAGE: Final = "ghcr.io/siderolabs/talos-backup:v0.1.0"
-"""Talos' own program for backups of etcd. Source: releases of siderolabs/talos-backup, December 2026."""
+"""
+The image for scheduled etcd backups. Source: releases of siderolabs/talos-backup, December 2026.
+"""
 
 CLUSTER_AUTOSCALER_IMAGE: Final = "registry.k8s.io/autoscaling/cluster-autoscaler:v1.36.1"
-"""The autoscaler of the default Kubernetes minor. Source: tag cluster-autoscaler-1.36.1 of kubernetes/autoscaler, July 2026. Versions before 1.36 give servers no labels."""
+"""
+The autoscaler image for the default Kubernetes version. Versions before 1.36 do not label their
+servers. Source: tag cluster-autoscaler-1.36.1 of kubernetes/autoscaler, July 2026.
+"""
 
-# Releases are tagged without leading zeros, and Python reads no number of thousands of digits.
+# Release tags have no leading zeros. The length is limited because `int` rejects huge numbers.
 _NUMBER: Final = r"(0|[1-9][0-9]{0,8})"
 _VERSION: Final = re.compile(
     rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(?:-((?:alpha|beta|rc)\.(?:0|[1-9][0-9]{{0,8}})))?"
@@ -51,7 +62,10 @@ class Minor:
 
 
 AUTOSCALER_SINCE: Final = Minor(1, 34)
-"""Oldest Kubernetes that `CLUSTER_AUTOSCALER_IMAGE` works with: it lists objects of resource.k8s.io/v1."""
+"""
+Oldest Kubernetes that `CLUSTER_AUTOSCALER_IMAGE` works with: it lists objects of
+resource.k8s.io/v1.
+"""
 
 
 @dataclass(frozen=True)
@@ -69,7 +83,7 @@ class Version:
 
     @property
     def numbers(self) -> tuple[int, int, int]:
-        """What versions are ordered by; a pre-release counts as its release."""
+        """The sort key (major, minor, patch). A pre-release sorts like its release."""
         return self.major, self.minor, self.patch
 
     def __str__(self) -> str:
@@ -87,14 +101,18 @@ TALOS_KUBERNETES: Final[dict[Minor, tuple[Minor, ...]]] = {
     Minor(1, 13): _span(31, 36),
     Minor(1, 14): _span(32, 37),
 }
-"""Kubernetes minors that each Talos minor runs.
+"""
+The Kubernetes minor versions that each Talos minor version supports.
 
-Source: the support matrix of each Talos release and the tables of talosctl (pkg/machinery/compatibility of siderolabs/talos), with which
-tests compare those minors that the lab's Talos library knows.
+Source: Talos' support matrix and pkg/machinery/compatibility in siderolabs/talos. Tests compare
+this table with the lab's Talos library, for the versions that it knows.
 """
 
 TALOS_ETCD: Final[dict[Minor, Minor]] = {Minor(1, 13): Minor(3, 6), Minor(1, 14): Minor(3, 7)}
-"""Minor of etcd that each Talos minor runs. Source: DefaultEtcdVersion of siderolabs/talos, pkg/machinery/constants, at the tags."""
+"""
+The etcd minor version of each Talos minor version. Source: `DefaultEtcdVersion` in
+pkg/machinery/constants of siderolabs/talos.
+"""
 
 CILIUM_KUBERNETES: Final[dict[Minor, tuple[Minor, ...]]] = {
     Minor(1, 18): _span(30, 33),
@@ -111,11 +129,13 @@ CILIUM_GATEWAY_API: Final[dict[Minor, str]] = {
     Minor(1, 19): "v1.4.1",
     Minor(1, 20): "v1.6.1",
 }
-"""Version of the Gateway API that each Cilium minor implements.
+"""
+The Gateway API version that each Cilium minor version implements.
 
-Sources: for 1.19 Documentation/network/servicemesh/gateway-api/gateway-api.rst of v1.19.6. That page of v1.18.8 still names v1.2.0, which
-its operator is no longer built with: go.mod has had a successor of v1.3.0 since v1.18.0, and what became 1.18 has passed the core
-conformance tests of v1.3.0 (conformance/reports/v1.3.0/cilium-cilium of kubernetes-sigs/gateway-api). The definitions of v1.3.0 have all of v1.2.0.
+Source for 1.19: Documentation/network/servicemesh/gateway-api/gateway-api.rst of v1.19.6. For
+v1.18.8 that page still says v1.2.0, but go.mod has required a successor of v1.3.0 since v1.18.0,
+and 1.18 passed the core conformance tests of v1.3.0 (conformance/reports/v1.3.0/cilium-cilium in
+kubernetes-sigs/gateway-api). The CRDs of v1.3.0 are a superset of those of v1.2.0.
 """
 
 KUBERNETES_ENDS: Final[dict[Minor, date]] = {
@@ -125,9 +145,10 @@ KUBERNETES_ENDS: Final[dict[Minor, date]] = {
     Minor(1, 36): date(2027, 6, 28),
     Minor(1, 37): date(2027, 10, 28),
 }
-"""Last day with security fixes of each Kubernetes minor.
+"""
+The end-of-life date of each Kubernetes minor version, 14 months after its release.
 
-Source: content/en/releases/patch-releases.md of kubernetes/website: fourteen months after the release.
+Source: content/en/releases/patch-releases.md in kubernetes/website.
 """
 
 KUBERNETES_RELEASES: Final = {
@@ -141,17 +162,20 @@ KUBERNETES_RELEASES: Final = {
 CILIUM_RELEASES: Final = {Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.5"}
 
 TALOS_RELEASES: Final = {Minor(1, 13): "1.13.13", Minor(1, 14): "1.14.8"}
-"""Newest releases that are known in December 2026, for advice."""
+"""The newest release of each minor version as of December 2026, for suggestions in messages."""
 
 MINIMUM_TALOS: Final = Minor(1, 13)
-"""From this minor on, Talos can be installed without a reboot, so that the other nodes are looked at in between."""
+"""
+The oldest supported Talos. It can install without rebooting, so Oxide can check the other nodes
+between the install and the reboot.
+"""
 
 PROVIDER_CONTRACT: Final = Minor(1, 13)
-"""Newest config contract of the Talos library inside the provider (pulumiverse-talos 0.8, machinery 1.13)."""
+"""The newest config version contract that pulumiverse-talos 0.8 (machinery 1.13) can generate."""
 
 
 def parse(text: str) -> Version | None:
-    """The version that a text like 1.35.4 or 1.14.0-rc.1 names, or None."""
+    """Parse a version such as 1.35.4 or 1.14.0-rc.1, or return None if it is invalid."""
     match = _VERSION.fullmatch(text)
     if match is None:
         return None
@@ -160,12 +184,12 @@ def parse(text: str) -> Version | None:
 
 
 def parse_talos(text: str) -> Version | None:
-    """The version that a Talos tag like v1.13.9 names, or None."""
+    """Parse a Talos version such as v1.13.9, or return None if it is invalid."""
     return parse(text[1:]) if text.startswith("v") else None
 
 
 def version_of(text: str, mark: str = "") -> Version:
-    """The version that a text names behind its mark, v for Talos. Raises ValueError for one that names none."""
+    """Parse a version that has the prefix `mark` (`v` for Talos), or raise ValueError."""
     found = parse(text.removeprefix(mark)) if text.startswith(mark) else None
     if found is None:
         raise ValueError(f"{text} is not a version")
@@ -173,31 +197,33 @@ def version_of(text: str, mark: str = "") -> Version:
 
 
 def parse_contract(text: str) -> Minor | None:
-    """The minor that a config contract like v1.13 names, or None."""
+    """Parse a config version contract such as v1.13, or return None if it is invalid."""
     version = parse_talos(f"{text}.0")
     return None if version is None else version.series
 
 
 def contract_of(talos_version: str) -> str:
-    """Config contract for a cluster created with that Talos version: its own minor, but none that the provider cannot generate.
+    """
+    Return the config version contract for a new cluster with this Talos version.
 
-    A config with an older contract loads on a newer Talos, never the other way round.
+    It is the Talos minor version, capped at the newest that the provider can generate. A newer
+    Talos loads configs of an older contract, but not the reverse.
     """
     return f"v{min(version_of(talos_version, 'v').series, PROVIDER_CONTRACT)}"
 
 
 def etcd_of(talos_version: str) -> Minor | None:
-    """Minor of etcd that a Talos version runs; None where it is not known."""
+    """Return the etcd minor version of a Talos version, or None if it is unknown."""
     version = parse_talos(talos_version)
     return None if version is None else TALOS_ETCD.get(version.series)
 
 
 def gateway_api_of(cilium: str) -> str:
-    """Version of the Gateway API for a Cilium version; a minor that is not known yet gets the newest."""
+    """Return the Gateway API version for a Cilium version, or the newest for an unknown one."""
     newest = CILIUM_GATEWAY_API[max(CILIUM_GATEWAY_API)]
     return CILIUM_GATEWAY_API.get(version_of(cilium).series, newest)
 
 
 def span_text(minors: Sequence[Minor]) -> str:
-    """First and last of some minors, as people write them."""
+    """Format a range of minor versions, such as `1.32 to 1.35`."""
     return f"{minors[0]} to {minors[-1]}"

@@ -1,4 +1,4 @@
-"""Cron schedules, as Kubernetes reads them."""
+"""Parses cron schedules and normalizes them for Kubernetes CronJobs."""
 
 import re
 from typing import Final
@@ -17,13 +17,13 @@ _DAYS = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"]
 
 _SUNDAY: Final = 7
 _BOUNDS: Final = ((0, 59), (0, 23), (1, 31), (1, 12), (0, _SUNDAY))
-"""Least and greatest number of minute, hour, day of the month, month and day of the week, whose last is Sunday, like 0."""
+"""The bounds of the five fields: minute, hour, day, month and weekday. Both 0 and 7 are Sunday."""
 
 _PART: Final = re.compile(r"(?:\*|([0-9]{1,2})(?:-([0-9]{1,2}))?)(?:/([1-9][0-9]?))?")
 
 
 def cron_schedule(text: str) -> str | None:
-    """Five fields of numbers; None if it is no schedule."""
+    """Normalize a cron schedule to five numeric fields, or return None if it is invalid."""
     fields = _SHORT.get(text.lower(), text.lower()).replace("?", "*").split()
     if len(fields) != len(_BOUNDS):
         return None
@@ -38,7 +38,7 @@ def cron_schedule(text: str) -> str | None:
 
 
 def _part(text: str, least: int, greatest: int) -> str:
-    """A number, a range or a step; empty for none."""
+    """Normalize one number, range or step of a cron field, or return "" if it is invalid."""
     match = _PART.fullmatch(text)
     if match is None:
         return ""
@@ -49,6 +49,6 @@ def _part(text: str, least: int, greatest: int) -> str:
     if not least <= first <= last <= greatest:
         return ""
     if last == greatest == _SUNDAY:
-        # Kubernetes knows it as 0 alone.
+        # Kubernetes accepts only 0 for Sunday.
         return ",".join(str(day % _SUNDAY) for day in range(first, last + 1, int(match[3] or 1)))
     return text

@@ -1,8 +1,8 @@
 """
-YAML for and from Talos, Kubernetes and Helm.
+Reads and writes YAML the way the Go parsers in Talos, Kubernetes and Helm do.
 
-Their parsers are Go's, which take other plain texts for numbers, switches and times than PyYAML does: 1e3 and 0o17 for
-numbers, for example, and 1:30 for a text.
+They resolve unquoted scalars differently than PyYAML. For example, 1e3 and 0o17 are numbers, and
+1:30 is a string.
 """
 
 import re
@@ -14,7 +14,7 @@ from typing import Any, Final
 import yaml
 
 try:
-    # PyYAML's own code takes ten times as long as libyaml, which nearly every build of it brings.
+    # Prefer libyaml: it is ten times as fast, and nearly every PyYAML build includes it.
     from yaml import CSafeDumper as _Writer
     from yaml import CSafeLoader as _Parser
 except ImportError:
@@ -22,29 +22,29 @@ except ImportError:
     from yaml import SafeLoader as _Parser  # type: ignore[assignment]
 
 YAMLError = yaml.YAMLError
-"""What a text raises that is no YAML. It may quote the text."""
+"""The exception for invalid YAML. Its message may quote the input."""
 
 MAX_SIZE: Final = 2**20
-"""Characters of a setting, or of a text with its aliases expanded."""
+"""The maximum size of a setting, or of a YAML text with its aliases expanded."""
 MAX_SIZE_TEXT: Final = "1 MiB"
 
 MAX_DEPTH: Final = 100
-"""Levels of nesting. libyaml and all later code walk through a structure by recursion."""
+"""The maximum nesting depth. libyaml and Oxide both traverse structures recursively."""
 
 MAX_KEYS: Final = 1000
-"""Keys of one mapping in a machine config, such as the labels of a node."""
+"""The maximum number of keys in one mapping of a machine config, such as the node labels."""
 
 _OVERHEAD: Final = 8
-"""Characters that indentation and punctuation add to a node, roughly."""
+"""The approximate number of characters that indentation and punctuation add to a YAML node."""
 
 
 class LimitError(yaml.YAMLError):
-    """A text is beyond a limit. The message is the rest of a sentence, and quotes nothing."""
+    """A YAML text exceeds a size or depth limit. The message never quotes the input."""
 
 
 _TAG: Final = "tag:yaml.org,2002:"
 TIMESTAMP: Final = f"{_TAG}timestamp"
-"""Tag of a plain date, which Talos takes where any value may stand, and refuses where a text has to."""
+"""The tag of an unquoted date. Talos accepts one in untyped fields, but not in string fields."""
 
 _IDENTIFYING: Final = (("apiVersion",), ("kind",), ("name",), ("version",), ("machine", "type"))
 
@@ -53,12 +53,16 @@ _DATE: Final = r"[0-9]{4}-[0-9]{1,2}-[0-9]{1,2}(?:[Tt ][0-9:.]+(?:Z|[-+][0-9:]+)
 
 
 class _Loader(_Parser):
-    """Takes plain texts for what Talos' parser does: `resolve` in internal/libyaml/resolver.go of yaml/go-yaml, version 4."""
+    """
+    A loader that resolves unquoted scalars like Talos' parser.
+
+    See `resolve` in internal/libyaml/resolver.go of yaml/go-yaml, version 4.
+    """
 
     yaml_implicit_resolvers: dict[str, list[tuple[str, re.Pattern[str]]]] = {}  # noqa: RUF012
 
     def construct_document(self, node: yaml.Node) -> Any:
-        """Refuse a key that a mapping has twice. PyYAML takes the last one."""
+        """Reject duplicate keys in a mapping. PyYAML would silently use the last one."""
         for mapping in nodes([node]):
             if isinstance(mapping, yaml.MappingNode):
                 seen: set[str] = set()
@@ -72,7 +76,7 @@ class _Loader(_Parser):
 
 
 class _Dumper(_Writer):
-    """Quotes also what only a parser of Go, of whichever version, takes for something else than a text."""
+    """A dumper that also quotes strings that any Go YAML parser would read as another type."""
 
 
 for _kind, _pattern, _first in (
@@ -111,7 +115,7 @@ def _integer(loader: Any, node: yaml.ScalarNode) -> int | float | str:
     except ValueError:
         if not re.fullmatch("[-+]?[0-9]+", text):
             raise
-        # Thousands of digits, which no float of Go has either.
+        # The number has thousands of digits. Go cannot parse it as a float either.
         return written
     if -(2**63) <= value < 2**64:
         return value
@@ -119,7 +123,7 @@ def _integer(loader: Any, node: yaml.ScalarNode) -> int | float | str:
 
 
 def _float(loader: Any, node: yaml.ScalarNode) -> float | str:
-    """What is too large for a float stays the text that it is."""
+    """Construct a float, or keep the string if the number overflows."""
     value = float(loader.construct_yaml_float(node))
     return _text(loader, node) if isinf(value) and "n" not in node.value.lower() else value
 
@@ -131,12 +135,12 @@ def _text(loader: Any, node: yaml.ScalarNode) -> str:
 _Loader.add_constructor(f"{_TAG}int", _integer)
 _Loader.add_constructor(f"{_TAG}float", _float)
 for _kind in ("timestamp", "merge"):
-    # What a configuration means by them is a text.
+    # Load these as strings, which is what users mean in a config.
     _Loader.add_constructor(_TAG + _kind, _text)
 
 
 def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
-    """Every node of some documents, once."""
+    """Yield each YAML node of these documents once, even if aliases refer to it."""
     found, seen = list(documents), set()
     while found:
         node = found.pop()
@@ -151,7 +155,9 @@ def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
 
 
 def scalars(text: str) -> Iterator[tuple[tuple[str, ...], yaml.ScalarNode, bool]]:
-    """Each scalar of a text, with its path of keys and whether it is a key. Empty if invalid."""
+    """
+    Yield the key path, the node and an is-key flag for each scalar. Invalid YAML yields nothing.
+    """
 
     def walk(node: yaml.Node, path: tuple[str, ...]) -> Iterator[Any]:
         if isinstance(node, yaml.MappingNode):
@@ -171,7 +177,11 @@ def scalars(text: str) -> Iterator[tuple[tuple[str, ...], yaml.ScalarNode, bool]
 
 
 def values(*texts: str) -> list[str]:
-    """The values in some configs or patches, except for those that identify a document."""
+    """
+    Return the scalar values of configs or patches, for redaction.
+
+    Booleans and the fields that identify a document, such as `kind`, are left out.
+    """
     return [
         node.value
         for text in texts
@@ -181,7 +191,11 @@ def values(*texts: str) -> list[str]:
 
 
 def _checked(text: str | bytes) -> str | bytes:
-    """The text for the parser. Raises LimitError before any alias is expanded."""
+    """
+    Check a text's size and depth without expanding its aliases, and return it for parsing.
+
+    Raises LimitError if it exceeds a limit.
+    """
     # libyaml accepts no subclass of str.
     text = str(text) if isinstance(text, str) else text
     size, has_aliases = 0, False
@@ -219,12 +233,12 @@ def _check_limits(size: int, depth: int) -> None:
 
 
 def compose_all(text: str | bytes) -> list[yaml.Node]:
-    """All documents of a text as nodes, which know their positions and whether a text is plain. Raises YAMLError."""
+    """Parse all documents into YAML nodes, which keep positions and quoting. Raises YAMLError."""
     return list(yaml.compose_all(_checked(text), _Loader))
 
 
 def load_all(text: str | bytes) -> list[Any]:
-    """All documents of a text. Raises YAMLError."""
+    """Parse all YAML documents in a text. Raises YAMLError."""
     try:
         return list(yaml.load_all(_checked(text), _Loader))
     except (ValueError, LookupError) as error:
@@ -233,7 +247,7 @@ def load_all(text: str | bytes) -> list[Any]:
 
 
 class _ManifestLoader(_Parser):
-    """Reads YAML 1.1 as Helm does: the last of two equal keys counts, and a date is a string."""
+    """A YAML 1.1 loader like Helm's: the last duplicate key wins, and a date is a string."""
 
 
 _ManifestLoader.add_constructor(TIMESTAMP, _text)
@@ -245,7 +259,7 @@ def load_manifest(text: str) -> list[Any]:
 
 
 def load(text: str | bytes) -> Any:
-    """The one document of a text; None where it is empty. Raises YAMLError."""
+    """Parse a single YAML document, or return None if the text is empty. Raises YAMLError."""
     documents = load_all(text)
     if len(documents) > 1:
         raise YAMLError("there are several documents")
@@ -253,12 +267,12 @@ def load(text: str | bytes) -> Any:
 
 
 def dump_all(documents: Iterable[Any], *, sort_keys: bool = False) -> str:
-    """Documents as one text, which is the same for the same documents."""
+    """Serialize documents into one YAML string. Equal input gives equal output."""
     return str(
         yaml.dump_all(documents, Dumper=_Dumper, sort_keys=sort_keys, default_flow_style=False)
     )
 
 
 def dump(document: Any) -> str:
-    """One document as a text."""
+    """Serialize one document as YAML."""
     return dump_all([document])

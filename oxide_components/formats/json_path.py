@@ -1,4 +1,4 @@
-"""The JSONPath expressions of `kubectl wait`: fields, indexes, `[*]` and filters with == or !=."""
+"""Evaluates the JSONPath subset of `kubectl wait`: fields, indexes, `[*]`, `==` and `!=`."""
 
 import json
 import re

@@ -1,19 +1,21 @@
-"""What stands in mappings that others read: Helm values, and machine configs of Talos."""
+"""Looks up values by dotted path in nested mappings, such as Helm values and machine configs."""
 
 from collections.abc import Mapping
 from typing import Any
 
 
 def value_at(values: Any, path: str) -> Any:
-    """The value at a path; None where there is none."""
+    """Return the value at a dotted path, or None if there is none."""
     at, value = find(values, path) or ("", None)
     return value if at == path else None
 
 
 def find(values: Mapping[str, Any], path: str) -> tuple[str, Any] | None:
-    """The value at a path, or what stands in place of a mapping above it, with its own path; None where the user says nothing.
+    """
+    Return the path and value at a dotted path, or None if a key is missing.
 
-    Null says something: to Helm it is the chart's default, in place of whatever Oxide sets.
+    If a parent is not a mapping, return the parent's path and value. An explicit null counts as a
+    value: Helm replaces Oxide's value with the chart's default.
     """
     value: Any = values
     at: list[str] = []
@@ -28,5 +30,5 @@ def find(values: Mapping[str, Any], path: str) -> tuple[str, Any] | None:
 
 
 def as_text(value: object) -> str:
-    """Text under which a reader takes two values for one: true and "true"."""
+    """Return a value as a lowercase string, so that `True` and `"true"` compare equal."""
     return str(value).lower()

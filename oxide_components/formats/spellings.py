@@ -1,4 +1,4 @@
-"""General rules for the texts that people type, and their words for switches and locations."""
+"""Normalizes user input: invisible characters, quotes, booleans, enums and location names."""
 
 import re
 import unicodedata
@@ -9,7 +9,7 @@ from oxide_components.facts.hetzner_limits import ZONES
 
 MAX_PORT: Final = 65535
 EVERY_PORT: Final = "any"
-"""Port of a firewall rule that is about all of them."""
+"""The `port` value of a firewall rule that covers all ports."""
 
 SWITCHES: Final = {
     **dict.fromkeys(("true", "yes", "on", "y", "t", "1", "enabled", "enable"), True),
@@ -25,23 +25,26 @@ _CITIES: Final = {
     "singapore": "sin",
 }
 _BESIDE_CITIES: Final = r"dc\d*|park|1|va|virginia|or|oregon|eu|us|usa|ap|central|east|west|southeast|de|germany|fi|finland|sg|hetzner"
-"""What Hetzner and people write beside the name of a location. A different number than 1 would make it a different one."""
+"""
+Matches the words that may accompany a location's name. Of the numbers, only 1 is ignored, because
+another one would be a different location.
+"""
 
 _INVISIBLE: Final = dict.fromkeys(
     [0, 0xAD, *range(0x200B, 0x2010), *range(0x202A, 0x202F), 0x2060, 0xFEFF]
 )
 _QUOTES: Final = "\"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb"
 _PLAIN: Final = re.compile("[^\u00b2\u00b3\u00b9\u2070-\u209c]+")
-"""Letters that mean the same in another width. A small raised or lowered one is a footnote or a power."""
+"""Matches text that is safe to normalize with NFKC, which excludes superscripts and subscripts."""
 
 
 def visible(text: str) -> str:
-    """A text without what nobody sees: outer blanks of all kinds, and characters without a shape."""
+    """Remove invisible characters, and leading and trailing whitespace, from a string."""
     return text.translate(_INVISIBLE).strip()
 
 
 def tidy(text: str) -> str:
-    """A text of a known form without what cannot be part of it: quotes or brackets around it, and wide or narrow letters."""
+    """Remove surrounding quotes, brackets and whitespace, and normalize full-width characters."""
     text = visible(_PLAIN.sub(lambda found: unicodedata.normalize("NFKC", found[0]), text))
     text = re.sub(r"^\[([^],]*)\]$", r"\1", text)
     while len(text) > 1 and text[0] in _QUOTES and text[-1] in _QUOTES:
@@ -50,24 +53,28 @@ def tidy(text: str) -> str:
 
 
 def chosen(text: str, choices: Iterable[str]) -> str | None:
-    """The choice that a text means, however it is written; None for none. No is the one that switches off."""
+    """
+    Return the choice that a string matches, ignoring case, separators and plurals, or None.
+
+    A false value such as `no` matches the choice `off` or `none`.
+    """
     found = {bare(choice).removesuffix("s"): choice for choice in choices}
     off = (found.get("off") or found.get("none")) if SWITCHES.get(text.lower()) is False else None
     return found.get(bare(text).removesuffix("s")) or off
 
 
 def bare(text: str) -> str:
-    """A name without letter case and separators."""
+    """Return a name in lowercase and without separators."""
     return re.sub(r"[\W_]", "", text.lower())
 
 
 def location(text: str) -> str | None:
-    """A location by its name or that of its city, as Hetzner's console and `hcloud` show them; None for what can be none."""
+    """Return the Hetzner location for a location code or city name, or None if it is invalid."""
     words = re.findall(r"[^\W_]+", text.lower())
     found = {_CITIES.get(word, word) for word in words if word in _CITIES or word in ZONES}
     others = [w for w in words if w not in _CITIES and w not in ZONES]
     if len(found) == 1 and all(re.fullmatch(_BESIDE_CITIES, one) for one in others):
         return found.pop()
-    # Hetzner may have more of them than this release knows.
+    # Accept unknown codes: Hetzner may have added locations since this release.
     match = re.fullmatch(r"([a-z]{3})[\s-]?([0-9]?)(-dc[0-9]+)?", text.lower())
     return match and match[1] + match[2]

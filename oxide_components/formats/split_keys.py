@@ -1,4 +1,4 @@
-"""Keys with dots, such as those of labels, which `pulumi config set --path` takes for the way through several mappings."""
+"""Detects dotted keys, such as labels, that `pulumi config set --path` split into mappings."""
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -12,11 +12,14 @@ _MAPS: Final = {
     r"registries\.mirrors": ("endpoints", "overridePath", "skipFallback"),
     r"registries\.config": ("tls", "auth"),
 }
-"""How paths end whose keys people choose: keys that an entry has there. Without any, it is a text."""
+"""
+The path suffixes of maps with user-defined keys, each with the keys that its entries have. An empty
+tuple means that the entries are strings.
+"""
 
 
 def split_keys(path: str, values: Any) -> Iterator[Problem]:
-    """What stands under a part of its key, in Helm values or a machine config that is to be found at `path`."""
+    """Yield an error for each split key in the Helm values or machine config at `path`."""
     if isinstance(values, list):
         for index, entry in enumerate(values):
             yield from split_keys(f"{path}[{index}]", entry)
@@ -35,10 +38,10 @@ def split_keys(path: str, values: Any) -> Iterator[Problem]:
 
 
 def split_key(path: str, key: str, value: object, known: Collection[str] = ()) -> Problem:
-    """The same for one entry of the map at `path`."""
+    """Build the error for one split key of the map at `path`."""
     entries = list(_joined(key, value, known))
     setting, (whole, entry) = inside(path, key), entries[0]
-    reason = f"has none of the keys {', '.join(known)}" if known else "is no text"
+    reason = f"has none of the keys {', '.join(known)}" if known else "is not a string"
     meant = inside(path.rpartition(".")[2], whole)
     correction = None
     if len(entries) == 1 and isinstance(entry, str | int | float):
@@ -53,7 +56,7 @@ def _is_entry(value: Any, known: Collection[str]) -> bool:
 
 
 def _joined(key: str, value: Any, known: Collection[str]) -> Iterator[tuple[str, object]]:
-    """Whole keys with their entries."""
+    """Yield each key with its parts joined by dots again, and its value."""
     if _is_entry(value, known):
         yield key, value
     else:

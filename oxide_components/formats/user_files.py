@@ -1,4 +1,4 @@
-"""Files that people give, as their editors save them: keys of age, https://age-encryption.org, and a cluster's machine secrets."""
+"""Reads and validates the user's age key files and Talos machine secrets files."""
 
 import base64
 import codecs
@@ -16,24 +16,24 @@ _PUBLIC: Final = re.compile(r"\bage1[0-9a-z]+", re.I)
 _PRIVATE: Final = re.compile(r"AGE-SECRET-KEY-1[0-9A-Z]+", re.I)
 
 _OTHER_KEYS: Final = {
-    "age-encryption.org/v1": "is itself encrypted: save what `age --decrypt` makes of it",
-    "BEGIN AGE ENCRYPTED FILE": "is itself encrypted: save what `age --decrypt` makes of it",
-    "PRIVATE KEY-----": "holds a key of another program",
-    "AGE-PLUGIN-": "holds a key that only a plugin of age can use",
-    "AGE-SECRET-KEY-PQ-1": "holds a post-quantum key, which Oxide cannot use",
+    "age-encryption.org/v1": "is itself encrypted: use the output of `age --decrypt`",
+    "BEGIN AGE ENCRYPTED FILE": "is itself encrypted: use the output of `age --decrypt`",
+    "PRIVATE KEY-----": "contains a private key that is not an age key",
+    "AGE-PLUGIN-": "contains a key that requires an age plugin",
+    "AGE-SECRET-KEY-PQ-1": "contains a post-quantum key, which Oxide does not support",
 }
-"""Marks of files that hold no key which is of use here, and why."""
+"""Strings that identify unusable key files, each with the reason to report."""
 
 _OTHER_SECRETS: Final = {
     "sops": ("is encrypted with SOPS", "decrypt it for this run"),
     "machine": (
         "is a machine config",
-        "save what `talosctl gen secrets --from-controlplane-config` makes of it",
+        "use the output of `talosctl gen secrets --from-controlplane-config`",
     ),
-    "contexts": ("holds the credentials of a client, and not the secrets of a cluster", ""),
-    "Cluster": ("has the names of JSON", "write all keys in lower case"),
+    "contexts": ("contains client credentials, not the machine secrets of a cluster", ""),
+    "Cluster": ("has the capitalized keys of the JSON format", "write all keys in lower case"),
 }
-"""Keys of files that are taken for the machine secrets, and what to say."""
+"""Top-level keys of files that users mistake for machine secrets, with the reason and fix."""
 
 _TEXTS: Final = ("cluster.id", "cluster.secret", "secrets.bootstraptoken", "trustdinfo.token")
 _ENCRYPTION: Final = ("secrets.secretboxencryptionsecret", "secrets.aescbcencryptionsecret")
@@ -45,7 +45,7 @@ _KEYS: Final = (
 
 
 def whole_path(text: str) -> str:
-    """A path as a shell would have it: none sees the quotes, the variables and the leading ~ of a stack file."""
+    """Expand a path as a shell would: remove quotes, and expand `~` and environment variables."""
     text = text.replace("\0", "").strip("\ufeff\u200b \t\r\n\u00a0")
     if quoted := _QUOTED.fullmatch(text):
         text = quoted[2]
@@ -53,9 +53,11 @@ def whole_path(text: str) -> str:
 
 
 def _decoded(file: str) -> tuple[str, bool]:
-    """The text of a file in the encoding that its first bytes tell, UTF-8 if they do not, and whether a program that only knows marks reads the same.
+    """
+    Return a file's text, and whether Talos would detect the same encoding.
 
-    What is none in it becomes U+FFFD. Raises ValueError with the rest of a sentence if it cannot be read, or is empty.
+    The encoding is UTF-8 or UTF-16. Talos detects UTF-16 only by its byte order mark. Invalid bytes
+    become U+FFFD. Raises ValueError if the file is unreadable, too large or empty.
     """
     try:
         with open(file, "rb") as stream:
@@ -76,8 +78,12 @@ def _decoded(file: str) -> tuple[str, bool]:
 
 
 def public_key(value: object) -> str | None:
-    """The public key in a text as `age-keygen` shows it; None if there is none, or the private one beside it."""
-    # Few stacks have one.
+    """
+    Extract the public age key from a string such as the output of `age-keygen`.
+
+    Return None unless the string has exactly one valid public key and no private key.
+    """
+    # Import late: few stacks have an age key.
     import pyrage
 
     found = _PUBLIC.findall(value) if isinstance(value, str) else []
@@ -92,29 +98,33 @@ def public_key(value: object) -> str | None:
 
 
 def private_keys(file: str) -> list[Any]:
-    """The private keys of age in a file, whatever is around them. Raises ValueError with the reason if there is none, and with nothing of the file."""
+    """
+    Return the private age keys in a file, ignoring comments and other text.
+
+    Raises ValueError if there is none. The message never quotes the file.
+    """
     import pyrage
 
     text, _ = _decoded(file)
     lines = [line for line in text.splitlines() if not line.lstrip("\"' \t;").startswith("#")]
     try:
-        # Its checksum tells a key that was cut off or mistyped.
+        # Parsing verifies the key's checksum, which detects truncation and typos.
         read = pyrage.x25519.Identity.from_str
         found = [read(key.upper()) for key in _PRIVATE.findall("\n".join(lines))]
     except pyrage.IdentityError:
-        raise ValueError("holds a private key that was cut off or mistyped") from None
+        raise ValueError("contains a private key that is truncated or mistyped") from None
     if found:
         return found
     reasons = [reason for mark, reason in _OTHER_KEYS.items() if mark in text]
     if _PRIVATE.search(text):
-        reasons = ["holds a private key in a comment only"]
+        reasons = ["contains a private key only in a comment"]
     elif _PUBLIC.search(text):
-        reasons.append("holds the public key alone")
-    raise ValueError([*reasons, "holds no private key of age"][0])
+        reasons.append("contains only the public key")
+    raise ValueError([*reasons, "contains no private age key"][0])
 
 
 def key_file_problem(file: str) -> tuple[str, str] | None:
-    """Why a file holds no private key of age, as the rest of a sentence, and no special fix."""
+    """Return the reason and an empty fix if a file has no private age key, otherwise None."""
     try:
         private_keys(file)
     except ValueError as error:
@@ -123,7 +133,11 @@ def key_file_problem(file: str) -> tuple[str, str] | None:
 
 
 def secrets_problem(file: str) -> tuple[str, str] | None:
-    """Why a file is not what Talos can read as machine secrets, as the rest of a sentence, and the fix if there is a special one. Neither quotes a value."""
+    """
+    Return the reason and fix if a file is not valid as Talos machine secrets, otherwise None.
+
+    The fix is empty if there is no specific one. Neither string quotes a value from the file.
+    """
     try:
         text, is_clear = _decoded(file)
     except ValueError as error:
@@ -137,27 +151,35 @@ def secrets_problem(file: str) -> tuple[str, str] | None:
         return f"cannot be read, because {line} {reason}", fix
     secrets = next(iter(go_yaml.load_all(text)), None)
     if not isinstance(secrets, dict):
-        return "holds no secrets of a cluster", ""
+        return "contains no machine secrets", ""
     known = [said for key, said in _OTHER_SECRETS.items() if key in secrets]
     return next(iter(known), None) or next(((said, "") for said in _damage(secrets)), None)
 
 
 def _damage(secrets: Mapping[str, Any]) -> Iterator[str]:
-    """What Talos would stumble over, as the rest of a sentence. A key of a different certificate may show only when the nodes start."""
+    """
+    Yield a reason for each missing, corrupt or mismatched entry of the machine secrets.
+
+    Otherwise, a key that does not match its certificate may go unnoticed until the nodes boot.
+    """
     lacking = [path for path in _TEXTS if not value_at(secrets, path)]
     if not any(value_at(secrets, path) for path in _ENCRYPTION):
         lacking.append(_ENCRYPTION[0])
     keys = {path: _public_key(secrets, path) for path in _KEYS}
     lacking += [path for path, key in keys.items() if key is None]
-    yield from (f"lacks {path}, or has it damaged" for path in lacking)
+    yield from (f"has a missing or corrupt {path}" for path in lacking)
     for path, key in keys.items():
         if keys.get(path.replace(".key", ".crt"), key) != key:
-            yield f"has a {path} that does not belong to the certificate beside it"
+            yield f"has a {path} that does not match its certificate"
 
 
 def _public_key(secrets: Mapping[str, Any], path: str) -> Any:
-    """The public key of a certificate or of a private key, which stand in base64 of their PEM; None for neither."""
-    # Few stacks have such a file.
+    """
+    Return the public key of the base64-encoded PEM certificate or private key at `path`.
+
+    Return None if the entry is missing or invalid.
+    """
+    # Import late: few stacks have a secrets file.
     from cryptography import x509
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -166,7 +188,7 @@ def _public_key(secrets: Mapping[str, Any], path: str) -> Any:
         pem = base64.b64decode("".join(str(value_at(secrets, path)).split()), validate=True)
         if path.endswith(".crt"):
             return x509.load_pem_x509_certificate(pem).public_key()
-        # Only Talos names the kind of these keys.
+        # Talos uses the nonstandard PEM label "ED25519 PRIVATE KEY".
         return load_pem_private_key(pem.replace(b"ED25519 ", b""), None).public_key()
     except (ValueError, TypeError, UnsupportedAlgorithm):
         return None

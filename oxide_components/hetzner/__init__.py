@@ -1,1 +1,1 @@
-"""Hetzner Cloud: its API, and the resources there."""
+"""Access to the Hetzner Cloud API, and the cluster's resources at Hetzner."""

@@ -1,4 +1,4 @@
-"""Hetzner's API for what the provider would do without regard for the cluster: its clients, its errors and its kinds of objects."""
+"""Clients, errors and resource kinds for the Hetzner API calls that bypass the hcloud provider."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -12,20 +12,20 @@ from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
 
 PATIENCE = 120.0
-"""Seconds that a request may take with its repetitions, where the caller does not say."""
+"""The default timeout in seconds for one request, including retries."""
 
 CLEANING = 60.0
-"""Seconds after Ctrl-C in which a run still removes what costs money."""
+"""The seconds after Ctrl-C during which a run keeps trying to delete billed resources."""
 
 LOOK = 10.0
-"""Seconds for a whole look in a preview or a refresh."""
+"""The timeout in seconds for all requests of one lookup in a preview or a refresh."""
 
 Kind = Literal[
     "server", "network", "load balancer", "primary IP", "firewall", "placement group", "volume"
 ]
 
 Thing = tuple[Kind, Any]
-"""An object as Hetzner's client shows it."""
+"""A Hetzner resource: its kind, and its object from the hcloud client."""
 
 NETWORK: Final = "hcloud:index/network:Network"
 FIREWALL: Final = "hcloud:index/firewall:Firewall"
@@ -42,16 +42,16 @@ KINDS: Final[Mapping[str, Kind]] = {
     SERVER: "server",
     LOAD_BALANCER: "load balancer",
 }
-"""What a program declares with a name and labels, by Pulumi type."""
+"""The kinds of Hetzner resources that have a name and labels, by Pulumi type."""
 
 
 class HetznerError(OxideError):
-    """Hetzner refuses, or does not answer."""
+    """A Hetzner API request failed or timed out."""
 
 
 @contextmanager
 def explained(subject: str) -> Iterator[None]:
-    """Let errors of the client say what they are about, as a HetznerError."""
+    """Convert hcloud client errors in the block to a HetznerError that starts with `subject`."""
     try:
         yield
     except ERRORS as error:
@@ -60,7 +60,7 @@ def explained(subject: str) -> Iterator[None]:
 
 @contextmanager
 def unless_gone() -> Iterator[None]:
-    """End the block without an error if its object does not exist."""
+    """Suppress Hetzner's `not_found` error in the block."""
     try:
         yield
     except APIException as error:
@@ -69,17 +69,17 @@ def unless_gone() -> Iterator[None]:
 
 
 def noun(kind: Kind) -> str:
-    """What the command `hcloud` calls a kind."""
+    """Return the `hcloud` subcommand for a resource kind, such as `load-balancer`."""
     return kind.lower().replace(" ", "-")
 
 
 def listing(hetzner: Client, kind: Kind) -> Any:
-    """The part of the client for a kind."""
+    """Return the sub-client for a resource kind, such as `client.servers`."""
     return getattr(hetzner, f"{noun(kind)}s".replace("-", "_"))
 
 
 def client(account: Account, patience: float = PATIENCE) -> Client:
-    """Return a client for a resource's provider. Raise OxideError if the account has no token."""
+    """Return a Hetzner client that stops retrying on Ctrl-C. Raise OxideError without a token."""
     return _client(account, patience=patience, given_up=is_interrupted)
 
 
@@ -89,7 +89,7 @@ def look(account: Account, patience: float | None = None) -> Client:
 
 
 def cleaner(account: Account, patience: float) -> Client:
-    """Return a client that deletes billed objects: it retries for `CLEANING` s after Ctrl-C."""
+    """Return a client for deleting billed resources. It retries `CLEANING` seconds past Ctrl-C."""
     return _client(
         account, patience=patience, in_all=True, given_up=lambda: is_interrupted(CLEANING)
     )

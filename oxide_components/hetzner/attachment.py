@@ -1,8 +1,7 @@
 """
-What Oxide gives a server when it is made, and what may be missing later: its place in the cluster's network, its firewall, its name and
-labels.
+Repairs drift of a server's network attachment, firewalls, name and labels.
 
-The provider for Hetzner leaves all of that alone after the creation, because it would take away what others add.
+The hcloud provider ignores these after the creation, because it would remove what users add.
 """
 
 import threading
@@ -25,14 +24,14 @@ _renaming = threading.Lock()
 
 @dataclass(frozen=True, kw_only=True)
 class Lacking:
-    """What a server lacks. It is true where that is anything."""
+    """The properties that are missing from a server. It is truthy if any is missing."""
 
     subnet_id: str = ""
-    """Subnet that it is to be in, as the provider writes it: `<id of the network>-<range>`."""
+    """The subnet to attach the server to, in the provider's format `<network ID>-<CIDR>`."""
     firewall_ids: Sequence[int] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
     name: str = ""
-    """Cloud controllers know a node that registers anew by it."""
+    """The name to restore. The cloud controller finds a re-registering node's server by name."""
 
     def __bool__(self) -> bool:
         return bool(self.subnet_id or self.firewall_ids or self.labels or self.name)
@@ -51,13 +50,10 @@ def restore_missing(
     project: Project, server_id: str, lacks: Lacking, address: str, say: Callable[[str], None]
 ) -> str:
     """
-    Give a server what it lacks.
+    Restore a server's missing network attachment, firewalls, labels and name.
 
-    Args:
-        address: Its fixed address in the subnet; empty lets Hetzner choose.
-
-    Returns:
-        Its address in the subnet's network; `address` where that is not missing.
+    `address` is the server's static IP address in the subnet, or empty to let Hetzner choose.
+    Return the IP address after attaching the server, or `address` if it was not detached.
     """
     with explained(f"server {server_id}"):
         server = project.client.servers.get_by_id(int(server_id))
@@ -65,7 +61,7 @@ def restore_missing(
             address = attached(server, lacks.subnet_id, address, say)
         for id_ in lacks.firewall_ids:
             if all(one.firewall.id != id_ for one in server.public_net.firewalls):
-                say(f"gets its firewall {id_} back")
+                say(f"reapplying firewall {id_}")
                 target = FirewallResource(type="server", server=Server(id=server.id))
                 for action in project.client.firewalls.apply_to_resources(
                     Firewall(id=id_), [target]
@@ -80,24 +76,24 @@ def restore_missing(
 
 
 def _rename(project: Project, server: BoundServer, name: str, say: Callable[[str], None]) -> None:
-    """A name that cannot be had fails no run."""
+    """Rename a server. A failure is logged and does not fail the run."""
     try:
         with _renaming:
             holder = project.client.servers.get_by_name(name)
             if holder and project.owns(holder) and node_name(name, holder.labels) != name:
-                # Somebody has swapped the names of two nodes. The other one gets its own in its turn.
+                # Two nodes' server names were swapped. The other server gets its name back in its
+                # own update.
                 holder.update(name=f"{name}-{holder.id}")
             server.update(name=name)
     except ERRORS as error:
-        say(f"is still called {server.name} at Hetzner: {error}")
+        say(f"could not be renamed and is still named {server.name} at Hetzner: {error}")
 
 
 def attached(server: BoundServer, subnet_id: str, address: str, say: Callable[[str], None]) -> str:
     """
-    Attach a server to the cluster's network, unless it is in there, and start it if it waits for that.
+    Attach a server to the cluster's network if needed, and return its private IP address.
 
-    Returns:
-        Its address there.
+    A newly attached server that is off is powered on.
     """
     network, _, ip_range = subnet_id.partition("-")
 
@@ -108,7 +104,7 @@ def attached(server: BoundServer, subnet_id: str, address: str, say: Callable[[s
     if found():
         return found()
     say(
-        f"{server.name} is not in the cluster's network, as after a creation that failed half-way: it is attached"
+        f"{server.name} is not in the cluster's network, perhaps after a failed order: attaching it"
     )
     try:
         server.attach_to_network(
@@ -116,18 +112,20 @@ def attached(server: BoundServer, subnet_id: str, address: str, say: Callable[[s
         ).wait_until_finished()
     except ERRORS as error:
         server.reload()
-        # The answer to a request that was carried out may be lost.
+        # The request may have succeeded even though its response was lost.
         if not found():
             fix = (
-                f"If another server there has {address}, detach that one (`hcloud server detach-from-network`), then run"
+                f"If another server in the network has {address}, detach it (`hcloud server "
+                "detach-from-network`), then run"
                 if address
                 else "Run"
             )
             raise OxideError(
-                f"{server.name} cannot be attached to the cluster's network: Hetzner: {error}. {fix} `pulumi up` again"
+                f"{server.name} cannot be attached to the cluster's network: Hetzner: {error}. "
+                f"{fix} `pulumi up` again"
             ) from None
     server.reload()
     if server.status == server.STATUS_OFF:
-        # Without public addresses, a server starts once it is in its network.
+        # A server without public IP addresses can start only once it is in a network.
         server.power_on().wait_until_finished()
     return found()

@@ -1,4 +1,4 @@
-"""Servers and load balancers of others that have a name, or an address in the cluster's network, which a run is to give out."""
+"""Finds foreign servers and load balancers that use a name or private IP that a run needs."""
 
 import shlex
 from collections.abc import Iterator, Mapping
@@ -21,12 +21,15 @@ def conflicts(
     names: bool = True,
 ) -> list[str]:
     """
-    Why names or addresses cannot be had, a text for each; none if Hetzner does not say.
+    Return an error message for each name or private IP address that is already in use.
+
+    The list is empty if Hetzner cannot be queried.
 
     Args:
-        wanted: Names of servers, and of the API's load balancer, with their addresses; empty where Hetzner chooses.
-        network_id: Id of the network. 0 is for that of the cluster's own, if there is one yet.
-        names: Whether nobody can have these names yet.
+        wanted: The static IP address of each new server and of the API load balancer, by name. The
+            address is empty if Hetzner assigns it.
+        network_id: The ID of the network, or 0 for the cluster's own network, if it exists.
+        names: Whether to check the names too.
     """
     if not wanted:
         return []
@@ -43,14 +46,15 @@ def conflicts(
     if names:
         balancer = api_load_balancer_name(cluster_name)
         found += [
-            f"{kind} {one.name} has a name that the cluster needs, and is not the cluster's. Give it a different one "
-            f"(`hcloud {noun(kind)} update {shlex.quote(one.name)} --name my-{shlex.quote(one.name)}`), or choose another clusterName"
+            f"{kind} {one.name} has a name that the cluster needs, but does not belong to the "
+            f"cluster. Rename it (`hcloud {noun(kind)} update {shlex.quote(one.name)} --name "
+            f"my-{shlex.quote(one.name)}`), or choose another clusterName"
             for kind, one in others
             if one.name in wanted and (kind == "load balancer") == (one.name == balancer)
         ]
         found += [
-            f"{one.name}: somebody has given this name to the server of {node}, and a new node needs it. Set that one's back: "
-            f"`hcloud server update {one.id} --name {node}`"
+            f"{one.name}: the server of {node} was renamed to this name, which a new node needs. "
+            f"Restore its name: `hcloud server update {one.id} --name {node}`"
             for node, one in by_node(servers, {cluster_name: project.uid}, {}).items()
             if one.name in wanted.keys() - {node}
         ]
@@ -65,9 +69,12 @@ def _taken_addresses(
         for link in one.private_net or ():
             for address in (link.ip, *(getattr(link, "alias_ips", None) or ())):
                 heir = heirs.get(str(address))
-                # Somebody may have taken the labels of the cluster's own away, and the next run gives them back.
+                # Skip the cluster's own resource if its labels were removed. The next run restores
+                # them.
                 if heir and heir != one.name and link.network.id in networks:
                     yield (
-                        f"{kind} {one.name} has {address} in the cluster's network, which {heir} is to get. Take it out (`hcloud {noun(kind)} "
-                        f"detach-from-network {shlex.quote(one.name)} --network {link.network.id}`); it may come back with a different address"
+                        f"{kind} {one.name} has {address} in the cluster's network, which {heir} "
+                        f"needs. Detach it (`hcloud {noun(kind)} detach-from-network "
+                        f"{shlex.quote(one.name)} --network {link.network.id}`); you can attach "
+                        "it again with a different IP address"
                     )

@@ -1,7 +1,8 @@
 """
-What Hetzner would refuse to delete, and what others would lose by a deletion.
+Finds the resources that block a deletion: protected ones, and those that other servers use.
 
-It is looked for before the first deletion, because Pulumi's order leaves the rest for later: the servers would be gone by then.
+These checks run before the first deletion. Pulumi deletes servers first, so they would be gone by
+the time that Hetzner rejects the rest.
 """
 
 import shlex
@@ -14,26 +15,37 @@ from .api import Kind, Thing, noun
 from .project import Project
 
 _FREE: Final[dict[Kind, str]] = {
-    "primary IP": "switch that server off and give it a different address (`hcloud primary-ip unassign {thing}`)",
-    "placement group": "take it out (`hcloud server remove-from-placement-group {server}`)",
-    "volume": "take it out (`hcloud volume detach {thing}`)",
-    "firewall": "without it all its ports are open. Give it a firewall of its own, then take it out "
-    "(`hcloud firewall remove-from-resource {thing} --type {through}`)",
+    "primary IP": (
+        "power off that server and give it a different IP address (`hcloud primary-ip unassign "
+        "{thing}`)"
+    ),
+    "placement group": (
+        "remove the server from the group (`hcloud server remove-from-placement-group {server}`)"
+    ),
+    "volume": "detach the volume (`hcloud volume detach {thing}`)",
+    "firewall": (
+        "without a firewall, all its ports would be open. Give it its own firewall, then remove "
+        "this one (`hcloud firewall remove-from-resource {thing} --type {through}`)"
+    ),
 }
 
 
 def is_protected(thing: Any) -> bool:
-    """Whether somebody has protected an object against deletion. Firewalls and placement groups know no protection."""
+    """Return whether a resource has delete protection. Firewalls and placement groups never do."""
     return bool((getattr(thing, "protection", None) or {}).get("delete"))
 
 
 def protection(things: Iterable[Thing]) -> tuple[str, str]:
-    """The names of those that are protected, and the command that lifts the protection; empty texts if none is."""
+    """
+    Return the names of the protected resources, and the command that disables the protection.
+
+    Both strings are empty if no resource is protected.
+    """
     found = [(kind, one) for kind, one in things if is_protected(one)]
     names = (one.name if kind == "server" else f"{kind} {one.name}" for kind, one in found)
     commands = (
         f"hcloud {noun(kind)} disable-protection {shlex.quote(one.name)} delete"
-        # Hetzner takes both kinds of a server's protection together only.
+        # Hetzner requires a server's delete and rebuild protection to change together.
         + (" rebuild" if kind == "server" else "")
         for kind, one in found
     )
@@ -41,14 +53,15 @@ def protection(things: Iterable[Thing]) -> tuple[str, str]:
 
 
 def protection_refusal(servers: Iterable[Any], others: Iterable[Thing] = ()) -> str | None:
-    """Why the nodes on these servers cannot leave: a server is protected, or one of the `others` that go with them."""
+    """Return an error message if a server or one of `others` has delete protection, else None."""
     things: list[Thing] = [("server", one) for one in servers]
     names, command = protection(sorted([*things, *others], key=lambda thing: str(thing[1].name)))
     if not names:
         return None
     return (
-        f"{names} cannot leave: protected against deletion at Hetzner. Nothing was touched. If the protection may go, "
-        f"lift it (`{command}`), then run Pulumi again. If it has to stay, set the old value back."
+        f"{names} cannot be removed: protected against deletion at Hetzner. Nothing was changed. "
+        f"To continue, disable the protection (`{command}`), then run Pulumi again. To keep it, "
+        "revert the setting."
     )
 
 
@@ -59,7 +72,12 @@ def deletion_refusal(
     pools: Collection[str] = (),
     load_balancer: bool = False,
 ) -> str | None:
-    """Why the servers of these nodes and autoscaled pools cannot be deleted, or what goes with them, or the API's load balancer."""
+    """
+    Return an error message if these nodes and autoscaled pools cannot be deleted, else None.
+
+    The check covers their servers, primary IPs and placement groups, and the API load balancer if
+    `load_balancer` is true.
+    """
 
     def is_of_nodes(thing: Any) -> bool:
         return naming.node_name(thing.name, thing.labels) in nodes
@@ -75,19 +93,23 @@ def deletion_refusal(
     others += [thing for thing in project.own("primary IP") if is_of_nodes(thing[1])]
     for kind, group in project.own("placement group"):
         members = {*(group.servers or ())}
-        # A group goes with the last of its nodes.
+        # A placement group is deleted with its last server.
         if members & going.keys() and not members & staying:
             others.append((kind, group))
     if refusal := protection_refusal(going.values(), others):
         return refusal
     if used := used_by_others(project, others, going):
-        head = f"{', '.join(sorted(nodes))} cannot leave yet. Nothing was touched:"
+        head = f"{', '.join(sorted(nodes))} cannot be removed yet. Nothing was changed:"
         return "\n  ".join([head, *used])
     return None
 
 
 def used_by_others(project: Project, things: Sequence[Thing], going: Collection[int]) -> list[str]:
-    """What to do about servers that use what is deleted, and whose ids are not among the `going`."""
+    """
+    Return a message with a fix for each remaining server that uses one of these resources.
+
+    `going` are the IDs of the servers that are deleted too.
+    """
     uses = [
         (kind, one, user, through)
         for kind, one in things
@@ -97,7 +119,7 @@ def used_by_others(project: Project, things: Sequence[Thing], going: Collection[
     ]
     names = {one.id: str(one.name) for one in project.all("server")} if uses else {}
     return [
-        f"{kind} {one.name}: {names[user]} uses it and stays; "
+        f"{kind} {one.name}: still in use by {names[user]}, which is not being deleted; "
         + _FREE[kind].format(
             thing=shlex.quote(one.name),
             server=names[user],
@@ -109,7 +131,12 @@ def used_by_others(project: Project, things: Sequence[Thing], going: Collection[
 
 
 def _users(kind: Kind, thing: Any) -> dict[int, str]:
-    """Ids of the servers that use it; with the selector, if a firewall reaches them through one."""
+    """
+    Return the IDs of the servers that use a resource.
+
+    Each ID maps to the `hcloud` arguments of the label selector that applies the firewall, or to
+    "".
+    """
     if kind == "primary IP":
         return {thing.assignee_id: ""} if thing.assignee_id else {}
     if kind == "placement group":

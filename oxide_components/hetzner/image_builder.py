@@ -1,4 +1,4 @@
-"""Makes Talos snapshots: a small server boots its rescue system, writes the image to its own disk, and goes again."""
+"""Builds Talos snapshots: a temporary server writes the image to its disk in rescue mode."""
 
 import shlex
 from collections.abc import Sequence
@@ -24,13 +24,13 @@ from .project import Project
 from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order, wait_for_action
 
 _SNAPSHOT_TIMEOUT = 1200.0
-"""Seconds that Hetzner may take for the snapshot."""
+"""The timeout in seconds for Hetzner to create the snapshot."""
 
 _OFFERS = 5
-"""Offers that are tried of those that Hetzner lists as available, and then of the others."""
+"""How many (server type, location) pairs to try: this many in stock, then this many sold out."""
 
 _MIN_MEMORY = 2
-"""GB that the server needs: the rescue system and the downloaded image are both in memory."""
+"""The GB of memory that the builder needs to hold the rescue system and the downloaded image."""
 
 _CURL: Final = (
     "curl --fail --silent --show-error --location --retry 5 --connect-timeout 30 "
@@ -42,7 +42,7 @@ _REGISTER: Final = """
 {curl} --output /dev/null --data-binary {schematic} {address}
 """
 
-# After a stall, curl starts a file again. Into a pipe it would write the beginning twice.
+# Download to a file: curl restarts after a stall, which would duplicate data in a pipe.
 _WRITE: Final = """
 image=$(mktemp)
 {curl} --output "$image" {address}
@@ -53,22 +53,22 @@ xz --decompress < "$image" | dd of=/dev/sda bs=4M conv=fsync status=none
 
 @record
 class TalosSource(Properties):
-    """What a snapshot is made from, and whose it is."""
+    """The Talos version, schematic and architecture of a snapshot, and the cluster that owns it."""
 
     cluster_name: str
     uid: str | None = None
-    """The cluster's uid. None where an earlier release has made it."""
+    """The cluster's uid, or None if an earlier release created the snapshot."""
     architecture: str
     """Architecture of the servers that boot from it."""
     talos_version: str
     schematic_id: str
-    """Schematic of the Image Factory."""
+    """The ID of the Image Factory schematic."""
     extensions: Sequence[str] = ()
-    """System extensions that make up the schematic. Empty for one that the factory knows."""
+    """The system extensions of the schematic. Empty if the factory already knows the schematic."""
 
     @property
     def name(self) -> str:
-        """Name of the server and of the SSH key that make the snapshot."""
+        """The name of the temporary server and SSH key that build the snapshot."""
         return f"{self.cluster_name}-{self.architecture}"
 
     @property
@@ -78,22 +78,22 @@ class TalosSource(Properties):
 
     @property
     def content(self) -> dict[str, str]:
-        """Those of its labels that tell what is in it."""
+        """The labels that describe the snapshot's content: architecture, version and schematic."""
         return {
             naming.LABEL_IMAGE: self.architecture,
             "talos-version": self.talos_version,
-            # Values end at 63 characters, and a schematic has 64.
+            # Label values are limited to 63 characters, and a schematic ID has 64.
             "schematic": self.schematic_id[:32],
         }
 
     @property
     def address(self) -> str:
-        """Address of the image."""
+        """The download URL of the disk image."""
         return disk_image(self.schematic_id, self.talos_version, self.architecture)
 
     @property
     def script(self) -> str:
-        """What a rescue system has to do to write the image to its disk."""
+        """The shell script that writes the image to the disk from the rescue system."""
         script = _WRITE.format(curl=_CURL, address=self.address)
         if self.extensions:
             schematic = shlex.quote(schematic_of(self.extensions))
@@ -101,15 +101,17 @@ class TalosSource(Properties):
         return script
 
     def tell(self, doing: str) -> None:
-        """Show how far the snapshot is."""
+        """Log the progress of building the snapshot."""
         log_progress(self.urn, f"building Talos {self.talos_version}: {doing}")
 
 
 def talos_snapshot(source: TalosSource, location: str, recorded: str | None = None) -> str:
     """
-    Id of the cluster's snapshot from this source, which is created where there is none, if possible in `location`.
+    Return the ID of the cluster's snapshot for `source`, and create the snapshot if needed.
 
-    `recorded` is the one so far. After an error or Ctrl-C nothing is left over, or a warning names it and the next run removes it.
+    The builder server is ordered in `location` if possible. `recorded` is the snapshot ID in the
+    state. After an error or Ctrl-C, the builder is deleted. If that fails, a warning names it, and
+    the next run deletes it.
     """
     hetzner, cluster = client(source.run.account), source.cluster_name
     project = Project(cluster, hetzner, source.uid)
@@ -118,12 +120,13 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
         there = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
         if recorded and not there and not project.namesakes():
             raise OxideError(
-                f"no Talos image for {source.architecture}: Hetzner shows nothing of the cluster {cluster}; "
-                f"check that the token is that of its project ({source.run.account.token_setting})"
+                f"no Talos image for {source.architecture}: the Hetzner project has no resources "
+                f"of the cluster {cluster}; check that the token belongs to the right project "
+                f"({source.run.account.token_setting})"
             )
-        # A run may have ended before it could record what it had made.
+        # Look for a snapshot that an interrupted run created but did not record.
         ours = project.certain(there)
-        # An earlier release has made these, and only the record tells whose they are.
+        # Snapshots from earlier releases have no uid, so only the recorded ID proves ownership.
         unmarked = [one for one in there if naming.LABEL_UID not in one.labels]
         candidates = [*ours, *(one for one in unmarked if str(one.id) == recorded)]
         found = next((one for one in candidates if _is_from(one, source)), None)
@@ -135,15 +138,16 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
 
 
 def _is_from(image: BoundImage, source: TalosSource) -> bool:
-    # The client's own filter by status sends Hetzner the size of a page in its place (hcloud 2.27).
+    # Filter by status here: the client's own filter sends the page size instead (hcloud 2.27).
     return bool(image.status == "available" and source.content.items() <= image.labels.items())
 
 
 def is_gone(account: Account, image_id: str, cluster_name: str, uid: str | None) -> bool:
     """
-    Whether the cluster has lost its snapshot: it was removed, or belongs to another cluster of the same name.
+    Return whether the cluster's snapshot was deleted or belongs to another cluster.
 
-    A silent Hetzner, or one that shows nothing at all of the cluster because the token is that of another project, proves no loss.
+    Return false if Hetzner is unreachable, or if the project has no resources of the cluster,
+    because the token may belong to another project.
     """
     try:
         project = Project(cluster_name, look(account), uid)
@@ -163,7 +167,11 @@ def remove_snapshots(
     uid: str | None,
     urn: str | None,
 ) -> None:
-    """Remove the cluster's snapshots, of all architectures or of one, and what a killed run has left. An earlier release had no uid."""
+    """
+    Delete the cluster's snapshots and leftover builders, for one architecture or for all.
+
+    `uid` is None for a cluster from an earlier release.
+    """
     try:
         with explained(f"Talos images of {cluster_name}"):
             _remove_helpers(account, cluster_name, architecture, uid)
@@ -175,7 +183,7 @@ def remove_snapshots(
 
 
 def owned_by(cluster_name: str, architecture: str | None) -> str:
-    """Selector of what makes the cluster's snapshots, and of these. No node carries the second label."""
+    """Return the label selector for the cluster's snapshots and builders. It matches no node."""
     image = f"{naming.LABEL_IMAGE}={architecture}" if architecture else naming.LABEL_IMAGE
     return f"{naming.LABEL_CLUSTER}={cluster_name},{image}"
 
@@ -188,7 +196,9 @@ def _remove_images(images: Sequence[BoundImage], urn: str | None) -> None:
             if error.code == "protected":
                 fix = f"`hcloud image disable-protection {image.id} delete` lets you delete it"
                 log_warning(
-                    urn, f"the Talos image {image.id} is protected at Hetzner, and stays: {fix}"
+                    urn,
+                    f"the Talos image {image.id} was not deleted, because it is protected at "
+                    f"Hetzner: {fix}",
                 )
             elif error.code != "not_found":
                 raise
@@ -197,8 +207,8 @@ def _remove_images(images: Sequence[BoundImage], urn: str | None) -> None:
 def _remove_helpers(
     account: Account, cluster_name: str, architecture: str | None, uid: str | None
 ) -> None:
-    """Remove the servers and SSH keys that make a snapshot, those of a killed run as well."""
-    # Hetzner locks a server as long as it copies the disk.
+    """Delete the temporary servers and SSH keys that build snapshots, also those of killed runs."""
+    # Use a long timeout: Hetzner locks a server while it takes the snapshot.
     hetzner = cleaner(account, _SNAPSHOT_TIMEOUT)
     selector = owned_by(cluster_name, architecture)
     kinds = (hetzner.servers, hetzner.ssh_keys)
@@ -207,7 +217,7 @@ def _remove_helpers(
 
 
 def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
-    # Its import takes longer than most runs, which make no image, need for all the rest.
+    # Import late: paramiko is slow to import, and most runs build no image.
     import paramiko
 
     source.tell("starting a temporary server")
@@ -225,24 +235,30 @@ def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
         source.tell("creating the snapshot")
         description = f"Talos {source.talos_version} for {source.cluster_name}"
         copied = server.create_image(description, "snapshot", source.labels)
-        # Until then the server is locked.
+        # The server is locked until the snapshot is finished.
         wait_for_action(copied.action, "the snapshot", source.urn, _SNAPSHOT_TIMEOUT)
         return copied.image
     finally:
-        # Whatever happened: a forgotten server costs money.
+        # Always clean up: a leftover server costs money.
         try:
             _remove_helpers(
                 source.run.account, source.cluster_name, source.architecture, source.uid
             )
         except (*ERRORS, HetznerError) as error:
             fix = f"`hcloud server delete {source.name}`"
-            log_warning(source.urn, f"the server {source.name} may be left ({error}): {fix}")
+            log_warning(
+                source.urn, f"the temporary server {source.name} may still exist ({error}): {fix}"
+            )
 
 
 def _small_server(
     hetzner: Client, source: TalosSource, location: str, key: BoundSSHKey
 ) -> BoundServer:
-    """A server that is off: with the smallest disk, because no server with a smaller one boots from the snapshot."""
+    """
+    Order a powered-off builder server with the smallest available disk.
+
+    A snapshot boots only on servers whose disk is at least as large as the builder's.
+    """
     offers = [
         (kind, offer)
         for kind in hetzner.server_types.get_all()
@@ -265,26 +281,27 @@ def _small_server(
             if error.code != LIMIT_EXCEEDED:
                 raise
             raise OxideError(
-                f"no Talos image for {source.architecture}: it takes one more server for a few "
-                f"minutes, and the project is at a limit ({error}); request a higher limit in "
-                "Hetzner's console, or set talos.image to a snapshot of yours"
+                f"no Talos image for {source.architecture}: building it needs one more server for "
+                f"a few minutes, but the project is at a limit ({error}); request a higher limit "
+                "in Hetzner's console, or set talos.image to your own snapshot"
             ) from None
         if created and is_delivered(created, source.urn):
             return created.server
     raise OxideError(
-        f"no Talos image for {source.architecture}: Hetzner has no small server of that architecture right now; try again "
-        "later, or set talos.image to a snapshot of yours"
+        f"no Talos image for {source.architecture}: Hetzner has no small server of that "
+        "architecture right now; try again later, or set talos.image to your own snapshot"
     )
 
 
 def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:
-    """Put the image on the server's disk."""
-    # It brings paramiko: see `_made`.
+    """Write the Talos image to the server's disk."""
+    # Import late: this module imports paramiko.
     from .rescue_system import run_script
 
-    writes = partial(source.tell, "writes the image to the server's disk")
+    writes = partial(source.tell, "writing the image to the server's disk")
     if problem := run_script(server, private_key, source.script, source.urn, writes):
         raise OxideError(
-            f"no Talos image for {source.architecture}: {source.address} cannot be written to a disk: {problem}; "
-            "check talosVersion, talos.extensions and talos.schematicId, or try again later"
+            f"no Talos image for {source.architecture}: {source.address} cannot be written to a "
+            f"disk: {problem}; check talosVersion, talos.extensions and talos.schematicId, or try "
+            "again later"
         )

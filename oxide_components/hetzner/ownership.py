@@ -1,8 +1,8 @@
 """
-Whose an object at Hetzner is.
+Determines which cluster owns a Hetzner resource.
 
-A cluster's name proves nothing, because another cluster may have it too. So each cluster has a uid, which is a label of its objects. Those
-that an earlier release has made get it with the next `pulumi up`.
+Two clusters can have the same name, so each cluster labels its resources with a uid. Resources from
+earlier releases get the label with the next `pulumi up`.
 """
 
 import hashlib
@@ -29,9 +29,9 @@ _LABEL_VALUE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
 def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOptions:
     """
-    Options of a component: all objects at Hetzner that are declared below it get its cluster's uid, if any, as a label.
+    Return component options that add the cluster's uid label to all Hetzner resources below.
 
-    `uid` is called for each object, because a component is older than the identity below it.
+    `uid` is a callable, because the component is created before its `ClusterIdentity`.
     """
 
     def label(
@@ -42,7 +42,7 @@ def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOpti
             return None
         own = fact(uid())
         marked = (
-            # Only this one is unknown in a preview that does not know the uid.
+            # Add it as one entry, so that a preview without the uid still knows the other labels.
             {**labels, LABEL_UID: own}
             if isinstance(labels, Mapping)
             else computed(with_uid, labels, own)
@@ -53,26 +53,27 @@ def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOpti
 
 
 def with_uid(labels: Mapping[str, str], uid: str | None) -> dict[str, str]:
-    """Labels of an object, and the uid of its cluster where that has one."""
+    """Return the labels plus the uid label, if there is a uid."""
     return {**labels, LABEL_UID: uid} if uid else dict(labels)
 
 
 def stack_label() -> str:
-    """Project and stack of the running program, as far as Hetzner takes them in a label."""
+    """Return `<project>.<stack>` as a label value, or its hash if Hetzner would reject it."""
     name = f"{pulumi.get_project()}.{pulumi.get_stack()}"
     return name if _LABEL_VALUE.fullmatch(name) else hashlib.sha256(name.encode()).hexdigest()[:32]
 
 
 def with_stack(labels: Mapping[str, str]) -> dict[str, str]:
-    """Labels of a server, and which stack has made it."""
+    """Return a server's labels plus the label of the current stack."""
     return {**labels, LABEL_STACK: stack_label()}
 
 
 def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None) -> bool:
     """
-    Whether an object is the cluster's, as its labels tell.
+    Return whether a resource with these labels belongs to the cluster.
 
-    The uid decides where both have one. An earlier release has made objects without, and so does the cluster autoscaler.
+    Compare uids if both have one, otherwise cluster names. Resources from earlier releases and from
+    the cluster autoscaler have no uid.
     """
     found = labels or {}
     theirs = found.get(LABEL_UID)
@@ -80,7 +81,7 @@ def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None
 
 
 def is_bare(thing: Any) -> bool:
-    """Whether somebody has taken away all labels that tell whose an object is."""
+    """Return whether a Hetzner resource has neither a cluster label nor a uid label."""
     return not {LABEL_CLUSTER, LABEL_UID} & {*(thing.labels or {})}
 
 
@@ -88,15 +89,16 @@ def by_node(
     servers: Iterable[Any], clusters: Mapping[str, str | None], recorded: Mapping[str, str]
 ) -> dict[str, Any]:
     """
-    Servers by the names of their nodes. `clusters` has the uid of each cluster by its name.
+    Return the clusters' servers by node name. `clusters` maps cluster names to uids.
 
-    A server whose id is `recorded` is that node's even if somebody has taken its labels away. For the others, labels tell.
+    `recorded` maps node names to server IDs, which match even if the labels were removed. Other
+    servers are matched by their labels.
     """
     there = {str(one.id): one for one in servers}
     found = {node: there[id_] for node, id_ in recorded.items() if id_ in there}
     known = {str(one.id) for one in found.values()}
     others = [one for id_, one in there.items() if id_ not in known]
-    # Without an index, only the name is left to go by.
+    # Prefer servers with an index label. The others can be matched only by name.
     for one in sorted(others, key=lambda one: LABEL_INDEX not in (one.labels or {})):
         if any(belongs(one.labels, name, uid) for name, uid in clusters.items()):
             found.setdefault(node_name(one.name, one.labels), one)

@@ -1,4 +1,4 @@
-"""Hetzner's rescue system, which writes an image to its server's disk."""
+"""Runs a script over SSH in Hetzner's rescue system."""
 
 import logging
 import os
@@ -11,13 +11,13 @@ from hcloud.servers import BoundServer
 from oxide_components.engine.progress import comes_true, wait_until
 
 RESCUE_PORT: Final = int(os.environ.get("OXIDE_RESCUE_PORT", "22"))
-"""Port of the rescue system's SSH server. Only a lab has another one, because port 22 needs root."""
+"""The SSH port of the rescue system. The lab overrides it, because port 22 needs root."""
 
 _BOOT_TIMEOUT = 300.0
-"""Seconds that the rescue system may take to answer."""
+"""The timeout in seconds for the rescue system to accept SSH connections."""
 
 _WRITE_TIMEOUT = 900.0
-"""Seconds that the download of the image may take."""
+"""The timeout in seconds for downloading and writing the image."""
 
 _ERRORS: Final = (OSError, EOFError, paramiko.SSHException)
 
@@ -29,12 +29,13 @@ def run_script(
     urn: str | None,
     when_it_answers: Callable[[], None],
 ) -> str | None:
-    """Run a script in the rescue system of a server that boots it; what it says if it fails."""
+    """Wait for a server's rescue system and run a script. Return its error, or None on success."""
     address = server.public_net.ipv4.ip
-    # It writes a traceback for each attempt to connect that comes too early.
+    # Silence paramiko, which logs a traceback for each connection attempt that is too early.
     logging.getLogger("paramiko").addHandler(logging.NullHandler())
     with paramiko.SSHClient() as ssh:
-        # The server is a minute old and gets no secret; whoever stood in between could not log in to it.
+        # Accept any host key: the server is new and gets no secret, and a man in the middle could
+        # not log in to it.
         ssh.set_missing_host_key_policy(paramiko.AutoAddPolicy())
 
         def reason_to_wait() -> str | None:
@@ -57,7 +58,10 @@ def run_script(
             urn,
             _BOOT_TIMEOUT,
             reason_to_wait,
-            hint=lambda: f"; port {RESCUE_PORT} has to be open from here, or set talos.image",
+            hint=lambda: (
+                f"; allow outbound connections to port {RESCUE_PORT} from this machine, or set "
+                "talos.image"
+            ),
         )
         when_it_answers()
         return _failure(ssh, script)
@@ -76,5 +80,5 @@ def _failure(ssh: paramiko.SSHClient, script: str) -> str | None:
         code = stdout.channel.recv_exit_status()
     except _ERRORS as error:
         return str(error)
-    # Each command of the pipeline may have said something.
+    # Keep several lines: each command of the pipeline may have printed an error.
     return None if code == 0 else "; ".join(said[-3:]) or f"exit {code}"

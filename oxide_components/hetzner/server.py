@@ -1,4 +1,4 @@
-"""Talos servers at Hetzner, with the options that keep a changed setting from ever replacing one."""
+"""Declares Talos servers at Hetzner, with options that keep a change from replacing them."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -24,8 +24,9 @@ from .user_data import user_data
 
 _AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
 """
-Inputs that matter when the server is made. For a changed one of the first four the provider would replace the server,
-for the last two it would power it off hard, for public_nets it would even delete primary IPs. `rollout/` changes existing nodes.
+The inputs that are ignored after a server is created. For the first four, the provider would
+replace the server. For the last two, it would cut its power, and for `public_nets` it would even
+delete primary IPs. `rollout/` updates existing nodes instead.
 """
 
 _LEFT_ALONE = [
@@ -39,38 +40,40 @@ _LEFT_ALONE = [
     "name",
 ]
 """
-What people set at Hetzner beside Oxide. After a refresh the provider would revert it: switch backups off, which deletes them,
-or detach every node from a network that somebody has added; and it fails where two servers have each other's names. What is missing of
-Oxide's own, the node's life cycle gives back.
+The properties that users may change at Hetzner, and that the provider must not revert after a
+refresh. It would disable backups, which deletes them, or detach nodes from a network that a user
+added. It also fails if two servers have swapped names. `Node` restores Oxide's own values.
 """
 
 
 @dataclass(frozen=True, kw_only=True)
 class ServerPool:
-    """Declares the servers of the control planes, or of one pool of workers, from what they have in common."""
+    """Declares the servers of the control planes or of one worker pool."""
 
     name: str
-    """Name of `parent`, the component, with which the names of its resources begin."""
+    """The name of the `parent` component, which prefixes the names of its resources."""
     parent: pulumi.Resource
     opts: pulumi.ResourceOptions | None
     """Options of `parent`."""
     cluster: pulumi.Input[str]
     uid: pulumi.Input[str | None]
-    """Uid of the cluster. New servers have it as a label already: see `ownership`."""
+    """The cluster's uid. `ownership` adds it to new servers as a label."""
     ssh_key_id: pulumi.Input[str | None] = None
     spreads: pulumi.Input[bool | None] = None
-    """False keeps new servers out of the placement groups, which stay for the older ones."""
+    """Whether new servers join placement groups. If false, the groups remain for older servers."""
     generation: int = 1
     server_type: pulumi.Input[str]
     fallback_types: Sequence[str] = ()
-    """Types for new servers if `server_type` is sold out. They need `with_types`."""
+    """
+    The types for new servers if `server_type` is sold out. They take effect with `with_types`.
+    """
     image: pulumi.Input[str]
     subnet_id: pulumi.Input[str]
     firewall_ids: pulumi.Input[Sequence[pulumi.Input[int]]]
     public: pulumi.Input[bool]
     ipv6: pulumi.Input[bool]
     rdns: str | None
-    """DNS name of public addresses, with {name} for the server's name. None for Hetzner's own."""
+    """The reverse DNS name, with {name} for the server's name. None keeps Hetzner's default."""
     _types: ServerTypes | None = None
     _addresses: list[hcloud.PrimaryIp] = field(default_factory=list)
     _groups: dict[int, hcloud.PlacementGroup] = field(default_factory=dict)
@@ -79,7 +82,11 @@ class ServerPool:
         return f"{naming.generation_name(self.name, self.generation)}-{node.index}"
 
     def with_types(self, nodes: Sequence[PlannedNode], opts: pulumi.ResourceOptions) -> Self:
-        """Declare the choice between the types of these nodes, if there is one to make."""
+        """
+        Return a pool that chooses these nodes' types with a `ServerTypes` resource.
+
+        Without fallback types, return this pool unchanged.
+        """
         if not self.fallback_types:
             return self
         props = ServerTypesProps(
@@ -98,11 +105,11 @@ class ServerPool:
 
     def primary_ip(self, node: PlannedNode, *, protect: bool, moves: bool) -> hcloud.PrimaryIp:
         """
-        An address that stays when its server goes, so that a replaced control plane has its old one.
+        Declare a primary IP that outlives its server, so that a replaced control plane keeps it.
 
-        If it `moves`, it has no server and is replaced by one in the node's location.
+        If `moves` is true, the IP is unassigned, and is replaced by one in the node's location.
         """
-        # Protection at Hetzner is people's business.
+        # Leave Hetzner's delete protection to the user.
         ignored = ["delete_protection"] if moves else ["location", "delete_protection"]
         address = hcloud.PrimaryIp(
             f"{self.resource_name(node)}-ipv4",
@@ -116,9 +123,10 @@ class ServerPool:
                 self.opts,
                 protect=protect and not moves,
                 ignore_changes=ignored,
-                # Its name is unique.
+                # Names are unique, so the old IP must be deleted first.
                 delete_before_replace=moves or None,
-                # At the project's limit, the control planes that a lower number keeps have theirs.
+                # Create the IPs in order, so that at the project's limit the lowest-numbered nodes
+                # have theirs.
                 depends_on=waits_for(self._addresses[-1:]),
             ),
         )
@@ -132,7 +140,11 @@ class ServerPool:
         primary_ip: hcloud.PrimaryIp | None,
         opts: pulumi.ResourceOptions | None,
     ) -> hcloud.Server:
-        """A server that boots straight into its machine config. Hetzner chooses the addresses that are not given."""
+        """
+        Declare a server that boots with its machine config as user data.
+
+        Hetzner assigns any IP address that is not given.
+        """
         group = self._group(node)
         group_id = apply_all(
             lambda id_, spreads: None if spreads is False else int(id_),
@@ -170,14 +182,15 @@ class ServerPool:
             public_nets=[public_net],
             firewall_ids=fact(self._firewalls()),
             placement_group_id=group_id,
-            # A larger disk could never shrink again, and a node keeps nothing on it that needs the room.
+            # Keep the disk size on a type change: a larger disk would rule out a smaller type
+            # later.
             keep_disk=True,
             labels=computed(with_stack, self._labels(node)),
             opts=child_options(
                 self.parent,
                 opts,
                 ignore_changes=[*_AT_CREATION_ONLY, *_LEFT_ALONE],
-                # Names and fixed addresses are unique: the old server has to go first.
+                # Names and static IP addresses are unique, so the old server must be deleted first.
                 delete_before_replace=True,
                 deleted_with=deletion,
                 additional_secret_outputs=["userData"],
@@ -187,12 +200,13 @@ class ServerPool:
         return server
 
     def private_address(self, node: PlannedNode, server: hcloud.Server) -> pulumi.Output[str]:
-        """A server's address in the cluster's network, from the state or else from Hetzner; empty where neither knows one."""
+        """Return a server's private IP address from the state or from Hetzner, or "" if unknown."""
 
         def address(networks: Any, subnet_id: str, id_: str) -> Any:
             if recorded := _address_in(networks or (), subnet_id):
                 return recorded
-            # The provider brings no network into a state that has none, not with a refresh either.
+            # Query Hetzner: the provider never adds a network to a state without one, even in a
+            # refresh.
             opts = pulumi.InvokeOptions(parent=self.parent)
             shown = hcloud.get_server_output(id=int(id_), opts=opts).recover(
                 lambda error: _warn_if_gone(server, node.name, error)
@@ -204,7 +218,11 @@ class ServerPool:
     def lacks(
         self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
     ) -> pulumi.Output[Lacking]:
-        """What the state misses of a server with this private address: after a failed creation, or because it was taken away."""
+        """
+        Return the drift of a server in the state: a missing network, firewall, label or name.
+
+        `address` is its private IP address, which is empty if it is not attached.
+        """
         wanted = (self.subnet_id, self._firewalls(), self._all_labels(node), node.name)
         return apply_all(
             _lacking, address, server.firewall_ids, server.labels, server.name, *wanted
@@ -217,7 +235,11 @@ class ServerPool:
         primary_ip: hcloud.PrimaryIp | None,
         opts: pulumi.ResourceOptions | None,
     ) -> list[pulumi.Resource]:
-        """Entries that name a public server's addresses after it. That of IPv6 is for the network's first address, which Talos takes."""
+        """
+        Declare the reverse DNS entries of a server's public IP addresses.
+
+        The IPv6 entry is for the first address of the server's network, which Talos uses.
+        """
         if not self.rdns:
             return []
         name, text = (
@@ -233,7 +255,7 @@ class ServerPool:
             found = [entry(name, server.ipv4_address, server_id=server.id.apply(int))]
         else:
             found = [entry(name, primary_ip.ip_address, primary_ip_id=primary_ip.id.apply(int))]
-        # Another program does not tell before its run.
+        # Skip IPv6 if the flag is an output of another program, which is not known yet.
         if self.ipv6 is True:
             found.append(entry(f"{name}-ipv6", server.ipv6_address, server_id=server.id.apply(int)))
         return found
@@ -248,7 +270,9 @@ class ServerPool:
         return apply_all(of_node, fact(self._types.chosen), self.server_type)
 
     def _group(self, node: PlannedNode) -> hcloud.PlacementGroup:
-        """The spread group that a node shares with up to nine others, so that one failing host takes one of them."""
+        """
+        Return a node's spread placement group, declaring it on first use. It holds ten servers.
+        """
         number = naming.group_index(node.index)
         if number not in self._groups:
             name = f"{naming.generation_name(self.name, self.generation)}-group-{number}"
@@ -281,12 +305,16 @@ class ServerPool:
         return computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
 
     def _firewalls(self) -> pulumi.Input[Sequence[int]]:
-        """Hetzner takes none for a server without public addresses."""
+        """Return the firewall IDs, or none for private servers, for which Hetzner rejects them."""
         return computed(lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public)
 
 
 def _warn_if_gone(server: hcloud.Server, name: pulumi.Input[str], error: Exception) -> None:
-    """Pulumi records a server as soon as Hetzner accepts the order, and then tries to finish it."""
+    """
+    Warn if a server in the state does not exist at Hetzner.
+
+    Pulumi records a server as soon as Hetzner accepts the order, which can still fail.
+    """
     if re.search("not found|no server found", str(error), re.IGNORECASE):
         text = (
             "is in the state, but Hetzner has dropped its order or deleted it. Run "
@@ -302,20 +330,31 @@ def _id_by_name(name: str, id_: str) -> dict[str, str]:
 def _tell_group(
     server: hcloud.Server, name: str, id_: str, there: int | None, own: int | None
 ) -> None:
-    """Only a server that is off can be put back, so that it is left to people. Some take it out where Hetzner has no room otherwise."""
+    """
+    Log how to put a server back if it is no longer in its placement group.
+
+    Oxide does not do that itself: the server must be off, and a user may have removed it on purpose
+    to find capacity.
+    """
     if own and there != own:
         pulumi.log.info(
-            f"{name} is not in its placement group any more, so that it may fail together with others. To put it back, drain it, shut it "
-            f"down, run `hcloud server add-to-placement-group --placement-group {own} {id_}` and start it",
+            f"{name} is no longer in its placement group, so it may share a host with other "
+            "nodes. To put it back, drain it, shut it down, run `hcloud server "
+            f"add-to-placement-group --placement-group {own} {id_}` and start it",
             server,
         )
 
 
 def _address_in(networks: Sequence[Any], subnet_id: str) -> str:
-    """Address of a server in the cluster's network. It may be in others, in any order; a look-up names no subnets."""
+    """
+    Return a server's IP address in the cluster's subnet, or "" if it is not attached.
+
+    The server may be in other networks too. Data from a lookup has no subnet IDs, so the CIDR is
+    compared as well.
+    """
     ip_range = subnet_id.partition("-")[2]
     for one in networks:
-        # Of a creation that failed half-way the state has what was planned, without a MAC address.
+        # After a failed creation, the state has the planned attachment, without a MAC address.
         if not one.ip or one.mac_address == "":
             continue
         is_own = getattr(one, "subnet_id", None) == subnet_id

@@ -1,4 +1,5 @@
-"""An SSH key that nobody can log in with.
+"""
+Manages a placeholder SSH key that has no private key.
 
 Talos has no SSH, but Hetzner emails a root password for each server that is created without a key.
 """
@@ -43,7 +44,7 @@ def public_key(cluster_name: str, uid: str | None) -> str:
 
 
 def _is_on_curve(point: bytes) -> bool:
-    """Whether the encoded y has an x. A strict parser rejects other keys."""
+    """Return whether the bytes encode a point on the Ed25519 curve, as strict parsers require."""
     y = int.from_bytes(point, "little") % 2**255
     return y < _P and pow((y * y - 1) * (_D * y * y + 1), (_P - 1) // 2, _P) == 1
 
@@ -62,12 +63,12 @@ def remove_ssh_key(account: Account, cluster_name: str, uid: str | None) -> None
 
 @record
 class SshKeyProps(Properties):
-    """Whose key it is, and its id."""
+    """The cluster that owns the placeholder SSH key, and the key's ID."""
 
     cluster_name: str
     uid: str | None = None
     key_id: str = ""
-    """Empty if Hetzner has not accepted the key."""
+    """The key's ID at Hetzner. Empty if the key could not be created."""
 
     @property
     def id(self) -> str:
@@ -75,10 +76,12 @@ class SshKeyProps(Properties):
 
 
 class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
-    """Keeps the key in the project: Hetzner rejects an order that names a deleted one."""
+    """Recreates the SSH key if it is missing, because Hetzner rejects orders with a deleted key."""
 
     def diff(self, olds: SshKeyProps, _news: SshKeyProps) -> bool:
-        """Whether the key is missing. No answer, or another project's token, does not prove it."""
+        """
+        Return whether the key is missing. A timeout or another project's token does not count.
+        """
         if not olds.key_id:
             return True
         try:
@@ -90,11 +93,11 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
             return False
 
     def previewed(self, olds: SshKeyProps, news: SshKeyProps) -> SshKeyProps:
-        """The recorded id: a preview of new servers needs one."""
+        """Keep the recorded key ID, which the preview of new servers needs."""
         return replace(news, key_id=olds.key_id)
 
     def create(self, props: SshKeyProps) -> SshKeyProps:
-        """Create the key, or find that of a killed run. The cluster also works without it."""
+        """Create the key, or adopt one from a killed run. A failure only logs a warning."""
         hetzner, text = client(props.run.account), public_key(props.cluster_name, props.uid)
         name = f"{props.cluster_name}-no-login-{props.uid or ''}".rstrip("-")
         labels = with_uid(naming.labels(props.cluster_name), props.uid)
@@ -115,7 +118,7 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
 
 
 class SshKey(Resource[SshKeyProps], life_cycle=SshKeyLifeCycle):
-    """The key that new servers of a cluster are ordered with."""
+    """The placeholder SSH key with which a cluster's new servers are ordered."""
 
     key_id: pulumi.Output[str]
-    """Id of the key at Hetzner; empty if there is none."""
+    """ID of the key at Hetzner; empty if there is none."""

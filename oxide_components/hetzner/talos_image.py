@@ -1,4 +1,4 @@
-"""The resource behind a Talos snapshot that Oxide makes."""
+"""The `TalosImage` resource, which manages a Talos snapshot that Oxide builds."""
 
 from dataclasses import replace
 
@@ -15,12 +15,12 @@ from .image_builder import TalosSource, is_gone, remove_snapshots, talos_snapsho
 
 @record
 class TalosImageProps(TalosSource):
-    """What a snapshot is made from, and which it is."""
+    """The source and the ID of a Talos snapshot."""
 
     location: str
-    """Where the server that makes it should be."""
+    """The preferred location of the builder server."""
     image_id: str | None = None
-    """Id of the snapshot; None where it is gone."""
+    """The ID of the snapshot, or None if it has been deleted."""
 
     @property
     def id(self) -> str:
@@ -35,23 +35,28 @@ class TalosImageProps(TalosSource):
 
 
 class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
-    """One snapshot at a time: servers that exist outlive theirs."""
+    """Keeps one current snapshot. Existing servers do not need the one that they booted from."""
 
     def diff(self, olds: TalosImageProps, news: TalosImageProps) -> bool:
-        """Another Talos, a snapshot that somebody has removed, or one that an earlier release has made."""
+        """Return whether the Talos version, schematic or uid changed, or the snapshot is gone."""
         before, after = ((one.talos_version, one.schematic_id, one.uid) for one in (olds, news))
         return before != after or olds.is_lost
 
     def previewed(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
-        """The recorded id: a preview of new servers needs one."""
+        """Keep the recorded snapshot ID, which the preview of new servers needs."""
         return replace(news, image_id=olds.image_id)
 
     def create(self, props: TalosImageProps) -> TalosImageProps:
-        """Make the snapshot, or find the one that a killed run has made."""
+        """Create the snapshot, or adopt one from a killed run."""
         return replace(props, image_id=talos_snapshot(props, props.location))
 
     def update(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
-        """Make the new snapshot, then remove the old one. Without the new one, existing nodes can change all the same."""
+        """
+        Create the new snapshot, then delete the old one.
+
+        If that fails and the old snapshot exists, only warn, so that existing nodes are still
+        updated.
+        """
         try:
             return replace(news, image_id=talos_snapshot(news, news.location, olds.image_id))
         except OxideError as error:
@@ -59,16 +64,17 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
                 raise
             log_warning(
                 news.urn,
-                f"{error}. New servers keep getting the image of Talos {olds.talos_version}, and the next run tries again",
+                f"{error}. New servers keep getting the image of Talos {olds.talos_version}, and "
+                "the next run tries again",
             )
             return olds
 
     def read(self, props: TalosImageProps) -> TalosImageProps:
-        """Forget a snapshot that is gone."""
+        """Clear the ID of a snapshot that no longer exists."""
         return replace(props, image_id=None) if props.is_lost else props
 
     def delete(self, props: TalosImageProps) -> None:
-        """Remove the snapshot."""
+        """Delete the snapshot."""
         remove_snapshots(
             props.run.account, props.cluster_name, props.architecture, uid=props.uid, urn=props.urn
         )
@@ -78,4 +84,4 @@ class TalosImage(Resource[TalosImageProps], life_cycle=TalosImageLifeCycle):
     """The snapshot that new servers of one architecture boot from. The cluster owns it."""
 
     image_id: pulumi.Output[str]
-    """Id of the snapshot."""
+    """ID of the snapshot."""

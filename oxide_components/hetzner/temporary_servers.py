@@ -1,4 +1,4 @@
-"""Servers that Oxide orders for a moment and deletes again. They are not in the state."""
+"""Orders and deletes short-lived servers, which are not in the Pulumi state."""
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,12 +20,12 @@ from .api import CLEANING
 LIMIT_EXCEEDED: Final = "resource_limit_exceeded"
 
 STEP_TIMEOUT = 120.0
-"""Seconds that Hetzner may take to create, start or stop a server."""
+"""The timeout in seconds for Hetzner to create, start or stop a server."""
 
 _NO_STOCK: Final = ("resource_unavailable", "placement_error")
 
 _BASE: Final = "debian-13"
-"""An order needs an image. This one never boots."""
+"""The image for temporary servers. An order requires one, but it is never booted."""
 
 
 def order(
@@ -58,7 +58,9 @@ def order(
 
 
 def is_delivered(created: CreateServerResponse, urn: str | None) -> bool:
-    """Wait for an accepted order. If it fails after all, delete what is left of its server."""
+    """
+    Wait for an ordered server and return whether it was created. Delete it if the order fails.
+    """
     try:
         wait_for_action(created.action, f"the server {created.server.name}", urn)
     except ActionFailedException:

@@ -1,1 +1,1 @@
-"""The stack's configuration, read and checked. What a setting does is in the room of its subject."""
+"""Parses and validates the stack's settings. Other packages implement their effects."""

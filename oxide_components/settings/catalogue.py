@@ -1,4 +1,4 @@
-"""What Hetzner offers right now, as a preview needs to know it: one look, time-boxed."""
+"""Queries Hetzner for the locations, server types and resources that validation needs."""
 
 import os
 from collections.abc import Mapping, Sequence, Set
@@ -21,41 +21,44 @@ from .schema.settings import Settings
 from .schema.unread import known
 
 TIMEOUT = 10.0
-"""Seconds that the whole look may take."""
+"""The timeout in seconds for all requests of one lookup together."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ExistingNetwork:
-    """The network that a cluster is to use."""
+    """The existing Hetzner network that `network.id` refers to."""
 
     range: IPv4Network
     subnets: Mapping[IPv4Network, str]
-    """Range and network zone of each."""
+    """The network zone of each subnet, by CIDR."""
     routes: Mapping[IPv4Network, IPv4Address] = field(default_factory=dict)
     """Gateway of each route by its destination."""
     occupants: Mapping[IPv4Address, str] = field(default_factory=dict)
-    """Servers and load balancers in it that are not the cluster's; looked up only where no run has begun with the cluster."""
+    """
+    The names of servers and load balancers in the network that do not belong to the cluster, by IP
+    address. Looked up only if `begun` is false.
+    """
     begun: bool = False
-    """Whether a run has begun with the cluster: its servers, or what outlives them, exist."""
+    """Whether the cluster already has servers or placement groups."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ExistingImage:
-    """The image that new servers are to boot from."""
+    """The existing Hetzner image that `talos.image` refers to."""
 
     status: str
-    """available once it can be booted."""
+    """Hetzner's status of the image. Servers can boot from it once it is `available`."""
     architecture: str
 
 
 @dataclass(frozen=True, kw_only=True)
 class Catalogue:
-    """Hetzner's offers, and what of the cluster exists."""
+    """The locations and server types that Hetzner offers, and the cluster's existing resources."""
 
     locations: Mapping[str, str]
     """Network zone of each location."""
     server_types: Mapping[str, Mapping[str, datetime | None]]
-    """Of each server type the locations that have it, with the time after which no more can be made there."""
+    """For each server type, its locations and when it can no longer be ordered there, if ever."""
     sold_out: Set[tuple[str, str]] = frozenset()
     """Server types and locations that Hetzner lists as unavailable. An order may still succeed."""
     cores: Mapping[str, int] = field(default_factory=dict)
@@ -63,44 +66,46 @@ class Catalogue:
     memory: Mapping[str, float] = field(default_factory=dict)
     """Memory of each server type, in GB."""
     prices: Mapping[tuple[str, str], float] = field(default_factory=dict)
-    """List price of a server type in a location: a month, without VAT, in the project's currency."""
+    """The monthly price without VAT, by server type and location."""
     has_orders: bool = False
-    """Whether the settings ask for more servers, or for other types."""
+    """Whether the settings require new servers or a change of server type."""
     billing: Billing | None = None
-    """Looked up only with `has_orders`, or for `oxide plan`."""
+    """Prices and current costs. Looked up only if `has_orders` is true, or for `oxide plan`."""
     load_balancer_types: Set[str] = frozenset()
-    """Empty where nobody has asked for one."""
+    """The names of all load balancer types. Empty if the API has no load balancer."""
     servers: frozenset[str] = frozenset()
     """Names of the nodes that have a server."""
     types_in_use: Mapping[str, str] = field(default_factory=dict)
-    """Server type of each of them."""
+    """The current server type of each node, by node name."""
     unused_addresses: Mapping[str, str] = field(default_factory=dict)
-    """Location of the primary IP of each control plane that has one and no server."""
+    """The location of each unassigned primary IP, by the name of its control plane."""
     without_ipv6: Set[str] = frozenset()
-    """Those of them that have no IPv6 network."""
+    """The names of the nodes whose servers have no public IPv6 network."""
     network: ExistingNetwork | None = None
-    """None where there is no network of that id, or none was asked for."""
+    """The network of `network.id`, or None if it does not exist or the setting is not set."""
     image: ExistingImage | None = None
-    """None where there is no image of that id, or none was asked for."""
+    """The image of `talos.image`, or None if it does not exist or the setting is not an ID."""
 
     def is_offered(self, server_type: str, location: str) -> bool:
-        """Whether a location sells a server type, with or without stock."""
+        """Return whether Hetzner offers a server type in a location, even if it is sold out."""
         ends = self.server_types.get(server_type, {})
         return location in ends and not ((end := ends[location]) and end <= datetime.now(UTC))
 
     def is_available(self, server_type: str, location: str) -> bool:
-        """Whether a location sells a server type and lists it as in stock."""
+        """Return whether Hetzner offers a server type in a location and lists it as in stock."""
         is_listed = (server_type, location) not in self.sold_out
         return is_listed and self.is_offered(server_type, location)
 
     def is_large_enough(self, server_type: str, *, is_control_plane: bool) -> bool:
-        """Whether a server type has the recommended size for a role. An unknown size passes."""
+        """
+        Return whether a server type has the recommended size for a role. An unknown size passes.
+        """
         cores, memory = MIN_CONTROL_PLANE if is_control_plane else MIN_WORKER
         has_cores = self.cores.get(server_type, cores) >= cores
         return has_cores and self.memory.get(server_type, memory) >= memory
 
     def can_stand_in(self, fallback: str, server_type: str) -> bool:
-        """Whether a fall-back type has at least the memory of a server type."""
+        """Return whether the type `fallback` has at least as much memory as `server_type`."""
         return self.memory.get(fallback, 0) >= self.memory.get(server_type, 0)
 
     def orderable(
@@ -117,10 +122,14 @@ class Catalogue:
 
 @dataclass(frozen=True, kw_only=True)
 class Hetzner(Account):
-    """An account whose offers the settings are checked against."""
+    """A Hetzner account against which the settings are validated."""
 
     def look(self, settings: Settings) -> Catalogue | None:
-        """Return what concerns a stack; None for an unknown account. Raises the client's errors."""
+        """
+        Query the catalogue for these settings. Return None if the token is not known yet.
+
+        Errors of the hcloud client are not caught.
+        """
         if not self.is_known:
             return None
         client = hetzner_client(self.token, self.endpoint, patience=TIMEOUT, in_all=True)
@@ -131,7 +140,7 @@ def _look(client: Client, settings: Settings) -> Catalogue:
     cluster = known(lambda: settings.cluster_name, "")
     own: frozenset[str] = known(lambda: server_names(settings), frozenset[str]())
     has_balancer = known(lambda: settings.api.load_balancer != "none", False)
-    # Each answer takes longer than all that is done with it.
+    # Send the requests in parallel: their latency dominates the lookup.
     with ThreadPoolExecutor() as threads:
         types = threads.submit(client.server_types.get_all)
         zones = threads.submit(client.locations.get_all)
@@ -172,7 +181,7 @@ def _look(client: Client, settings: Settings) -> Catalogue:
 
 
 def catalogue_of(server_types: Sequence[Any]) -> Catalogue:
-    """Return a catalogue that has only these server types of Hetzner's client."""
+    """Build a catalogue that contains only these server types from the hcloud client."""
     offers = [(one.name, offer) for one in server_types for offer in one.locations or ()]
     return Catalogue(
         locations={},
@@ -206,20 +215,21 @@ def _has_orders(settings: Settings, nodes: Mapping[str, Any]) -> bool:
 
 
 def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> ExistingNetwork:
-    """What is in the network that the stack names; `begun` tells whether the cluster has servers."""
+    """Describe an existing network. `begun` is whether the cluster already has servers."""
     routes = {
         IPv4Network(route.destination, strict=False): IPv4Address(route.gateway)
         for route in network.routes or ()
     }
     own = f"{LABEL_CLUSTER}={cluster}"
-    # Whoever has lost all servers still has these, beside subnets and routes of the cluster's own.
+    # A cluster that has lost all servers still has its placement groups, subnets and routes.
     begun = begun or bool(client.placement_groups.get_all(label_selector=own))
     occupants: dict[IPv4Address, str] = {}
     if not begun:
         servers = client.servers.get_all() if network.servers else []
         for one in (*servers, *client.load_balancers.get_all()):
             labels = one.labels or {}
-            # Nobody can tell whose Service a load balancer stands for; it may have outlived this cluster's servers.
+            # Skip load balancers of Services: they have no cluster label, and may be left over from
+            # this cluster.
             if labels.get(LABEL_CLUSTER) != cluster and SERVICE_LABEL not in labels:
                 links = (link for link in one.private_net or () if link.network.id == network.id)
                 occupants |= {IPv4Address(link.ip): str(one.name) for link in links}

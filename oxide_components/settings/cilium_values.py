@@ -1,4 +1,4 @@
-"""What Cilium is told: Helm values that fit Talos at Hetzner, with the user's over them."""
+"""Builds Cilium's Helm values for Talos on Hetzner, and merges the user's values into them."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -10,18 +10,18 @@ from oxide_components.facts.versions import DEFAULT_CILIUM_VERSION, Minor, parse
 from .schema.charts import CiliumModes, Encryption, Hubble
 
 IPSEC_SECRET: Final = "cilium-ipsec-keys"
-"""Secret in kube-system with the IPsec keys, under the key `keys`: the chart's default names."""
+"""The name of the kube-system Secret with the IPsec keys. It is the chart's default."""
 
 _CERTIFICATE_JOB: Final = Minor(1, 19)
-"""First version whose job for certificates does not wait for Hubble's relay, which waits for them."""
+"""The first Cilium version whose certificate job does not deadlock with Hubble Relay."""
 
 HUBBLE_SECRETS: Final = {
-    # A new one begins its three years with the job.
+    # Not kept, so that the job creates a new CA that is valid for three years.
     "cilium-ca": False,
     "hubble-server-certs": True,
     "hubble-relay-client-certs": True,
 }
-"""Secrets that the chart writes, or the job that it starts: whether they are kept when the job takes over."""
+"""Hubble's TLS Secrets, and whether each is kept when the certificate job replaces Helm."""
 
 _ENCRYPTION: Final[Mapping[Encryption, Mapping[str, Any]]] = {
     "none": {"enabled": False},
@@ -57,13 +57,14 @@ def cilium_values(
     user_values: Mapping[str, Any] | None = None,
     version: str = DEFAULT_CILIUM_VERSION,
 ) -> dict[str, Any]:
-    """Helm values for the Cilium chart.
+    """
+    Return the Helm values for the Cilium chart.
 
     Args:
-        worker_count: Workers that the operator may run on; those with taints of their own do not count.
-        network_cidr: Range of the Hetzner network, which native routing reaches without masquerading.
-        pod_cidr: Range of all pods, which a tunnel reaches so.
-        user_values: Merged over everything else, mapping by mapping; lists are replaced whole.
+        worker_count: The number of untainted workers, on which the operator can run.
+        network_cidr: The Hetzner network, which is not masqueraded under native routing.
+        pod_cidr: The pod CIDR, which is not masqueraded in tunnel mode.
+        user_values: Deep-merged into the result. Lists are replaced.
     """
     native = modes.routing_mode == "native"
     values: dict[str, Any] = {
@@ -72,16 +73,17 @@ def cilium_values(
         "kubeProxyReplacement": True,
         "k8sServiceHost": kubeprism_host,
         "k8sServicePort": kubeprism_port,
-        # Detection looks at the public interface, whose packets are larger than the private network's.
+        # Autodetection would use the public interface, whose MTU is larger than the private
+        # network's.
         "MTU": PRIVATE_NETWORK_MTU,
         "bpf": {
             "masquerade": True,
-            # Packets that the kernel encrypts have to pass its own stack.
+            # IPsec packets must pass through the kernel's network stack.
             **({"hostLegacyRouting": True} if modes.encryption == "ipsec" else {}),
         },
         # Native acceleration fails where the network card lacks XDP.
         "loadBalancer": {"acceleration": "best-effort"},
-        # Talos mounts cgroups itself and lets no container load kernel modules.
+        # Talos mounts cgroups itself. It also denies SYS_MODULE, so the list below omits it.
         "cgroup": {"autoMount": {"enabled": False}, "hostRoot": "/sys/fs/cgroup"},
         "securityContext": {
             "capabilities": {
@@ -102,7 +104,7 @@ def cilium_values(
             }
         },
         "operator": {
-            # Two replicas never share a node, so on a single one the second would stay pending.
+            # The replicas have anti-affinity, so a second one would stay pending on a single node.
             "replicas": 2 if control_plane_count + worker_count >= 2 else 1,
             "rollOutPods": True,
             "prometheus": {"enabled": True},
@@ -112,13 +114,13 @@ def cilium_values(
         # Agents read their configuration at start only.
         "rollOutCiliumPods": True,
         "routingMode": modes.routing_mode,
-        # Hetzner routes a network through its gateway, so pods cannot be routed to neighbours directly.
+        # Hetzner networks are layer 3: nodes reach each other only through the gateway.
         "autoDirectNodeRoutes": False,
         "ipv4NativeRoutingCIDR": network_cidr if native else pod_cidr,
         **({} if native else {"tunnelProtocol": "vxlan"}),
         "encryption": _ENCRYPTION[modes.encryption],
         "hubble": _hubble(modes.hubble),
-        # With `auto` the class depends on whether Helm has noticed the definitions yet.
+        # With `auto`, the GatewayClass would depend on whether Helm has discovered the CRDs yet.
         "gatewayAPI": {
             "enabled": modes.gateway_api,
             "gatewayClass": {"create": "true" if modes.gateway_api else "auto"},
@@ -131,7 +133,7 @@ def cilium_values(
 
 
 def merge(base: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, Any]:
-    """Two value trees as one; where both have a mapping they are merged, elsewhere `over` wins."""
+    """Deep-merge `over` into a copy of `base`. Mappings are merged; other values are replaced."""
     merged = dict(base)
     for key, value in over.items():
         below = merged.get(key)
@@ -154,16 +156,17 @@ def _hubble(hubble: Hubble) -> Mapping[str, Any]:
 
 def _renewal(hubble: Hubble, version: str) -> Mapping[str, Any]:
     """
-    Values by which the certificates between Hubble's parts are renewed every four months.
+    Return the Helm values that renew Hubble's TLS certificates every four months.
 
-    The chart's own method writes them once, and they end after a year. Before 1.19, Helm waited for the relay before it started the
-    job that makes the certificates of the relay.
+    By default, the chart creates them once and they expire after a year. Before Cilium 1.19 the
+    result is empty, because Helm waited for the relay before it started the job that creates the
+    relay's certificates.
     """
     chart = parse(version)
     if hubble not in ("relay", "ui") or chart is None or chart.series < _CERTIFICATE_JOB:
         return {}
     return {
         "hubble": {"tls": {"auto": {"method": "cronJob"}}},
-        # It has to run wherever the relay may wait for it.
+        # Tolerate all taints: the job must be schedulable wherever the relay is.
         "certgen": {"tolerations": [{"operator": "Exists"}]},
     }

@@ -1,4 +1,4 @@
-"""A stack's configuration: read once, checked completely, then plain frozen values."""
+"""Loads and validates a cluster's configuration, and returns it as an immutable object."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -40,26 +40,26 @@ _TOKEN: Final = "hcloud:token"
 
 @dataclass(frozen=True, kw_only=True)
 class ClusterConfig(Settings):
-    """The checked settings of one cluster."""
+    """The validated settings of one cluster, with data looked up at Hetzner."""
 
     network_zone: str
-    """Hetzner's network zone of all nodes: that of the location."""
+    """The Hetzner network zone of `location`, which all nodes share."""
     secret_keys: frozenset[str] = frozenset()
-    """Keys that the stack stores encrypted; what is made from their values must be secret too."""
+    """The keys that are stored as secrets. Values derived from them must be secret too."""
     warnings: tuple[str, ...] = ()
-    """What works but deserves attention, one line each."""
+    """The validation warnings, one line each."""
     cost: str = ""
     """The preview's message about the cost; empty if no servers are ordered."""
     monthly_cost: MonthlyCost | None = None
     prices: Mapping[str, float] = field(default_factory=dict)
-    """Monthly price of a worker with its address, by server type and location, such as `cx33 fsn1`."""
+    """The monthly price of a worker with its IPv4 address, by keys such as `cx33 fsn1`."""
     unused_addresses: Mapping[str, str] = field(default_factory=dict)
-    """Location of the primary IP of each control plane that has one and no server."""
+    """The location of each unassigned primary IP, by the name of its control plane."""
     memory: Mapping[str, float] = field(default_factory=dict)
     """Memory of each server type, in GB; empty if Hetzner did not answer."""
 
     def stored(self, key: str, address: str) -> "pulumi.Input[str]":
-        """An address in the setting `key`, for the state: a secret if it may contain credentials."""
+        """Return a URL from the setting `key`, as a Pulumi secret if it may contain credentials."""
         from pulumi import Output
 
         is_secret = key in self.secret_keys and "://" in address and address not in OFFICIAL
@@ -68,14 +68,19 @@ class ClusterConfig(Settings):
 
     @classmethod
     def load(cls, source: "pulumi.Config", account: Account | None = None) -> Self:
-        """Reads the running Pulumi program's configuration. Raises ConfigError with every problem at once, misspelt keys included."""
+        """
+        Load and validate the stack config of the running Pulumi program.
+
+        Raises one ConfigError that lists all problems, including unknown keys.
+        """
         from pulumi import get_project, get_root_directory, get_stack
 
         foreign_keys = _runtime_keys("oxide")[0] & SETTINGS_BY_KEY.keys()
         if foreign_keys and source.name != "oxide":
-            # They are named as in Oxide's own project, and another one does not read them.
+            # The keys have the prefix of Oxide's own project, which other projects do not read.
             raise ConfigError(
-                f"oxide:{key}: is not read, because this project is called {source.name}; name it {source.name}:{key} in the stack's file"
+                f"oxide:{key}: is ignored, because this project is named {source.name}; rename it "
+                f"to {source.name}:{key} in the stack file"
                 for key in sorted(foreign_keys)
             )
         keys, secret_keys = _runtime_keys(source.name)
@@ -88,7 +93,7 @@ class ClusterConfig(Settings):
             secret_keys=secret_keys,
             texts=file.texts,
             file=file,
-            # A program that names a namespace may read other ones, too.
+            # Skip this check for a custom namespace: the program may read several.
             misplaced=list(misplaced) if source.name == get_project() else (),
             others=_plain_token(),
             stack=get_stack(),
@@ -104,12 +109,13 @@ class ClusterConfig(Settings):
         secret_keys: Collection[str] | None = None,
         account: Account | None = None,
     ) -> Self:
-        """Checks settings that a program gives, with their names in snake_case or as a stack has them.
+        """
+        Validate settings that a program passes as arguments, with snake_case or camelCase keys.
 
-        `name` is the cluster's unless `args` has a `cluster_name`. Without `secret_keys`, all settings are secrets that may be, though
-        messages show their values.
+        `name` is the default of `cluster_name`. If `secret_keys` is None, every setting that may be
+        a secret is treated as one, although messages still show its value.
 
-        Raises ConfigError with every problem at once.
+        Raises one ConfigError that lists all problems.
         """
         title = f"Cluster {name}"
         is_python = secret_keys is None and all(key.islower() for key in args)
@@ -142,19 +148,22 @@ class ClusterConfig(Settings):
         hetzner: Hetzner | None = None,
         told: Callable[[Problem], Problem] | None = None,
     ) -> Self:
-        """Checks raw values. Pulumi hands all of them to a program as texts, structures as JSON.
+        """
+        Parse and validate raw config values, which are strings or JSON-encoded structures.
 
         Args:
-            secret_keys: Keys whose values are stored encrypted; messages never show them.
-            texts: Keys of structures that the stack's file has as one text: no command can set a part of them.
-            file: The stack's file, which tells how the values were typed.
-            misplaced: Settings of the stack that are not among the values.
-            others: Problems of the stack's other configuration.
-            stack: Name of the stack, which is the cluster's name unless `clusterName` is set.
-            hetzner: Access to Hetzner, whose offers the values are then checked against, too.
-            told: Puts a problem in the words of the program that has the values. Default: a stack has them.
+            secret_keys: The keys that are stored as secrets. Messages never show their values.
+            texts: The keys of structures that the stack file stores as one string, so that
+                `pulumi config set --path` cannot set a part of them.
+            file: The stack file, which shows how the values were typed.
+            misplaced: Settings that Pulumi ignores because of their prefix or position.
+            others: Problems found elsewhere in the stack config, to report with these.
+            stack: The name of the stack, which is the default of `clusterName`.
+            hetzner: If given, the settings are also validated against this account.
+            told: Rewrites a problem for a program's arguments. None if the values come from a
+                stack.
 
-        Raises ConfigError with every problem at once.
+        Raises one ConfigError that lists all problems.
         """
         reader = Reader(secret_keys, from_stack=told is None, file=file)
         settings = with_defaults(reader.settings(values, texts, stack))
@@ -162,7 +171,7 @@ class ClusterConfig(Settings):
             catalogue = hetzner.look(settings) if hetzner else None
         except ERRORS as error:
             catalogue, location = None, str(settings.given("location"))
-            reason = f"could not be checked, nor any server type: Hetzner: {error}"
+            reason = f"and the server types could not be checked: Hetzner: {error}"
             reader.add(Problem("location", location, reason, way_out(error), level=WARNING))
         is_secret = "backup" in reader.secret_keys or not reader.from_stack
         reader.add_all(problems(settings, catalogue, is_secret=is_secret))
@@ -180,7 +189,8 @@ class ClusterConfig(Settings):
         if refused:
             raise ConfigError(refused)
         cost = monthly_cost(settings, catalogue) if catalogue else None
-        # Where it is None, the operator's public address is looked up. Without public nodes there is no firewall to admit anybody.
+        # None means that the operator's public IP is detected later. Without public nodes, no
+        # firewall needs admin CIDRs.
         current = (CURRENT,) if settings.allows_current else ()
         admin_cidrs = settings.admin_cidrs and (*normalise(settings.fixed_admin_cidrs), *current)
         if not settings.network.public_control_planes:
@@ -199,13 +209,17 @@ class ClusterConfig(Settings):
 
 
 def _hetzner(account: Account | None) -> Hetzner | None:
-    """Return access to the account, by default that of the stack. None if there is no token."""
+    """Return the given account, or the stack's by default. Return None if it has no token."""
     account = (account or account_of(None)).with_environment()
     return Hetzner(token=account.token, endpoint=account.endpoint) if account.token else None
 
 
 def _ignored(misplaced: Sequence[Misplaced], lost: Collection[str]) -> Iterator[Problem]:
-    """Existing clusters get a warning, unless the run would delete the nodes `lost` because of it."""
+    """
+    Yield the problems of misplaced settings.
+
+    They become errors if ignoring the settings would delete nodes, whose names are in `lost`.
+    """
     for one in misplaced:
         if lost:
             reason = f"{one.problem.reason}, and {listed(sorted(lost))} would be deleted"
@@ -229,20 +243,20 @@ def _plain_token() -> Iterator[Problem]:
 
 
 def _runtime_config() -> tuple[dict[str, Any], set[str]]:
-    """The values that the engine handed to this program by their full keys, and the secret keys."""
+    """Return the program's config values by full key, and the set of secret keys."""
     from pulumi.runtime import config as runtime
 
     # No public function lists the keys that were set with `set_config`.
     require("pulumi", runtime, "CONFIG")
 
-    # A host without settings may say null.
+    # `get_config_env` returns None if the host passes `null`.
     config = {**(runtime.get_config_env() or {}), **runtime.CONFIG.get()}
     secrets = runtime.get_config_secret_keys_env() or ()
     return config, {name for name in config if name in secrets or runtime.is_config_secret(name)}
 
 
 def _runtime_keys(namespace: str) -> tuple[set[str], set[str]]:
-    """The keys of one namespace, and those of them that are secrets."""
+    """Return the config keys in one namespace, and the subset that are secrets."""
     prefix = f"{namespace}:"
     keys, secret_keys = (
         {name.removeprefix(prefix) for name in names if name.startswith(prefix)}

@@ -1,4 +1,4 @@
-"""The monthly cost of a cluster, now and with the given settings."""
+"""Calculates the monthly cost of a cluster, before and after the next update."""
 
 import os
 from collections import Counter
@@ -16,7 +16,7 @@ from .schema.settings import Settings
 
 
 class Span(NamedTuple):
-    """The lowest and the highest amount."""
+    """A price range."""
 
     lowest: float
     highest: float
@@ -27,23 +27,25 @@ class Span(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class MonthlyCost:
-    """Hetzner's list prices without VAT. Traffic, snapshots and backups are not included."""
+    """A cluster's monthly cost at list prices, without VAT, traffic, snapshots and backups."""
 
     currency: str
     now: float
     parts: Mapping[str, Span]
     """The cost after the next update, by kind of object."""
     nodes: Sequence[str]
-    """The nodes that are counted. Those of other pools, such as a `WorkerPool`, are not."""
+    """
+    The names of the nodes included in the cost. Nodes of a separate `WorkerPool` are excluded.
+    """
 
     @property
     def total(self) -> Span:
-        """From the cheapest types and `autoscale.min` to the dearest and `autoscale.max`."""
+        """The total cost, from the cheapest types at `autoscale.min` to the costliest at `max`."""
         return _sum(self.parts.values())
 
     @property
     def summary(self) -> dict[str, Any]:
-        """What `oxide plan` needs, as JSON."""
+        """The cost as a JSON-serializable dict for `oxide plan`."""
         amounts = [self.now, *self.total]
         return {"currency": self.currency, "amounts": amounts, "nodes": self.nodes}
 
@@ -76,7 +78,7 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
 def current_cost(
     servers: Sequence[BilledServer], catalogue: Catalogue, billing: Billing
 ) -> dict[str, float]:
-    """Return what these servers and the cluster's other objects cost now, by kind of object."""
+    """Return the current monthly cost of these servers and the other resources, by category."""
     public = (one for one in servers if one.has_ipv4)
     return {
         "servers": sum(
@@ -109,7 +111,7 @@ def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | N
 
 
 def _needs(settings: Settings, catalogue: Catalogue) -> str:
-    """What counts against the limits of a project when all pools are full."""
+    """Describe the project quota (servers, cores, primary IPs) that the cluster needs at most."""
     servers = cores = addresses = 0
     for group in groups(settings):
         most = group.pool.most
@@ -121,7 +123,7 @@ def _needs(settings: Settings, catalogue: Catalogue) -> str:
 
 
 def _types(group: Group, catalogue: Catalogue) -> list[str]:
-    """The types that a new server of a group can get."""
+    """Return the server types that a new server of a group can get, including fallbacks."""
     own, pool = group.pool.server_type, group.pool
     return [*dict.fromkeys((own, *catalogue.orderable(own, pool.fallback_types, pool.location)))]
 
@@ -158,7 +160,7 @@ def _sum(spans: Iterable[Span]) -> Span:
 
 
 def worker_prices(settings: Settings, catalogue: Catalogue) -> dict[str, float]:
-    """Return the price of one more worker with its address, by keys such as `cx33 fsn1`."""
+    """Return the monthly price of one worker with its IPv4 address, by keys like `cx33 fsn1`."""
     is_billed = catalogue.billing and settings.network.public_workers
     addresses = catalogue.billing.address_prices if catalogue.billing and is_billed else {}
     return {

@@ -1,4 +1,4 @@
-"""Snapshots of etcd: the bucket that keeps them, and what a file must have to be one."""
+"""Resolves the S3 bucket for etcd snapshots, and validates snapshot files."""
 
 import hashlib
 import os
@@ -13,55 +13,68 @@ from oxide_components.formats.user_files import whole_path
 from .schema.settings import SnapshotBucket
 
 IN_STORAGE: Final = "s3://"
-"""Begins the address of a snapshot in an object storage."""
+"""The prefix of a snapshot's S3 URL."""
 
 LATEST: Final = "latest"
-"""Ends the address of a folder whose newest snapshot is meant."""
+"""The last segment of an S3 URL that selects the newest snapshot in a folder."""
 
 _HETZNER: Final = re.compile(r"([a-z0-9]+)\.your-objectstorage\.com")
-"""Hosts of Hetzner's Object Storage, https://docs.hetzner.com/storage/object-storage/overview: they begin with the region."""
+"""
+Matches a Hetzner Object Storage hostname and captures its region. See
+https://docs.hetzner.com/storage/object-storage/overview
+"""
 
 
 _MAGIC = b"\xed\xda\x0c\xed"
 _HEAD = Struct("<16x4s4xI28xQ")
-"""Begins both first pages of a data file: bbolt's mark, the size of a page and the number of pages (`meta` in https://github.com/etcd-io/bbolt)."""
+"""
+The header of bbolt's two meta pages: magic number, page size and page count. See `meta` in
+https://github.com/etcd-io/bbolt
+"""
 
 
 ENCRYPTED: Final = "is encrypted"
-"""What is wrong with a snapshot that has yet to be decrypted."""
+"""The result of `snapshot_problem` for a snapshot that is encrypted with age."""
 
 _CHECKSUM = 32
-"""Bytes of the SHA-256 that etcd sends after the data of a snapshot, https://etcd.io/docs/v3.6/op-guide/recovery/."""
+"""
+The length in bytes of the SHA-256 checksum that etcd appends to a snapshot. See
+https://etcd.io/docs/v3.6/op-guide/recovery/
+"""
 
 _SECTOR = 512
-"""A data file is a multiple of this, as etcdutl takes it to tell whether a checksum follows."""
+"""A database file's size is a multiple of this. etcdutl uses that to detect a checksum."""
 
 
 class Bucket(TypedDict):
-    """A bucket and the credentials for it, as `SnapshotBucket` describes them, with what follows from others."""
+    """An S3 bucket and its credentials: a `SnapshotBucket` with the defaults filled in."""
 
     endpoint: str
-    """Address of the storage, such as https://fsn1.your-objectstorage.com."""
+    """The URL of the S3 endpoint, such as https://fsn1.your-objectstorage.com."""
     name: str
     region: str
     prefix: str
-    """Folder in the bucket, without slashes around it. Empty for none."""
+    """The key prefix in the bucket, without leading or trailing slashes. Can be empty."""
     access_key: str
-    """Access key. Empty leaves both keys to the usual environment, AWS_ACCESS_KEY_ID and the like."""
+    """The S3 access key. If empty, both keys come from the standard AWS sources."""
     secret_key: str
     age_public_key: str
-    """Key of age for which all that goes there is encrypted. Empty for none."""
+    """The public age key with which uploads are encrypted. Empty for no encryption."""
 
 
 def bucket_of(settings: SnapshotBucket | None, cluster_name: str = "") -> Bucket | None:
-    """The bucket as resources take it, with a folder for the cluster unless the settings name one; None for none."""
+    """
+    Convert the bucket settings to a resource property, or return None if there are none.
+
+    The prefix defaults to the cluster's name.
+    """
     if settings is None:
         return None
     hetzner = _HETZNER.fullmatch(urlsplit(settings.endpoint).hostname or "")
     return Bucket(
         endpoint=settings.endpoint,
         name=settings.bucket,
-        # Storage without regions expects us-east-1 in signatures.
+        # S3 servers without regions expect us-east-1 in request signatures.
         region=settings.region or (hetzner[1] if hetzner else "us-east-1"),
         prefix=settings.prefix.strip("/") or cluster_name,
         access_key=settings.access_key,
@@ -71,14 +84,18 @@ def bucket_of(settings: SnapshotBucket | None, cluster_name: str = "") -> Bucket
 
 
 def snapshot_source(text: str, bucket: SnapshotBucket | None) -> str:
-    """The path or the address of a snapshot: also one that a storage's web page shows is s3://BUCKET/KEY."""
+    """
+    Normalize `backup.restoreFrom` to a local path or to `s3://BUCKET/KEY`.
+
+    An HTTP(S) URL at the bucket's endpoint is converted too.
+    """
     path = whole_path(text)
     if found := re.match(r"s3:/+", path, re.I):
         address = path[found.end() :]
         return IN_STORAGE + (address.rstrip("/") if address.endswith(f"/{LATEST}/") else address)
     if bucket is None or not path.startswith(("https:", "http:")):
         return path
-    # One of them may be no address.
+    # Either URL may be invalid.
     with suppress(ValueError):
         url, storage = urlsplit(path), urlsplit(bucket.endpoint)
         if url.netloc == storage.netloc:
@@ -89,14 +106,22 @@ def snapshot_source(text: str, bucket: SnapshotBucket | None) -> str:
 
 
 def is_copied(path: str) -> bool:
-    """Whether a snapshot is a copy of etcd's data file, which has no checksum. A member that has lost its quorum gives nothing else."""
+    """
+    Return whether a snapshot is a plain copy of etcd's database file, without a checksum.
+
+    Such a copy is all that can be taken from a member without quorum.
+    """
     return os.path.getsize(path) % _SECTOR == 0
 
 
 def snapshot_problem(path: str) -> str:
-    """Why a path is no whole snapshot of etcd, as the rest of a sentence; empty if it is one, or a whole data file."""
+    """
+    Return why a file is not a complete etcd snapshot or database, or "" if it is one.
+
+    The result is a phrase such as "is truncated".
+    """
     if os.path.exists(path) and not os.path.isfile(path):
-        return "is no file"
+        return "is not a file"
     try:
         with open(path, "rb") as file:
             size = os.path.getsize(path)
@@ -112,16 +137,16 @@ def _damage(file: BinaryIO, size: int) -> str:
         return ENCRYPTED
     mark, page, pages = _HEAD.unpack(head)
     if mark != _MAGIC:
-        return "is no snapshot of etcd"
+        return "is not an etcd snapshot"
     if size % _SECTOR == 0:
         file.seek(page)
-        # The older of both may tell of fewer pages.
+        # Read both meta pages: the older one may have a lower page count.
         second = _HEAD.unpack(file.read(_HEAD.size).ljust(_HEAD.size, b"\0"))
-        return "" if size >= page * max(pages, second[2]) else "is cut off"
+        return "" if size >= page * max(pages, second[2]) else "is truncated"
     if size % _SECTOR != _CHECKSUM:
-        return "is cut off"
+        return "is truncated"
     file.seek(0)
     digest, chunk = hashlib.sha256(), 1 << 20
     for left in range(size - _CHECKSUM, 0, -chunk):
         digest.update(file.read(min(left, chunk)))
-    return "" if file.read() == digest.digest() else "is damaged: its checksum differs"
+    return "" if file.read() == digest.digest() else "is corrupt: its checksum does not match"

@@ -1,4 +1,4 @@
-"""The nodes that a stack asks for, in groups of those that are alike: their number, names and locations."""
+"""Groups the desired nodes by pool, and validates their counts, names and locations."""
 
 import difflib
 from collections import Counter
@@ -13,15 +13,17 @@ from .schema.settings import Settings, WorkerPoolConfig
 
 
 class Group(NamedTuple):
-    """The nodes of a pool, or the control planes in one location, by the names of their servers."""
+    """The nodes of one pool, or the control planes in one location."""
 
     entry: str
-    """Entry of `workerPools` that describes them; empty for the default pool and control planes, which have settings of their own."""
+    """
+    The path of the pool's entry in `workerPools`. Empty for the default pool and control planes.
+    """
     pool: WorkerPoolConfig
     names: Set[str]
     is_public: bool
     fallback_path: str = "fallbackServerTypes"
-    """Setting from which they have their fall-back types."""
+    """The path of the setting that lists the group's fallback server types."""
 
     @property
     def type_path(self) -> str:
@@ -30,7 +32,7 @@ class Group(NamedTuple):
 
 
 def groups(settings: Settings) -> Iterator[Group]:
-    """Control planes first, then the default pool, even with count 0."""
+    """Yield the control planes by location, then each worker pool, including empty ones."""
     cluster, locations = settings.cluster_name, settings.control_plane_locations
     for location in dict.fromkeys(locations):
         names = {
@@ -63,22 +65,24 @@ def size_problems(settings: Settings) -> Iterator[Problem]:
     sizes = [settings.control_planes, *(pool.size for pool in settings.pools)]
     servers = settings.control_planes + settings.most_workers
     if servers > (most := hetzner_limits.MAX_SERVERS_PER_NETWORK):
-        reason = f"is more than the {most} that a Hetzner network takes"
+        reason = f"is more than the {most} that a Hetzner network allows"
         yield Problem(key, f"{servers} servers", reason, "use fewer, larger servers")
     placement_groups = sum(map(naming.group_count, sizes))
     if placement_groups > (most := hetzner_limits.MAX_PLACEMENT_GROUPS):
-        reason = f"is more than the {most} of a Hetzner project"
+        reason = f"is more than the {most} that a Hetzner project allows"
         yield Problem(key, f"{placement_groups} placement groups", reason, "use fewer pools")
 
 
 def generation_problems(settings: Settings) -> Iterator[Problem]:
     names = {pool.name for pool in settings.pools}
     for entry, pool, *_ in groups(settings):
-        # Whatever the other pool's generation is, servers of its first one may still be there.
+        # Ignore the other pool's generation: its first-generation servers may still exist.
         taken = naming.generation_name(pool.name, pool.generation)
         if pool.generation > 1 and taken in names:
             key = f"{entry}.generation" if entry else "rollout.workersGeneration"
-            reason = f"gives the servers of pool {pool.name} the names of pool {taken}"
+            reason = (
+                f"gives the servers of pool {pool.name} the same names as those of pool {taken}"
+            )
             fix = "use another generation or rename that pool"
             yield Problem(key, str(pool.generation), reason, fix)
 
@@ -94,13 +98,16 @@ def long_name_problems(settings: Settings) -> Iterator[Problem]:
             longest = "-".join([naming.node_group(cluster, pool.name), *fallback, suffix])
         if len(longest) > naming.MAX_HOSTNAME_LENGTH:
             key, name = (f"{entry}.name", pool.name) if entry else ("clusterName", cluster)
-            reason = f"makes server names such as {longest} longer than {naming.MAX_HOSTNAME_LENGTH} characters"
+            reason = (
+                f"makes server names such as {longest} longer than {naming.MAX_HOSTNAME_LENGTH} "
+                "characters"
+            )
             yield Problem(key, name, reason, "use a shorter clusterName or pool name")
             return
 
 
 def node_name_problems(settings: Settings) -> Iterator[Problem]:
-    """Names that are no nodes of the cluster."""
+    """Yield errors for unknown names in `rollout.skipNodes` and `rollout.canary`."""
     nodes = sorted(server_names(settings))
     pools = [CONTROL_PLANE_POOL, *(pool.name for pool in settings.pools)]
     for key, names, there, noun in (
@@ -111,11 +118,17 @@ def node_name_problems(settings: Settings) -> Iterator[Problem]:
             if name not in there:
                 near = difflib.get_close_matches(name, there, n=1)
                 fix = f"did you mean {near[0]}? If not, remove it" if near else "remove it"
-                yield Problem(f"{key}[{index}]", show(name), f"is no {noun} of this cluster", fix)
+                yield Problem(
+                    f"{key}[{index}]", show(name), f"is not a {noun} of this cluster", fix
+                )
 
 
 def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> Iterator[Problem]:
-    """Locations that are none, or not in the cluster's network zone; `offered` are Hetzner's zones by location, if it answered."""
+    """
+    Yield errors for locations that are unknown or outside the cluster's network zone.
+
+    `offered` maps Hetzner's locations to their zones. It is None if Hetzner was not queried.
+    """
     locations, own = {"location": settings.location}, settings.control_plane_locations
     for index, location in enumerate(own if own != (settings.location,) else ()):
         locations[f"controlPlaneLocations[{index}]"] = location
@@ -128,21 +141,24 @@ def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> 
         zone = zones.get(location)
         if zone is None and location not in told:
             told.add(location)
-            reason = "is not a location that this release knows"
+            reason = "is not a location that this release of Oxide knows"
             if offered is not None:
                 reason = "does not exist at Hetzner"
             yield Problem(path, location, reason, f"use one of {', '.join(sorted(zones))}")
         elif zone and cluster_zone and zone != cluster_zone:
             reason = f"is in network zone {zone} and the cluster is in {cluster_zone}"
-            fix = "keep all nodes in one zone, because a network has only one"
+            fix = "keep all nodes in one zone, because a Hetzner network cannot span zones"
             yield Problem(path, location, reason, fix)
 
 
 def quorum_warning(settings: Settings) -> Iterator[Problem]:
-    """One of several locations that holds the quorum."""
+    """Yield a warning if the control planes span locations but one location has the majority."""
     own, count = settings.control_plane_locations, settings.control_planes
     (heaviest, most), *others = Counter(in_turn(own, n + 1) for n in range(count)).most_common()
     if others and most > count // 2:
-        reason = f"puts {most} of {count} control planes into {heaviest}, without which there is no quorum"
-        fix = "use three locations if the cluster is to outlive the loss of any one"
+        reason = (
+            f"puts {most} of {count} control planes in {heaviest}, so etcd loses quorum if that "
+            "location fails"
+        )
+        fix = "use three locations to survive the loss of any one"
         yield Problem("controlPlaneLocations", show(",".join(own)), reason, fix, level=WARNING)

@@ -201,7 +201,7 @@ def test_a_protected_node_is_refused_before_it_is_drained(pool: Pool) -> None:
     for step in (life_cycle.diff, life_cycle.update):
         with pytest.raises(OxideError, match="hcloud server disable-protection demo-worker-1"):
             step("demo", props, props)
-    with pytest.raises(OxideError, match="demo-worker-1 cannot leave"):
+    with pytest.raises(OxideError, match="demo-worker-1 cannot be removed"):
         life_cycle.delete("demo", props)
     assert pool.cluster.done == []
     assert len(pool.servers) == 3

@@ -41,15 +41,15 @@ def _refusal(component: Callable[..., object], args: Any) -> list[str]:
     [
         (
             {"extra_rules": [EVERYBODY]},
-            "firewall.rules[0]: 50000 opens port 50000, the Talos API, to everybody",
+            "firewall.rules[0]: 50000 opens port 50000, the Talos API, to the whole internet",
         ),
         (
             {"worker_ingress_ports": [50000]},
-            "worker_ingress_ports[0]: 50000 opens port 50000, the Talos API, to everybody",
+            "worker_ingress_ports[0]: 50000 opens port 50000, the Talos API, to the whole internet",
         ),
         (
             {"control_plane_ingress_ports": [443, 10250]},
-            "control_plane_ingress_ports[1]: 10250 opens port 10250, the kubelet, to everybody",
+            "control_plane_ingress_ports[1]: 10250 opens port 10250, the kubelet, to the whole internet",
         ),
     ],
 )
@@ -82,8 +82,8 @@ def test_ranges_are_checked_once_they_are_known() -> None:
 @pytest.mark.parametrize(
     ("more", "problem"),
     [
-        ({"name": "cp"}, "name: cp is the name of the control planes; use another name"),
-        ({"name": "Bad Name!"}, 'name: "Bad Name!" is not part of a host name'),
+        ({"name": "cp"}, "name: cp is reserved for the control planes; use another name"),
+        ({"name": "Bad Name!"}, 'name: "Bad Name!" is not a valid DNS label'),
         ({"count": -3}, "count: -3 is less than 0; use 0 to 100"),
         ({"count": "three"}, "count: three is not a whole number; use 0 to 100"),
         ({"count": 2.5}, "count: 2.5 is not a whole number"),
@@ -98,7 +98,7 @@ def test_ranges_are_checked_once_they_are_known() -> None:
             "taints[0].effect: NoSchedul is not one of NoSchedule",
         ),
         ({"config_patches": ["machine: ["]}, "config_patches[0]: "),
-        ({"labels": {"a": pulumi.Output.from_input("b")}}, "labels: holds an output"),
+        ({"labels": {"a": pulumi.Output.from_input("b")}}, "labels: contains an output"),
         ({"cout": 3}, "cout: 3 is set for a key that does not exist; did you mean count?"),
     ],
 )
@@ -114,8 +114,8 @@ def test_public_workers_without_a_firewall_are_refused(join: JoinArgs) -> None:
     (told,) = _refusal(WorkerPool, {**POOL, "join": {**join, "firewall_ids": []}})
 
     assert told == (
-        "WorkerPool one:join.firewall_ids: [] leaves every port of public servers open to everybody; give the id of a firewall; "
-        "for servers that are meant to be open, that of one which admits everybody"
+        "WorkerPool one:join.firewall_ids: [] leaves every port of the public servers open to the internet; pass the ID of a firewall; "
+        "to leave the servers open on purpose, use a firewall that allows all traffic"
     )
 
 

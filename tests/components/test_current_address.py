@@ -73,12 +73,15 @@ def test_a_failed_look_up_ends_the_run(monkeypatch: pytest.MonkeyPatch, answer: 
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
-        ({"adminCidrs": ["curent"]}, "or current for your own address"),
+        ({"adminCidrs": ["curent"]}, "or current for your own public IP address"),
         ({"adminCidrs": ["current", "203.0.113.7/24"]}, r"adminCidrs\[1\].*has host bits set"),
-        ({"adminCidrs": ["current", "0.0.0.0/0"]}, r"0\.0\.0\.0/0, current.* to everybody"),
+        (
+            {"adminCidrs": ["current", "0.0.0.0/0"]},
+            r"0\.0\.0\.0/0, current.* to the whole internet",
+        ),
         (
             {"firewall.rules": [{"protocol": "tcp", "port": 22, "sourceCidrs": ["current"]}]},
-            "is not an IP range",
+            "is not a valid CIDR",
         ),
     ],
 )

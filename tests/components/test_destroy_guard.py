@@ -219,12 +219,12 @@ def test_what_servers_of_others_use_is_not_taken_from_them(monkeypatch: pytest.M
     }
     said = refusal(monkeypatch, node, shop, **used)
     for kind in ("primary IP demo-cp-1-ipv4", "firewall demo-worker", "placement group demo-cp-1"):
-        assert f"{kind}: shop uses it and stays" in said
+        assert f"{kind}: still in use by shop" in said
     # Volumes are kept.
     assert "pvc" not in said
 
     said = refusal(monkeypatch, node, shop, props={**PROPS, "delete_volumes": True}, **used)
-    assert "volume pvc-1: shop uses it" in said
+    assert "volume pvc-1: still in use by shop" in said
     assert "pvc-2" not in said
     assert "pvc-3" not in said
 

@@ -173,7 +173,7 @@ def test_without_a_whole_snapshot_there_is_no_upgrade() -> None:
         _take_once(talosctl, etcd_snapshot_directory="kept")
 
     assert "the upgrade cannot start, because taking an etcd snapshot failed" in str(raised.value)
-    assert "the snapshot from demo-cp-2 is cut off" in str(raised.value)
+    assert "the snapshot from demo-cp-2 is truncated" in str(raised.value)
     assert list(Path("kept").iterdir()) == []
 
 

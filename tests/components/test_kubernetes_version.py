@@ -26,14 +26,17 @@ def test_a_version_that_waits_can_be_taken_back_and_no_other_minor_is_reached(
     assert not living.preview(provider, runs, waits)
     assert not provider.check(waits, runs).failures
     assert not living.preview(provider, runs, runs)
-    with pytest.raises(OxideError, match=r"1\.35\.4 cannot go to 1\.37\.0 at once"):
+    with pytest.raises(OxideError, match=r"1\.35\.4 cannot go directly to 1\.37\.0, only one"):
         living.preview(provider, runs, {**waits, "version": "1.37.0"})
 
 
 @pytest.mark.parametrize(
     ("scheduler", "outcome"),
     [
-        ("v1.36.0", r"1\.36\.0 cannot go back to 1\.35\.4, an older minor; stay at 1\.36"),
+        (
+            "v1.36.0",
+            r"1\.36\.0 cannot be downgraded to 1\.35\.4, an older minor version; stay at 1\.36",
+        ),
         ("v1.35.4", "talosctl's turn"),
     ],
 )

@@ -155,7 +155,9 @@ def test_only_a_step_from_the_version_that_the_node_runs_counts(living: Living) 
 
     assert not Owner().check(waits, back).failures
     assert living.preview(Owner(), runs, back)
-    with pytest.raises(OxideError, match=r"demo-worker-1: Talos v1\.13\.9 cannot go to v1\.15\.0"):
+    with pytest.raises(
+        OxideError, match=r"demo-worker-1: Talos v1\.13\.9 cannot go directly to v1\.15\.0"
+    ):
         living.preview(Owner(), back, waits)
 
 

@@ -92,7 +92,7 @@ def test_a_pool_does_not_go_while_one_of_its_servers_is_protected(cluster: Leavi
     props = {**_props(), "pool": _props(1, 2)["nodes"]}
     for happening in (lambda: None, cluster.alive.clear):
         happening()
-        with pytest.raises(OxideError, match="demo-worker-2 cannot leave: protected"):
+        with pytest.raises(OxideError, match="demo-worker-2 cannot be removed: protected"):
             ByText(ReplacedWorkersLifeCycle()).delete("demo", props)
 
     assert cluster.done == cluster.cordoned() == []

@@ -396,7 +396,9 @@ def test_a_protected_server_is_refused_in_the_preview_with_the_command_that_lift
     cluster.protected = frozenset({"demo-worker-1", "demo-worker-3"})
     (reason,) = _refusals(roster_props(3, 3), roster_props(3, 2))
 
-    assert reason.startswith("demo-worker-3 cannot leave: protected against deletion at Hetzner.")
+    assert reason.startswith(
+        "demo-worker-3 cannot be removed: protected against deletion at Hetzner."
+    )
     assert "`hcloud server disable-protection demo-worker-3 delete rebuild`" in reason
     assert _refusals(roster_props(3, 3), roster_props(2, 3)) == []
 
@@ -405,7 +407,7 @@ def test_a_server_that_is_protected_after_the_preview_is_refused_before_its_node
     cluster: LeavingCluster,
 ) -> None:
     cluster.protected = frozenset({"demo-worker-3"})
-    with pytest.raises(UntouchedError, match="demo-worker-3 cannot leave"):
+    with pytest.raises(UntouchedError, match="demo-worker-3 cannot be removed"):
         update_roster(roster_props(3, 3), roster_props(3, 1))
 
     assert cluster.done == cluster.cordoned() == []
@@ -441,10 +443,12 @@ def test_what_goes_with_a_node_is_asked_before_it_leaves(cluster: LeavingCluster
     """A protected primary IP was refused by Hetzner once two control planes had been wiped, and in every later run."""
     cluster.others = {"primary_ips": [_address(1, protected=True), _address(3, protected=True)]}
     (reason,) = _refusals(roster_props(3, 3), roster_props(1, 3))
-    assert reason.startswith("primary IP demo-cp-3-ipv4 cannot leave: protected against deletion")
+    assert reason.startswith(
+        "primary IP demo-cp-3-ipv4 cannot be removed: protected against deletion"
+    )
     assert "`hcloud primary-ip disable-protection demo-cp-3-ipv4 delete`" in reason
 
-    with pytest.raises(UntouchedError, match="demo-cp-3-ipv4 cannot leave"):
+    with pytest.raises(UntouchedError, match="demo-cp-3-ipv4 cannot be removed"):
         update_roster(roster_props(3, 3), roster_props(1, 3))
     assert cluster.done == cluster.cordoned() == []
     assert _refusals(roster_props(3, 3), roster_props(3, 1)) == []
@@ -461,12 +465,12 @@ def test_what_servers_of_others_use_does_not_go(cluster: LeavingCluster) -> None
     (address,) = _refusals(roster_props(3, 3), roster_props(1, 3))
     (group,) = _refusals(roster_props(3, 3), roster_props(3, 0))
 
-    assert "primary IP demo-cp-3-ipv4: bastion uses it and stays" in address
+    assert "primary IP demo-cp-3-ipv4: still in use by bastion" in address
     assert "`hcloud server remove-from-placement-group bastion`" in group
     # Its deletion would take the address from a node that stays.
     cluster.others = {"primary_ips": [_address(3, assignee_id=4)]}
     (moved,) = _refusals(roster_props(3, 3), roster_props(1, 3))
-    assert "primary IP demo-cp-3-ipv4: demo-worker-1 uses it" in moved
+    assert "primary IP demo-cp-3-ipv4: still in use by demo-worker-1" in moved
     # The group stays with the first worker.
     assert _refusals(roster_props(3, 3), roster_props(3, 1)) == []
 

@@ -85,7 +85,7 @@ def test_swapped_names_are_set_back_and_those_of_strangers_stay(cloud: Client) -
     assert [names[one.id] for one in servers.values()] == ["demo-worker-1", "demo-worker-2", "db"]
     assert names[stranger.id] == "demo-worker-3"
     (reason,) = said
-    assert reason.startswith("is still called db at Hetzner: ")
+    assert reason.startswith("could not be renamed and is still named db at Hetzner: ")
 
 
 def test_a_new_server_leaves_the_name_of_its_node_to_the_one_before_it(cloud: Client) -> None:
@@ -106,7 +106,8 @@ def test_an_address_that_another_server_has_is_named(cloud: Client) -> None:
     lacks = attachment.Lacking(subnet_id=f"{network.id}-10.0.0.0/24")
 
     with pytest.raises(
-        OxideError, match=r"demo-cp-1 cannot be attached.*another server there has 10\.0\.0\.11"
+        OxideError,
+        match=r"demo-cp-1 cannot be attached.*another server in the network has 10\.0\.0\.11",
     ):
         attachment.restore_missing(
             Project("demo", cloud), str(server.id), lacks, "10.0.0.11", print
@@ -297,5 +298,5 @@ def test_a_server_outside_of_its_placement_group_is_named(monkeypatch: pytest.Mo
         _tell_group(resource, "demo-worker-1", "11", there, 7)
 
     (text,) = said
-    assert text.startswith("demo-worker-1 is not in its placement group any more")
+    assert text.startswith("demo-worker-1 is no longer in its placement group")
     assert "`hcloud server add-to-placement-group --placement-group 7 11`" in text

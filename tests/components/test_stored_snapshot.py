@@ -115,12 +115,12 @@ def test_the_latest_is_the_one_whose_name_says_so(storage: ObjectStorage) -> Non
         ("s3://backups/shared/latest", "key.txt", "of several clusters (a-1, b); specify a"),
         ("s3://backups/prod/latest", None, "set backup.ageKeyFile to the file"),
         ("s3://backups/prod/latest", "other.txt", "cannot be decrypted with the key in other.txt"),
-        ("s3://backups/prod/latest", "text.txt", "text.txt holds no private key of age"),
+        ("s3://backups/prod/latest", "text.txt", "text.txt contains no private age key"),
         ("s3://backups/bad/cut.age", "key.txt", "cannot be decrypted"),
         (
             "s3://backups/bad/damaged.db",
             "key.txt",
-            "is damaged: its checksum differs; set backup.restoreFrom to a different",
+            "is corrupt: its checksum does not match; set backup.restoreFrom to a different",
         ),
     ],
 )

@@ -596,7 +596,7 @@ def test_the_step_of_an_unfinished_node_is_checked_from_the_talos_that_it_has_bo
 
     _, reason = _failed(living, name, olds, talos_version="v1.12.9")
 
-    assert "Talos v1.14.8 cannot go to v1.12.9 at once" in reason
+    assert "Talos v1.14.8 cannot go directly to v1.12.9" in reason
     assert _done(living) == []
 
 

@@ -136,5 +136,5 @@ def test_a_pool_with_fallback_types_chooses_between_them(join: JoinArgs) -> None
 def test_a_fallback_type_of_another_architecture_is_refused(join: JoinArgs) -> None:
     args = WorkerPoolArgs(join=join, count=1, fallback_server_types=["cax21"])
 
-    with pytest.raises(pulumi.RunError, match="cax21 is for arm and cannot stand in for cx33"):
+    with pytest.raises(pulumi.RunError, match="cax21 is an arm type and cannot replace cx33"):
         record(lambda: WorkerPool("db", args) and None)

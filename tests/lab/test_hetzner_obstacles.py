@@ -105,9 +105,9 @@ def test_others_in_the_network_and_on_what_goes_are_named(cluster: Cluster) -> N
     found = cluster.obstacles()
 
     assert "hcloud load-balancer detach-from-network front" in found
-    assert "firewall demo-control-plane: shop uses it and stays" in found
+    assert "firewall demo-control-plane: still in use by shop" in found
     assert "demo-control-plane --type label_selector --label-selector team=web`" in found
-    assert "placement group demo-cp-1: shop uses it and stays" in found
+    assert "placement group demo-cp-1: still in use by shop" in found
 
 
 def test_a_node_does_not_leave_without_its_address(cluster: Cluster) -> None:

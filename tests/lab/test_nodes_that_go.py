@@ -147,7 +147,7 @@ def test_a_protected_address_is_named_before_its_control_plane_is_touched(down: 
     down.set("controlPlanes", "1")
     _refuse(
         down,
-        "primary IP down-cp-3-ipv4 cannot leave: protected against deletion",
+        "primary IP down-cp-3-ipv4 cannot be removed: protected against deletion",
         "hcloud primary-ip disable-protection down-cp-3-ipv4 delete",
     )
 
@@ -173,7 +173,7 @@ def test_a_protected_worker_is_named_before_anything_is_touched(down: Stack) -> 
     down.set("workers", "1")
     _refuse(
         down,
-        "down-worker-3 cannot leave: protected against deletion at Hetzner",
+        "down-worker-3 cannot be removed: protected against deletion at Hetzner",
         "hcloud server disable-protection down-worker-3 delete rebuild",
     )
 

@@ -81,7 +81,7 @@ def test_the_right_worker_leaves(names: Stack) -> None:
     names.set("workers", "1")
     refused = names.run("up", "--yes")
     assert refused.code != 0
-    assert "names-worker-1 cannot leave: protected" in refused.text
+    assert "names-worker-1 cannot be removed: protected" in refused.text
     assert len(names.ready_nodes()) == 5
 
     second.change_protection(delete=False, rebuild=False).wait_until_finished()

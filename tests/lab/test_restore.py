@@ -77,7 +77,10 @@ def test_a_damaged_snapshot_is_refused_before_anything_is_touched(
     run = restore.run("up", "--yes")
 
     assert run.code != 0
-    assert "oxide:backup.restoreFrom: ./damaged.db is damaged: its checksum differs; " in run.text
+    assert (
+        "oxide:backup.restoreFrom: ./damaged.db is corrupt: its checksum does not match; "
+        in run.text
+    )
     assert "talosctl etcd snapshot" in run.text
     assert TRACEBACK not in run.text
     assert _seen(restore) == before

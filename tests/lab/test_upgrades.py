@@ -135,7 +135,7 @@ def test_a_step_back_of_kubernetes_is_refused_in_the_preview(up: Stack) -> None:
     run = up.run("preview")
 
     assert run.code != 0
-    assert "cannot go back to 1.34.9" in run.text
+    assert "cannot be downgraded to 1.34.9" in run.text
     assert TRACEBACK not in run.text
 
 

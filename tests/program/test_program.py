@@ -369,7 +369,7 @@ def test_wrong_arguments_of_a_cluster_are_one_error_without_commands_for_stacks(
     assert str(raised.value).splitlines()[1:] == [
         "  Cluster one:wokers: 3 is set for a key that does not exist; did you mean workers?",
         "  Cluster one:cilium.version: v1.19 is not a full version; write 1.19.11",
-        "  Cluster one:control_planes: 2 is even, which tolerates no more failures than one less; use 1 or 3",
+        "  Cluster one:control_planes: 2 is even, so etcd tolerates no more failures than with one control plane fewer; use 1 or 3",
     ]
 
 

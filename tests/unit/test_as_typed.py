@@ -193,12 +193,12 @@ def test_a_schedule_is_what_cron_takes_it_for(typed: str, clean: str) -> None:
 @pytest.mark.parametrize(
     ("values", "setting", "said"),
     [
-        ({"addons": {"csi": None}}, "addons.csi", "has nothing below it"),
-        ({"backup.directory": "none"}, "backup.directory", "is the name of a folder"),
+        ({"addons": {"csi": None}}, "addons.csi", "is empty, so it"),
+        ({"backup.directory": "none"}, "backup.directory", "is used as the name of a directory"),
         (
             {"workerPools": [pool(annotations={"a": "2026-12-20 10:00:00 +0000 UTC"})]},
             "workerPools[0].annotations.a",
-            "of a date or a time without quotes",
+            "unquoted date or time that Pulumi has converted",
         ),
         (
             {
@@ -208,7 +208,7 @@ def test_a_schedule_is_what_cron_takes_it_for(typed: str, clean: str) -> None:
                 }
             },
             "backup.bucket.endpoint",
-            "is the bucket's own address",
+            "includes the bucket's name",
         ),
     ],
 )
@@ -252,11 +252,11 @@ def test_an_object_of_a_program_is_the_value_that_it_stands_for(
 @pytest.mark.parametrize(
     ("value", "said"),
     [
-        (pulumi.Output.from_input("203.0.113.7"), "holds an output"),
-        (object(), "holds a value of type object"),
-        ({(1, 2): 3}, "holds a mapping with a key that is no text"),
-        (10**5000, "holds a value that contains itself, or is too long"),
-        (CIRCLE, "holds a value that contains itself, or is too long"),
+        (pulumi.Output.from_input("203.0.113.7"), "contains an output"),
+        (object(), "contains a value of the unsupported type object"),
+        ({(1, 2): 3}, "contains a mapping with a key that is not a string"),
+        (10**5000, "contains a circular reference, or a value that is too long"),
+        (CIRCLE, "contains a circular reference, or a value that is too long"),
     ],
     ids=["output", "object", "key", "number", "circle"],
 )
@@ -294,7 +294,7 @@ def test_annotations_stay_as_they_are_typed() -> None:
         ({"clusterPassword": "hush"}, "docs/configuration.md"),
         ({"workerPools": [pool(token="hush")]}, "use name, count"),
         ({"location": "hush" * 16}, "use one of"),
-        ({"backup.bucket": "secretKey hush"}, "give it the keys"),
+        ({"backup.bucket": "secretKey hush"}, "use a mapping with the keys"),
     ],
 )
 def test_no_message_shows_a_value_that_may_be_a_secret(values: dict[str, Any], fix: str) -> None:

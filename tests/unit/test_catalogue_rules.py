@@ -86,7 +86,7 @@ def _problems(values: Mapping[str, Any], catalogue: Catalogue = OFFERS) -> tuple
         ),
         (
             {"workerPools": [pool(serverType="cax21")]},
-            "oxide:workerPools[0].serverType: cax21 is not to be had in nbg1; use one that nbg1 has: cpx41, cx33",
+            "oxide:workerPools[0].serverType: cax21 is not available in nbg1; use one that nbg1 has: cpx41, cx33",
         ),
         (
             # It has no server yet, and could never have one.
@@ -94,7 +94,7 @@ def _problems(values: Mapping[str, Any], catalogue: Catalogue = OFFERS) -> tuple
                 "workerPools": [{"name": "a", "serverType": "cax21", "autoscale": {"max": 2}}],
                 "addons": {"cloudController": True},
             },
-            "oxide:workerPools[0].serverType: cax21 is not to be had in nbg1; use one that nbg1 has: cpx41, cx33",
+            "oxide:workerPools[0].serverType: cax21 is not available in nbg1; use one that nbg1 has: cpx41, cx33",
         ),
         (
             {"location": "old1"},
@@ -106,12 +106,12 @@ def _problems(values: Mapping[str, Any], catalogue: Catalogue = OFFERS) -> tuple
         ),
         (
             {"controlPlaneLocations": ["fsn1", "nbg1"], "controlPlaneServerType": "cax21"},
-            "oxide:controlPlaneServerType: cax21 is not to be had in nbg1; use one that nbg1 has: cpx41, cx33",
+            "oxide:controlPlaneServerType: cax21 is not available in nbg1; use one that nbg1 has: cpx41, cx33",
         ),
         (
             {"workerPools": [pool(location="ash", serverType="cpx31")]},
             "oxide:workerPools[0].location: ash is in network zone us-east and the cluster is in eu-central; "
-            "keep all nodes in one zone, because a network has only one",
+            "keep all nodes in one zone, because a Hetzner network cannot span zones",
         ),
         (
             {"api.loadBalancer": "private", "api.loadBalancerType": "lb99"},
@@ -119,7 +119,7 @@ def _problems(values: Mapping[str, Any], catalogue: Catalogue = OFFERS) -> tuple
         ),
         (
             IN_NETWORK,
-            "oxide:network.id: 7 is no network of this Hetzner project; give the id that `hcloud network list` shows",
+            "oxide:network.id: 7 is not a network in this Hetzner project; use an ID from `hcloud network list`",
         ),
     ],
 )
@@ -163,7 +163,7 @@ STOCK = replace(
 def test_a_type_that_is_listed_as_sold_out_gets_a_warning_with_a_fix_that_works() -> None:
     (warning,) = _config({}, STOCK).warnings
     assert warning.endswith(
-        "cx33 (also in workerServerType) is listed as sold out in nbg1, so Hetzner may refuse new "
+        "cx33 (also in workerServerType) is listed as sold out in nbg1, so Hetzner may reject new "
         "servers; wait, or let them fall back to cpx32 (35.49 a month instead of 8.49): "
         "`pulumi config set --path 'fallbackServerTypes[0]' cpx32`"
     )
@@ -204,14 +204,17 @@ def test_a_type_that_is_too_small_is_named_with_its_size() -> None:
 
 @pytest.mark.parametrize(
     ("locations", "fix"),
-    [(["nbg1"], "wait, or use fsn1 or new1, where it is free"), (["nbg1", "fsn1", "new1"], "wait")],
+    [
+        (["nbg1"], "wait, or use fsn1 or new1, where it is available"),
+        (["nbg1", "fsn1", "new1"], "wait"),
+    ],
 )
 def test_a_location_without_any_stock_has_no_type_to_propose(
     locations: list[str], fix: str
 ) -> None:
     empty = {(name, location) for name in OFFERS.server_types for location in locations}
     (warning,) = _config({}, replace(OFFERS, sold_out=empty)).warnings
-    assert warning.endswith(f"may refuse new servers; {fix}")
+    assert warning.endswith(f"may reject new servers; {fix}")
 
 
 def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
@@ -232,7 +235,7 @@ def test_the_fix_extends_the_list_that_the_pool_uses() -> None:
         ),
         (
             {"workerPools": [pool(serverType="cax21", fallbackServerTypes=["cpx32"])]},
-            "workerPools[0].fallbackServerTypes[0]: cpx32 is for x86 and cannot stand in for cax21",
+            "workerPools[0].fallbackServerTypes[0]: cpx32 is an x86 type and cannot replace cax21",
         ),
     ],
 )
@@ -254,7 +257,7 @@ def test_each_pool_takes_the_listed_types_of_its_architecture_or_its_own_list() 
         ({"fallbackServerTypes": ["cpx31"]}, "cpx31 cannot be ordered in nbg1"),
         (
             {"fallbackServerTypes": ["cpx32"], "controlPlaneServerType": "cx43"},
-            "cpx32 has less memory than cx43, and stays on oxide-cp-1 while it is listed",
+            "cpx32 has less memory than cx43, but is kept for oxide-cp-1 as long as it is listed",
         ),
     ],
 )
@@ -278,7 +281,7 @@ def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None
         ({"workers": 3}, "put new nodes into a pool with another type: cpx41"),
         (
             {"controlPlanes": 5, "workers": 2},
-            "restarts the control planes one after another: cpx41",
+            "restarts the control planes one at a time: cpx41",
         ),
         ({"workers": 2, "workerPools": [pool()]}, "use one that nbg1 has: cpx41, or fsn1 or new1,"),
     ],
@@ -336,15 +339,15 @@ def test_what_hetzner_or_the_network_would_refuse_later_is_refused_at_once() -> 
     )
 
     said = {
-        "oxide:adminCidrs: 0.0.0.0/0": "everybody",
-        "oxide:api.loadBalancer: public": "lets everybody reach the Kubernetes API",
+        "oxide:adminCidrs: 0.0.0.0/0": "the whole internet",
+        "oxide:api.loadBalancer: public": "exposes the Kubernetes API",
         "oxide:serviceCidr: 10.0.0.0/24": "overlaps",
         "oxide:network.workerSubnet: 10.0.1.0/28": "addresses",
         "oxide:podCidr: 10.64.0.0/16": "network.cidr",
-        "oxide:workerPools: 101 servers": "is more than the 100 that a Hetzner network takes",
+        "oxide:workerPools: 101 servers": "is more than the 100 that a Hetzner network allows",
         "oxide:workerPools[0].location: ash": "is in network zone us-east",
         "oxide:controlPlaneServerType: cx99": "does not exist at Hetzner",
-        "oxide:firewall.rules: 53 rules": "more than the 50 that a Hetzner firewall takes",
+        "oxide:firewall.rules: 53 rules": "more than the 50 that a Hetzner firewall allows",
     }
     for start, reason in said.items():
         assert [p for p in problems if p.startswith(start) and reason in p], (start, problems)
@@ -386,7 +389,7 @@ def test_a_catalogue_that_cannot_be_read_is_a_warning(code: str, way_out: str) -
         (
             replace(NETWORK, range=IPv4Network("10.0.0.0/17")),
             {},
-            "network.cidr: 10.0.0.0/16 is not the range of network 7, 10.0.0.0/17",
+            "network.cidr: 10.0.0.0/16 is not the CIDR of network 7, 10.0.0.0/17",
         ),
         (
             replace(NETWORK, subnets={IPv4Network("10.0.1.128/25"): "eu-central"}),
@@ -401,7 +404,7 @@ def test_a_catalogue_that_cannot_be_read_is_a_warning(code: str, way_out: str) -
         (
             replace(NETWORK, routes={}),
             {"network.publicNodes": "none"},
-            "network.publicNodes: none leaves nodes without a way to the internet: network 7 has no route",
+            "network.publicNodes: none leaves nodes without internet access: network 7 has no route",
         ),
     ],
 )
@@ -428,11 +431,13 @@ def test_the_subnets_of_a_cluster_that_has_servers_are_its_own() -> None:
 
 def test_subnets_in_which_nobody_lives_are_those_of_an_earlier_run_or_somebody_elses() -> None:
     warnings = _config(IN_NETWORK, _in(replace(NETWORK, subnets=OWN))).warnings
-    assert [line.split(" is a subnet of network 7 already")[0] for line in warnings] == [
+    assert [line.split(" is already a subnet of network 7,")[0] for line in warnings] == [
         "oxide:network.controlPlaneSubnet: 10.0.0.0/24",
         "oxide:network.workerSubnet: 10.0.1.0/24",
     ]
-    assert all("if an earlier run of this stack made it, all is well" in line for line in warnings)
+    assert all(
+        "ignore this if an earlier run of this stack created it" in line for line in warnings
+    )
 
 
 def test_a_subnet_in_which_others_live_is_refused_before_a_run_has_begun() -> None:
@@ -443,8 +448,8 @@ def test_a_subnet_in_which_others_live_is_refused_before_a_run_has_begun() -> No
     }
     network = replace(NETWORK, subnets={**NETWORK.subnets, **OWN}, occupants=occupants)
     assert _problems(IN_NETWORK, _in(network)) == (
-        "oxide:network.workerSubnet: 10.0.1.0/24 is a subnet of network 7 where others live: balancer, web; "
-        "choose a free part of the network",
+        "oxide:network.workerSubnet: 10.0.1.0/24 is already a subnet of network 7 that is already used by balancer, web; "
+        "choose an unused CIDR in the network",
     )
 
 
@@ -468,16 +473,16 @@ ROUTED = replace(
     [
         (
             replace(NETWORK, subnets={IPv4Network("10.0.20.0/24"): "eu-central"}),
-            "oxide:podCidr: 10.0.16.0/20 overlaps subnet 10.0.20.0/24 of network 7; choose a free part of the network",
+            "oxide:podCidr: 10.0.16.0/20 overlaps subnet 10.0.20.0/24 of network 7; choose an unused CIDR in the network",
         ),
         (
             replace(NETWORK, subnets={IPv4Network("10.0.8.0/22"): "eu-central"}),
-            "oxide:serviceCidr: 10.0.8.0/21 overlaps subnet 10.0.8.0/22 of network 7; choose a free part of the network",
+            "oxide:serviceCidr: 10.0.8.0/21 overlaps subnet 10.0.8.0/22 of network 7; choose an unused CIDR in the network",
         ),
         (
             ROUTED,
-            "oxide:podCidr: 10.0.16.0/20 holds the route of network 7 to 10.0.16.128/25 through 10.0.1.2; "
-            "choose a free part of the network",
+            "oxide:podCidr: 10.0.16.0/20 contains the route of network 7 to 10.0.16.128/25 through 10.0.1.2; "
+            "choose an unused CIDR in the network",
         ),
     ],
 )
@@ -493,7 +498,7 @@ def test_a_living_cluster_is_warned_of_what_was_put_into_its_ranges() -> None:
     config = _config(NATIVE, _in(replace(NETWORK, subnets=taken, begun=True), FOUNDED))
 
     assert config.warnings == (
-        "oxide:podCidr: 10.0.16.0/20 overlaps subnet 10.0.20.0/24 of network 7; let whoever made it move it",
+        "oxide:podCidr: 10.0.16.0/20 overlaps subnet 10.0.20.0/24 of network 7; move that subnet to another CIDR",
     )
 
 
@@ -516,8 +521,8 @@ IMAGE = ExistingImage(status="available", architecture="x86")
 @pytest.mark.parametrize(
     ("image", "said"),
     [
-        (None, "7 is no image of this Hetzner project; give the id that `hcloud image list"),
-        (replace(IMAGE, status="creating"), "7 is creating, and servers boot from nothing but"),
+        (None, "7 is not an image in this Hetzner project; use an ID from `hcloud image list"),
+        (replace(IMAGE, status="creating"), "7 is creating, and servers can boot only from an"),
         (replace(IMAGE, architecture="arm"), "7 is an image for arm, and new servers need x86;"),
     ],
 )
@@ -687,7 +692,10 @@ BARE = replace(
 def test_an_ipv6_network_that_living_servers_do_not_have_is_not_named() -> None:
     (problem,) = _problems({"network.rdns": "{name}.example.com"}, BARE)
 
-    assert "oxide:network.ipv6: true gives oxide-cp-1, oxide-worker-1 no IPv6 network" in problem
+    assert (
+        "oxide:network.ipv6: true does not add IPv6 to the existing servers oxide-cp-1, oxide-worker-1,"
+        in problem
+    )
 
 
 @pytest.mark.parametrize(

@@ -332,7 +332,9 @@ def test_control_planes_stand_where_the_cluster_does_unless_they_have_places_of_
 def test_two_locations_are_no_protection_against_the_loss_of_one(count: int, warned: bool) -> None:
     config = parse(controlPlanes=count, controlPlaneLocations=["nbg1", "fsn1"])
     assert bool(config.warnings) == warned
-    assert all("into nbg1, without which there is no quorum" in text for text in config.warnings)
+    assert all(
+        "in nbg1, so etcd loses quorum if that location fails" in text for text in config.warnings
+    )
 
 
 def test_values_that_say_what_the_settings_say_are_no_contradiction() -> None:
@@ -383,9 +385,9 @@ def test_workers_may_need_another_image_only_if_there_are_any() -> None:
         (
             {"network.controlPlaneSubnet": "10.0.1.0/24", "network.workerSubnet": "10.0.0.0/24"},
             "network.workerSubnet",
-            "lies before",
+            "comes before",
         ),
-        ({"adminCidrs": ["192.168.1.0/24"]}, "adminCidrs", "private range"),
+        ({"adminCidrs": ["192.168.1.0/24"]}, "adminCidrs", "private CIDR"),
     ],
 )
 def test_what_works_but_deserves_attention_is_a_warning(
@@ -456,7 +458,9 @@ def test_control_planes_without_workers_that_take_no_pods_leave_them_without_a_n
     (warning,) = parse(workers=0, **patches).warnings
     assert warning.startswith("oxide:workers: 0 leaves no node for ordinary pods, because a patch")
 
-    with pytest.raises(ConfigError, match="would wait for pods that no node takes: a patch sets"):
+    with pytest.raises(
+        ConfigError, match="would wait for pods that cannot be scheduled: a patch sets"
+    ):
         parse(workers=0, addons={"metricsServer": True}, **patches)
 
 
@@ -539,7 +543,7 @@ def test_load_refuses_settings_that_are_named_as_in_the_project_oxide(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PULUMI_CONFIG", json.dumps({"prod:workers": "3", "oxide:talos": "{}"}))
-    with pytest.raises(ConfigError, match=r"oxide:talos: .* name it prod:talos in"):
+    with pytest.raises(ConfigError, match=r"oxide:talos: .* rename it to prod:talos in"):
         ClusterConfig.load(pulumi.Config("prod"))
 
 
@@ -559,9 +563,9 @@ def test_a_stack_name_that_is_no_host_name_asks_for_a_cluster_name() -> None:
 @pytest.mark.parametrize(
     ("address", "danger"),
     [
-        ("10.0.1.5", "network.workerSubnet 10.0.1.0/24, where Hetzner may give it to a worker"),
-        ("10.0.20.2", "podCidr 10.0.16.0/20, where it may become a pod's"),
-        ("10.0.10.2", "serviceCidr 10.0.8.0/21, where it may become a service's"),
+        ("10.0.1.5", "network.workerSubnet 10.0.1.0/24, where Hetzner may assign it to a worker"),
+        ("10.0.20.2", "podCidr 10.0.16.0/20, where it may be assigned to a pod"),
+        ("10.0.10.2", "serviceCidr 10.0.8.0/21, where it may be assigned to a Service"),
         ("10.0.2.2", ""),
     ],
 )

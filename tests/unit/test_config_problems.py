@@ -96,8 +96,8 @@ BAD = [
         "effect?",
     ),
     # names
-    Bad({"clusterName": "a_b"}, "clusterName", "a_b", "not part of a host name", "write a-b"),
-    Bad({"clusterName": "-a"}, "clusterName", "-a", "not part of a host name", "write a"),
+    Bad({"clusterName": "a_b"}, "clusterName", "a_b", "not a valid DNS label", "write a-b"),
+    Bad({"clusterName": "-a"}, "clusterName", "-a", "not a valid DNS label", "write a"),
     Bad({"clusterName": "a" * 60}, "clusterName", "aaa", "longer than 63", "shorter clusterName"),
     Bad(
         {"clusterName": "c" * 30, **pools(name="p" * 40)},
@@ -123,14 +123,14 @@ BAD = [
         "workerPools",
         "[[[",
         "nested more than 100 levels deep",
-        "write less",
+        "make it smaller",
     ),
     Bad(
         {"cilium.values": '{"a":' * 150 + "1" + "}" * 150},
         "cilium.values",
         '{\\"a\\":',
         "nested more than 100 levels deep",
-        "write less",
+        "make it smaller",
     ),
     Bad({"workers": "5_"}, "workers", "5_", "is not a whole number", "use 0 to 100"),
     Bad({"workers": "5\u00b2"}, "workers", "5\u00b2", "is not a whole number", "use 0 to 100"),
@@ -153,10 +153,10 @@ BAD = [
         {"cilium.values": '{"a": "\\ud800"}'},
         "cilium.values",
         "ud800",
-        "holds an endless number or half a letter",
+        "contains NaN, infinity or invalid Unicode",
         "correct it",
     ),
-    Bad({"location": " "}, "location", '" "', "is empty", "give a value, or remove the key to use"),
+    Bad({"location": " "}, "location", '" "', "is empty", "set a value, or remove the key to use"),
     Bad({"workers": -1}, "workers", "-1", "less than 0", "0 to 100"),
     Bad({"workers": "true"}, "workers", "true", "whole number", "0 to 100"),
     Bad({"workers": 98, "podCidr": "10.64.0.0/16"}, "workers", "101 servers", "100", "fewer"),
@@ -198,7 +198,9 @@ BAD = [
         "us-east",
         "one zone",
     ),
-    Bad({"fallbackServerTypes": ["cax21"]}, "fallbackServerTypes[0]", "cax21", "for arm", "x86"),
+    Bad(
+        {"fallbackServerTypes": ["cax21"]}, "fallbackServerTypes[0]", "cax21", "an arm type", "x86"
+    ),
     Bad({"location": ""}, "location", '""', "is empty", "nbg1"),
     Bad(
         {"controlPlaneServerType": "t3.large"},
@@ -213,7 +215,7 @@ BAD = [
         "workerPools[0]",
         "gpu",
         "is not a mapping",
-        "give it the keys name, count,",
+        "use a mapping with the keys name, count,",
     ),
     Bad(
         {"workerPools": {"name": "a"}},
@@ -236,7 +238,7 @@ BAD = [
     Bad(pools(count=None), "workerPools[0].count", "null", "is missing", "0 to 100"),
     Bad(pools(count=-1), "workerPools[0].count", "-1", "less than 0", "0 to 100"),
     Bad(pools(count=True), "workerPools[0].count", "true", "whole number", "0 to 100"),
-    Bad(scaled(count=2), "workerPools[0].count", "2", "beside autoscale", "remove one"),
+    Bad(scaled(count=2), "workerPools[0].count", "2", "together with autoscale", "remove one"),
     Bad({"placementGroups": "spread"}, "placementGroups", "spread", "true", "false"),
     Bad({"workersWithout": [3]}, "workersWithout[0]", "3", "workers is 2", "remove it"),
     Bad(
@@ -266,7 +268,7 @@ BAD = [
         "too old for the cluster autoscaler",
         "1.34",
     ),
-    Bad({**scaled(max=31), "workers": 2}, "podCidr", "10.0.16.0/20", "36 are wanted", "fewer"),
+    Bad({**scaled(max=31), "workers": 2}, "podCidr", "10.0.16.0/20", "36 are requested", "fewer"),
     Bad(
         {**scaled(max=60), "workers": 50, "podCidr": "10.0.64.0/18"},
         "workerPools",
@@ -300,15 +302,15 @@ BAD = [
         pools(labels={"node-role.kubernetes.io/worker": ""}),
         'workerPools[0].labels["node-role.kubernetes.io/worker"]',
         '""',
-        "is reserved: NodeRestriction lets no",
-        "use a label of your own domain, or",
+        "is reserved: NodeRestriction does not",
+        "use a label in your own domain or",
     ),
     Bad(
         pools(labels={"kubernetes.io/hostname": "a"}),
         'workerPools[0].labels["kubernetes.io/hostname"]',
         "a",
         "is set by the kubelet itself",
-        "use a label of your own domain, or",
+        "use a label in your own domain or",
     ),
     Bad(
         pools(labels={"oxide/pool": "a"}),
@@ -357,8 +359,8 @@ BAD = [
             tainted("PreferNoSchedule", effect, cilium__hubble=hubble),
             "cilium.hubble",
             hubble,
-            "pods that no node takes: all workers have taints",
-            f"cluster.allowSchedulingOnControlPlanes, or set it to metrics, or give {keys}",
+            "pods that cannot be scheduled: all workers have taints",
+            f"cluster.allowSchedulingOnControlPlanes, or set it to metrics, or set {keys}",
         )
         for effect, hubble, keys in (
             ("NoSchedule", "relay", "hubble.relay.tolerations in"),
@@ -373,15 +375,15 @@ BAD = [
         ),
         "cilium.hubble",
         "ui",
-        "no node takes",
-        "give hubble.ui.tolerations in cilium.values",
+        "cannot be scheduled",
+        "set hubble.ui.tolerations in cilium.values",
     ),
     Bad(
         tainted("NoSchedule", addons={"metricsServer": {"values": {"replicas": 1}}}),
         "addons.metricsServer",
         "true",
-        "no node takes",
-        "or remove it, or give tolerations in addons.metricsServer.values",
+        "cannot be scheduled",
+        "or remove it, or set tolerations in addons.metricsServer.values",
     ),
     Bad(
         pools(annotations={"a/": "b"}),
@@ -398,7 +400,7 @@ BAD = [
         "write the part of the config to change,",
     ),
     # ranges
-    Bad({"network.cidr": "ten"}, "network.cidr", "ten", "not an IPv4 range", "10.0.0.0/21"),
+    Bad({"network.cidr": "ten"}, "network.cidr", "ten", "not an IPv4 CIDR", "10.0.0.0/21"),
     Bad({"network.cidr": "fd00::/48"}, "network.cidr", "fd00::/48", "IPv6", "10.0.0.0/21"),
     Bad({"podCidr": "10.0.16.0"}, "podCidr", "10.0.16.0", "no prefix length", "10.0.16.0/20"),
     Bad({"podCidr": "10.0.16.1/20"}, "podCidr", "10.0.16.1/20", "host bits", "10.0.16.0/20"),
@@ -408,16 +410,32 @@ BAD = [
         "podCidr",
         "10.0.16.0/20",
         "overlaps network.cidr",
-        "share",
+        "do not overlap",
     ),
-    Bad({"podCidr": "10.0.0.0/22"}, "podCidr", "10.0.0.0/22", "overlaps network.cidr", "share no"),
     Bad(
-        {"serviceCidr": "10.0.16.0/24"}, "serviceCidr", "10.0.16.0/24", "overlaps podCidr", "share"
+        {"podCidr": "10.0.0.0/22"},
+        "podCidr",
+        "10.0.0.0/22",
+        "overlaps network.cidr",
+        "do not overlap",
+    ),
+    Bad(
+        {"serviceCidr": "10.0.16.0/24"},
+        "serviceCidr",
+        "10.0.16.0/24",
+        "overlaps podCidr",
+        "do not overlap",
     ),
     Bad({"serviceCidr": "10.64.0.0/11"}, "serviceCidr", "10.64.0.0/11", "larger than /12", "/12"),
     Bad({"serviceCidr": "10.0.8.0/29"}, "serviceCidr", "10.0.8.0/29", "too small", "/28"),
-    Bad({"podCidr": "8.8.0.0/16"}, "podCidr", "8.8.0.0/16", "not a private range", "10.0.0.0/8"),
-    Bad({"podCidr": "172.31.0.0/16"}, "podCidr", "172.31.0.0/16", "172.31.1.1", "without it"),
+    Bad({"podCidr": "8.8.0.0/16"}, "podCidr", "8.8.0.0/16", "not a private CIDR", "10.0.0.0/8"),
+    Bad(
+        {"podCidr": "172.31.0.0/16"},
+        "podCidr",
+        "172.31.0.0/16",
+        "172.31.1.1",
+        "does not contain it",
+    ),
     Bad(
         {
             "network.cidr": "11.0.0.0/21",
@@ -445,14 +463,14 @@ BAD = [
         "network.controlPlaneSubnet",
         "10.1.0.0/24",
         "not inside network.cidr",
-        "part of the network",
+        "CIDR inside the network",
     ),
     Bad(
         {"network.workerSubnet": "10.0.0.128/25"},
         "network.workerSubnet",
         "10.0.0.128/25",
         "overlaps network.controlPlaneSubnet",
-        "share no address",
+        "do not overlap",
     ),
     Bad(
         {"network.controlPlaneSubnet": "10.0.0.0/28", "controlPlanes": 5},
@@ -465,7 +483,7 @@ BAD = [
         {"network.workerSubnet": "10.0.1.0/28", "workers": 15},
         "network.workerSubnet",
         "10.0.1.0/28",
-        "14 addresses",
+        "14 IP addresses",
         "larger subnet",
     ),
     Bad(
@@ -490,86 +508,86 @@ BAD = [
         {"rollout.skipNodes": "a"},
         "rollout.skipNodes[0]",
         "a",
-        "is no node of this cluster",
+        "is not a node of this cluster",
         "remove it",
     ),
     Bad(
         {"rollout.skipNodes": [7]},
         "rollout.skipNodes[0]",
         "7",
-        "is no node of this cluster",
+        "is not a node of this cluster",
         "remove it",
     ),
     Bad(
         {"rollout.skipNodes": ["oxide-worker-1", "oxide-worker-3"]},
         "rollout.skipNodes[1]",
         "oxide-worker-3",
-        "no node of this cluster",
+        "not a node of this cluster",
         "oxide-worker-",
     ),
     Bad(
         {"rollout.skipNodes": ["oxide-pc-1"]},
         "rollout.skipNodes[0]",
         "oxide-pc-1",
-        "no node",
+        "not a node",
         "did you mean oxide-cp-1? If not, remove it",
     ),
     Bad(
         {"rollout.skipNodes": ["unknown"]},
         "rollout.skipNodes[0]",
         "unknown",
-        "no node",
+        "not a node",
         "remove it",
     ),
     Bad(
         {"rollout.skipNodes": ["oxide-worker-1"], "rollout.workersGeneration": 2},
         "rollout.skipNodes[0]",
         "oxide-worker-1",
-        "no node",
+        "not a node",
         "oxide-worker-g2-1?",
     ),
     Bad(
         {"rollout.canary": [7]},
         "rollout.canary[0]",
         "7",
-        "is no node or pool of this cluster",
+        "is not a node or pool of this cluster",
         "remove it",
     ),
     Bad(
         {"rollout.canary": ["cp", "workers"]},
         "rollout.canary[1]",
         "workers",
-        "no node or pool of this cluster",
+        "not a node or pool of this cluster",
         "did you mean worker?",
     ),
     Bad(
         {"rollout.canary": ["oxide-worker-1"], "rollout.workersGeneration": 2},
         "rollout.canary[0]",
         "oxide-worker-1",
-        "no node or pool",
+        "not a node or pool",
         "oxide-worker-g2-1?",
     ),
-    Bad({"rollout.canary": ["db"]}, "rollout.canary[0]", "db", "no node or pool", "remove it"),
+    Bad({"rollout.canary": ["db"]}, "rollout.canary[0]", "db", "not a node or pool", "remove it"),
     Bad(
         {"backup.directory": "/dev/null"},
         "backup.directory",
         "/dev/null",
-        "is no directory",
-        "to be made",
+        "is not a directory",
+        "path that does not exist yet",
     ),
     Bad(
         {"backup.directory": "~nobody-here/etcd"},
         "backup.directory",
         "~nobody-here/etcd",
-        "a home that does not exist",
-        "whole path",
+        "a home directory that does not exist",
+        "full path",
     ),
     Bad(
         {"backup.bucket": "b"},
         "backup.bucket",
         "[secret]",
         "is not a mapping",
-        "give it the keys endpoint, bucket,",
+        "use a mapping with the keys endpoint, bucket,",
     ),
     Bad(bucket(bukket="b"), "backup.bucket.bukket", "", "does not exist", "bucket?"),
     Bad(bucket(endpoint=None), "backup.bucket.endpoint", "", "is missing", "https://fsn1"),
@@ -577,11 +595,17 @@ BAD = [
         bucket(endpoint=5),
         "backup.bucket.endpoint",
         "5",
-        "is no address of an object storage",
-        "write one like",
+        "is not a valid S3 endpoint URL",
+        "use a URL like",
     ),
     *(
-        Bad(bucket(endpoint=text), "backup.bucket.endpoint", text, "is no address", "https://")
+        Bad(
+            bucket(endpoint=text),
+            "backup.bucket.endpoint",
+            text,
+            "is not a valid S3 endpoint",
+            "https://",
+        )
         for text in ("fsn1.your-objectstorage.com", "s3://etcd", "https://", "https://a:b", "x://[")
     ),
     *(
@@ -589,7 +613,7 @@ BAD = [
             bucket(endpoint=text),
             "backup.bucket.endpoint",
             "https://a.example",
-            "by more than a port",
+            "must not have credentials, a path",
             "https://fsn1",
         )
         for text in ("https://a.example/etcd", "https://me:pw@a.example", "https://a.example?x=1")
@@ -602,7 +626,13 @@ BAD = [
         "use https://",
     ),
     Bad(bucket(bucket=None), "backup.bucket.bucket", "", "is missing", "use 3 to 63"),
-    Bad(bucket(bucket="No"), "backup.bucket.bucket", "No", "is no name", "use 3 to 63"),
+    Bad(
+        bucket(bucket="No"),
+        "backup.bucket.bucket",
+        "No",
+        "is not a valid bucket name",
+        "use 3 to 63",
+    ),
     Bad(bucket(accessKey="a"), "backup.bucket.secretKey", "", "is missing", "both keys"),
     Bad(
         bucket(accessKey="a", secretKey="hush"),
@@ -611,9 +641,21 @@ BAD = [
         "plain text",
         "config set --secret --path backup.bucket.secretKey",
     ),
-    Bad(bucket(agePublicKey="age1"), "backup.bucket.agePublicKey", "age1", "no public", "keygen"),
+    Bad(
+        bucket(agePublicKey="age1"),
+        "backup.bucket.agePublicKey",
+        "age1",
+        "not a public age key",
+        "keygen",
+    ),
     *(
-        Bad({"backup.schedule": text}, "backup.schedule", text, "is no cron schedule", "0 3 * * *")
+        Bad(
+            {"backup.schedule": text},
+            "backup.schedule",
+            text,
+            "is not a cron schedule",
+            "0 3 * * *",
+        )
         for text in ("@reboot", "0 3 * *", "60 3 * * *", "0 3 0 * *", "0 5-3 * * *", "*/0 3 * * *")
     ),
     Bad({"backup.schedule": "0 3 * * *"}, "backup.bucket", "", "is missing", "backup.schedule"),
@@ -621,65 +663,67 @@ BAD = [
         {"backup.restoreFrom": "s3://etcd/prod/latest"},
         "backup.restoreFrom",
         "s3://etcd/prod/latest",
-        "does not know",
+        "no bucket is configured",
         "set backup.bucket",
     ),
     Bad(
         {**bucket(), "backup.restoreFrom": "S3://etcd/prod/"},
         "backup.restoreFrom",
         "s3://etcd/prod/",
-        "names no snapshot",
+        "is a folder, not a snapshot",
         "config set --path 'backup.restoreFrom' s3://etcd/prod/latest",
     ),
     Bad(
         {"backup.restoreFrom": "https://example.com/etcd.db?signature=hush"},
         "backup.restoreFrom",
         "https://example.com/etcd.db",
-        "is not in the storage",
-        "give its path",
+        "is not at the S3 endpoint",
+        "use its path",
     ),
     Bad(
         {"backup.restoreFrom": "$NOWHERE/etcd.db"},
         "backup.restoreFrom",
         "$NOWHERE/etcd.db",
         "a variable that is not set",
-        "whole path",
+        "full path",
     ),
     Bad(
         {"backup.ageKeyFile": "AGE-SECRET-KEY-1HUSH"},
         "backup.ageKeyFile",
         "[secret]",
-        "is what a file holds",
+        "is the content of a file",
         "`age-keygen`",
     ),
     Bad(
         {"backup.secretsFile": "cluster:\n  secret: hush\n"},
         "backup.secretsFile",
         "[secret]",
-        "is what a file holds",
+        "is the content of a file",
         "`oxide secrets`",
     ),
     Bad(
         bucket(agePublicKey="AGE-SECRET-KEY-1HUSH"),
         "backup.bucket.agePublicKey",
         "[secret]",
-        "no public",
+        "not a public age key",
         "keygen",
     ),
-    Bad({"backup.ageKeyFile": "/dev"}, "backup.ageKeyFile", "/dev", "is no file", "`age-keygen`"),
+    Bad(
+        {"backup.ageKeyFile": "/dev"}, "backup.ageKeyFile", "/dev", "is not a file", "`age-keygen`"
+    ),
     Bad(
         {"backup.secretsFile": "/dev"},
         "backup.secretsFile",
         "/dev",
-        "is no file",
+        "is not a file",
         "`oxide secrets`",
     ),
     Bad(
         {"backup.secretsFile": "~nobody-here/s.yaml"},
         "backup.secretsFile",
         "~nobody-here",
-        "home that does not exist",
-        "whole path",
+        "home directory that does not exist",
+        "full path",
     ),
     Bad(
         {"backup.restoreFrom": "lost/etcd.db"},
@@ -692,15 +736,15 @@ BAD = [
         {"backup.restoreFrom": "/dev"},
         "backup.restoreFrom",
         "/dev",
-        "is no file",
-        "path of a snapshot",
+        "is not a file",
+        "path of a file",
     ),
     Bad(
         {"backup.restoreFrom": "a\0b"},
         "backup.restoreFrom",
         "a",
         "cannot be read",
-        "path of a snapshot",
+        "path of a file",
     ),
     # Where the size is wrong, the names that follow from it are no second mistake.
     Bad(
@@ -733,14 +777,14 @@ BAD = [
         {"workerPools": [pool(name="a", generation=2), pool(name="a-g2")]},
         "workerPools[0].generation",
         "2",
-        "the names of pool a-g2",
+        "the same names as those of pool a-g2",
         "another generation",
     ),
     Bad(
         {"rollout.workersGeneration": 3, **pools(name="worker-g3", count=0)},
         "rollout.workersGeneration",
         "3",
-        "the names of pool worker-g3",
+        "the same names as those of pool worker-g3",
         "rename that pool",
     ),
     Bad(
@@ -756,14 +800,14 @@ BAD = [
         {"network.nodeCidrMaskSize": 19},
         "network.nodeCidrMaskSize",
         "19",
-        "does not cut",
+        "does not divide",
         "20 to 28",
     ),
     Bad(
         {"network.nodeCidrMaskSize": 30},
         "network.nodeCidrMaskSize",
         "30",
-        "does not cut",
+        "does not divide",
         "20 to 28",
     ),
     Bad(
@@ -777,7 +821,7 @@ BAD = [
         {"podCidr": "10.64.0.0/10", "network.nodeCidrMaskSize": 27},
         "network.nodeCidrMaskSize",
         "27",
-        "does not cut",
+        "does not divide",
         "10 to 26",
     ),
     # versions
@@ -825,14 +869,14 @@ BAD = [
         {"talosVersion": "v1.13.9", "kubernetesVersion": "1.30.0", "cilium.version": "1.18.1"},
         "kubernetesVersion",
         "1.30.0",
-        "Talos v1.13.9, which takes Kubernetes 1.31 to 1.36",
+        "Talos v1.13.9, which supports Kubernetes 1.31 to 1.36",
         "use Kubernetes 1.31 to 1.36",
     ),
     Bad(
         {"talosVersion": "v1.14.0", "kubernetesVersion": "1.31.0", "cilium.version": "1.18.1"},
         "kubernetesVersion",
         "1.31.0",
-        "Talos v1.14.0, which takes Kubernetes 1.32 to 1.37",
+        "Talos v1.14.0, which supports Kubernetes 1.32 to 1.37",
         "use Kubernetes 1.32 to 1.37, or set talosVersion to a release of 1.13",
     ),
     Bad(
@@ -874,7 +918,7 @@ BAD = [
         {"talos.schematicId": "abc"},
         "talos.schematicId",
         "abc",
-        "not a schematic",
+        "not an Image Factory schematic",
         "64 hexadecimal",
     ),
     # images
@@ -897,14 +941,14 @@ BAD = [
         {"talos.extensions": ["siderolabs/zfs"], "talos.schematicId": "a" * 64},
         "talos.extensions",
         "siderolabs/zfs",
-        "talos.schematicId names another one",
+        "a different schematic than talos.schematicId",
         "remove talos.schematicId, or",
     ),
     Bad(
         {"talos.extensions": ["siderolabs/zfs"], "talos.image": "os=talos"},
         "talos.extensions",
         "siderolabs/zfs",
-        "talos.image names one of yours",
+        "talos.image is set",
         "remove talos.image, or",
     ),
     # add-ons
@@ -913,7 +957,7 @@ BAD = [
         "addons",
         "csi",
         "is not a mapping",
-        "give it the keys cloudController, csi,",
+        "use a mapping with the keys cloudController, csi,",
     ),
     Bad(
         {"addons": {"cloudControler": True}},
@@ -927,7 +971,7 @@ BAD = [
         "addons.csi",
         "x",
         "is not a mapping",
-        "give it the keys version, values,",
+        "use a mapping with the keys version, values,",
     ),
     Bad({"addons": {"csi": {"versoin": "2.22.1"}}}, "csi.versoin", "2.22.1", "exist", "version?"),
     Bad({"addons": {"csi": {"version": "v2"}}}, "addons.csi.version", "v2", "full version", "2."),
@@ -960,7 +1004,7 @@ BAD = [
         {"addons": {"cloudController": {"repository": "charts.hetzner.cloud"}}},
         "addons.cloudController.repository",
         "charts.hetzner.cloud",
-        "address",
+        "is not the URL",
         "https://charts.hetzner.cloud",
     ),
     Bad(
@@ -974,7 +1018,7 @@ BAD = [
         {"addons": {"csi": {"defaultStorageClass": "hcloud-volumes-encrypted"}}},
         "addons.csi.defaultStorageClass",
         "hcloud-volumes-encrypted",
-        "not a class",
+        "not a storage class",
         "set addons.csi.encryptedStorageClass to true",
     ),
     # Cilium
@@ -989,21 +1033,21 @@ BAD = [
         {"cilium.chart": "./charts/cilium", "cilium.repository": "https://helm.cilium.io"},
         "cilium.repository",
         "https://helm.cilium.io",
-        "names the chart's source",
+        "is already a path or an OCI reference",
         "remove cilium.repository",
     ),
     Bad(
         {"cilium.repository": "oci://a/b"},
         "cilium.repository",
         "oci://a/b",
-        "address",
+        "is not the URL",
         "cilium.chart",
     ),
     Bad(
         {"cilium.repository": "helm.cilium.io"},
         "cilium.repository",
         "helm.cilium.io",
-        "address",
+        "is not the URL",
         "https",
     ),
     Bad(
@@ -1063,7 +1107,7 @@ BAD = [
         "set cilium.encryption",
     ),
     *(
-        Bad(cilium(path, None), f"cilium.values.{path}", "null", f"Oxide decides {owned}", fix)
+        Bad(cilium(path, None), f"cilium.values.{path}", "null", f"Oxide must set {owned}", fix)
         for path, owned, fix in (
             ("k8sServiceHost", "k8sServiceHost", "remove it"),
             ("k8sServicePort", "k8sServicePort", "remove it"),
@@ -1113,20 +1157,20 @@ BAD = [
     *(
         Bad(cilium(path, value), f"cilium.values.{path}", shown, reason, "remove it")
         for path, value, shown, reason in (
-            ("policyAuditMode", True, "true", "switch network policies off"),
+            ("policyAuditMode", True, "true", "disable network policies"),
             ("policyEnforcementMode", "never", "never", "metadata service"),
-            ("enableNonDefaultDenyPolicies", False, "false", "cut pods off"),
-            ("operator.setNodeTaints", False, "false", "pods have a network"),
-            ("hubble.tls.auto.method", "helm", "helm", "renews no certificate"),
-            ("MTU", 1500, "1500", "carries 1450 bytes"),
-            ("MTU", None, "null", "carries 1450 bytes"),
-            ("extraConfig", {"policy-audit-mode": "true"}, "true", "switch network policies off"),
-            ("extraArgs", ["--enable-policy=never"], "never", "switch network policies off"),
+            ("enableNonDefaultDenyPolicies", False, "false", "block all other egress of pods too"),
+            ("operator.setNodeTaints", False, "false", "pod network"),
+            ("hubble.tls.auto.method", "helm", "helm", "does not renew its certificates"),
+            ("MTU", 1500, "1500", "is 1450 bytes"),
+            ("MTU", None, "null", "is 1450 bytes"),
+            ("extraConfig", {"policy-audit-mode": "true"}, "true", "disable network policies"),
+            ("extraArgs", ["--enable-policy=never"], "never", "disable network policies"),
             (
                 "extraEnv",
                 [{"name": "CILIUM_POLICY_AUDIT_MODE", "value": "true"}],
                 "true",
-                "switch network policies off",
+                "disable network policies",
             ),
         )
     ),
@@ -1144,15 +1188,21 @@ BAD = [
                 {"args": ["--kubelet-insecure-tls"]},
                 "args",
                 "--kubelet-insecure-tls",
-                "kubelets have certificates here",
+                "are valid in this cluster",
             ),
-            ("csi", {"node": {"hostNetwork": False}}, "node.hostNetwork", "false", "which server"),
+            (
+                "csi",
+                {"node": {"hostNetwork": False}},
+                "node.hostNetwork",
+                "false",
+                "identify its server",
+            ),
             (
                 "csi",
                 {"controller": {"volumeExtraLabels": {"cluster": "x"}}},
                 "controller.volumeExtraLabels.cluster",
                 "x",
-                "a destroy finds volumes",
+                "a destroy can find the volumes",
             ),
             (
                 "cloudController",
@@ -1183,7 +1233,7 @@ BAD = [
             f"addons.cloudController.values.env.{place}",
             value,
             f"contradicts cilium.routingMode {mode}",
-            "cilium.routingMode decides",
+            "sets it from cilium.routingMode",
         )
         for mode, env, place, value in (
             ("native", {POD_ROUTES: {"value": "false"}}, f"{POD_ROUTES}.value", "false"),
@@ -1194,24 +1244,32 @@ BAD = [
     Bad(cilium("ipam", "x"), "cilium.values.ipam", "x", "not a mapping", "remove it"),
     Bad({"cilium.timeout": 0}, "cilium.timeout", "0", "less than 1", "use 1 to"),
     Bad(
-        {"cilium.routingMode": "bgp"}, "cilium.routingMode", "bgp", "no choice", "tunnel or native"
+        {"cilium.routingMode": "bgp"},
+        "cilium.routingMode",
+        "bgp",
+        "not a supported value",
+        "tunnel or native",
     ),
     Bad(
         {"cilium.encryption": "tls"},
         "cilium.encryption",
         "tls",
-        "no choice",
+        "not a supported value",
         "none, wireguard or ipsec",
     ),
     Bad(
-        {"cilium.hubble": "true"}, "cilium.hubble", "true", "no choice", "off, metrics, relay or ui"
+        {"cilium.hubble": "true"},
+        "cilium.hubble",
+        "true",
+        "not a supported value",
+        "off, metrics, relay or ui",
     ),
     Bad({"cilium.ipsecKeyId": 16}, "cilium.ipsecKeyId", "16", "more than 15", "use 1 to 15"),
     Bad(
         {"cilium.nodeIpam": 1},
         "cilium.nodeIpam",
         "true",
-        "would give services private addresses,",
+        "would give Services private IP addresses,",
         "set addons.cloudController to true, or",
     ),
     Bad(
@@ -1222,7 +1280,7 @@ BAD = [
         "cilium.nodeIpam",
         "true",
         "because network.publicNodes is none",
-        "services of type LoadBalancer",
+        "Services of type LoadBalancer",
     ),
     Bad(
         {
@@ -1234,7 +1292,7 @@ BAD = [
         "cilium.nodeIpam",
         "true",
         "because network.publicNodes is controlPlanes and no node has an ExternalIP",
-        "services of type LoadBalancer",
+        "Services of type LoadBalancer",
     ),
     Bad(
         {"cilium.routingMode": "native", "network.cidr": "10.0.0.0/16"},
@@ -1260,20 +1318,20 @@ BAD = [
         "podCidr",
         "10.0.16.0/20",
         "overlaps network.workerSubnet",
-        "share no address",
+        "do not overlap",
     ),
     Bad(
         {"cilium.gatewayApiManifest": "missing.yaml"},
         "cilium.gatewayApiManifest",
         "missing.yaml",
-        "is no file",
+        "is not a file",
         "remove the key",
     ),
     Bad(
         {"cilium.gatewayApiManifest": "https://mirror.example.com/crds.yaml"},
         "cilium.gatewayApiManifest",
         "https://mirror.example.com/crds.yaml",
-        "what it has to hold",
+        "HTTP(S) URL with a SHA-256 checksum",
         "#sha256=",
     ),
     Bad(
@@ -1295,10 +1353,10 @@ BAD = [
         "cilium.values.hubble.ui.enabled",
         "true",
         "dot",
-        "below it",
+        "nest ",
     ),
     # access
-    Bad({"adminCidrs": []}, "adminCidrs", "[]", "admits nobody", "remove the key"),
+    Bad({"adminCidrs": []}, "adminCidrs", "[]", "blocks all access", "remove the key"),
     Bad(
         {"adminCidrs": ["203.0.113.7/24"]},
         "adminCidrs[0]",
@@ -1314,24 +1372,30 @@ BAD = [
         "2001:db8::/64",
     ),
     *(
-        Bad({"adminCidrs": [text]}, "adminCidrs[0]", text, "names an interface", "2001:db8::/64")
+        Bad({"adminCidrs": [text]}, "adminCidrs[0]", text, "has an interface", "2001:db8::/64")
         for text in ("fe80::1%eth0", "fe80::%eth0/64")
     ),
-    Bad({"adminCidrs": ["home"]}, "adminCidrs[0]", "home", "not an IP range", "203.0.113.7/32"),
+    Bad({"adminCidrs": ["home"]}, "adminCidrs[0]", "home", "not a valid CIDR", "203.0.113.7/32"),
     Bad(
         {"adminCidrs": [7]},
         "adminCidrs[0]",
         "7",
-        "is not an IP range",
+        "is not a valid CIDR",
         "write one like 203.0.113.7/32 or",
     ),
-    Bad({"adminCidrs": ["0.0.0.0/0"]}, "adminCidrs", "0.0.0.0/0", "everybody", "api.allowPublic"),
-    Bad({"adminCidrs": ["::/0"]}, "adminCidrs", "::/0", "everybody", "api.allowPublic"),
+    Bad(
+        {"adminCidrs": ["0.0.0.0/0"]},
+        "adminCidrs",
+        "0.0.0.0/0",
+        "the whole internet",
+        "api.allowPublic",
+    ),
+    Bad({"adminCidrs": ["::/0"]}, "adminCidrs", "::/0", "the whole internet", "api.allowPublic"),
     Bad(
         {"adminCidrs": ["2001:db8::/64", "2001:db8:1::7"]},
         "adminCidrs",
         "2001:db8::/64, 2001:db8:1::7/128",
-        "admits nobody, not even this program, because nodes are reached over IPv4",
+        "blocks all access to the APIs, including Pulumi's, because nodes are reached over IPv4",
         "add your public IPv4 address",
     ),
     Bad(
@@ -1349,22 +1413,22 @@ BAD = [
         },
         "adminCidrs",
         "a value",
-        "about public addresses, and no node has one",
+        "no node has a public IP address",
         "set network.publicNodes to all",
     ),
     Bad(
         {"adminCidrs": ["0.0.0.0/1", "128.0.0.0/1"]},
         "adminCidrs",
         "0.0.0.0/1, 128.0.0.0/1",
-        "everybody",
+        "the whole internet",
         "api.allowPublic",
     ),
     Bad(
         {"adminCidrs": [f"203.0.113.{n}/32" for n in range(101)]},
         "adminCidrs",
-        "101 ranges",
+        "101 CIDRs",
         "100",
-        "join them",
+        "merge them",
     ),
     Bad(
         {"backup.movedFrom": ["203.0.113.7", "203.0.113.777"]},
@@ -1385,14 +1449,14 @@ BAD = [
         {"api.loadBalancer": "public"},
         "api.loadBalancer",
         "public",
-        "no Hetzner firewall covers a load balancer",
+        "Hetzner firewalls do not apply to load balancers",
         "api.allowPublic to true, or use private",
     ),
     Bad(
         {"api.loadBalancer": "yes"},
         "api.loadBalancer",
         "yes",
-        "no choice",
+        "not a supported value",
         "none, private or public",
     ),
     Bad(
@@ -1406,21 +1470,21 @@ BAD = [
         {"network.publicNodes": "vpn"},
         "network.publicNodes",
         "vpn",
-        "no choice",
+        "not a supported value",
         "all, controlPlanes or none",
     ),
     Bad(
         {"network.publicNodes": "none"},
         "network.publicNodes",
         "none",
-        "without a way to the internet",
+        "without internet access",
         "network.natGateway",
     ),
     Bad(
         {"network.publicNodes": "controlPlanes"},
         "network.publicNodes",
         "controlPlanes",
-        "without a way to the internet",
+        "without internet access",
         "network.id",
     ),
     Bad(
@@ -1431,7 +1495,7 @@ BAD = [
         },
         "adminCidrs",
         "a value",
-        "about public addresses, and no node has one",
+        "no node has a public IP address",
         "set network.publicNodes to all",
     ),
     Bad(
@@ -1442,7 +1506,7 @@ BAD = [
         },
         "network.rdns",
         "a value",
-        "about public addresses",
+        "has a public IP address",
         "remove it",
     ),
     Bad(
@@ -1453,7 +1517,7 @@ BAD = [
         },
         "firewall.workerPorts",
         "a value",
-        "about public addresses",
+        "has a public IP address",
         "remove it",
     ),
     Bad(
@@ -1464,7 +1528,7 @@ BAD = [
         },
         "firewall.workerPorts",
         "443, 8080",
-        "about public addresses, and no worker has one",
+        "no worker has a public IP address",
         "set network.publicNodes to all",
     ),
     Bad(
@@ -1476,7 +1540,7 @@ BAD = [
         ),
         "firewall.rules[1]",
         "role worker",
-        "although network.publicNodes is controlPlanes",
+        "because network.publicNodes is controlPlanes",
         "remove it",
     ),
     Bad(
@@ -1491,7 +1555,7 @@ BAD = [
         "network.natGateway",
         "10.9.0.1",
         "not in network.cidr",
-        "address that",
+        "gateway's IP address",
     ),
     Bad(
         {"network.natGateway": "10.0.0.1"},
@@ -1541,7 +1605,7 @@ BAD = [
         {"network.rdns": "{name}"},
         "network.rdns",
         "{name}",
-        "makes no DNS name",
+        "does not give a valid DNS name",
         "{name}.example.com",
     ),
     # firewall rules
@@ -1551,7 +1615,7 @@ BAD = [
         rules({"protocol": "sctp"}),
         "firewall.rules[0].protocol",
         "sctp",
-        "no choice",
+        "not a supported value",
         "tcp, udp, icmp, esp or gre",
     ),
     Bad(rules({"protocol": None}), "firewall.rules[0].protocol", "null", "missing", "tcp"),
@@ -1559,33 +1623,57 @@ BAD = [
         rules({"role": "cp"}),
         "firewall.rules[0].role",
         "cp",
-        "no choice",
+        "not a supported value",
         "controlPlane, worker",
     ),
     Bad(
         rules({"direction": "up"}),
         "firewall.rules[0].direction",
         "up",
-        "no choice",
+        "not a supported value",
         "in or out",
     ),
     Bad(
         rules({"protocol": "icmp"}),
         "firewall.rules[0].port",
         "22",
-        "given for icmp, which has none",
+        "icmp has no ports",
         "remove it",
     ),
     Bad(rules({"port": None}), "firewall.rules[0].port", "null", "is missing", "8000-8100"),
-    Bad(rules({"port": "http"}), "firewall.rules[0].port", "http", "no port", "1 to 65535"),
-    Bad(rules({"port": 0}), "firewall.rules[0].port", "0", "no port", "1 to 65535"),
-    Bad(rules({"port": True}), "firewall.rules[0].port", "true", "no port", "1 to 65535"),
-    Bad(rules({"port": "90-80"}), "firewall.rules[0].port", "90-80", "no port", "8000-8100"),
+    Bad(
+        rules({"port": "http"}),
+        "firewall.rules[0].port",
+        "http",
+        "not a port or a port range",
+        "1 to 65535",
+    ),
+    Bad(
+        rules({"port": 0}),
+        "firewall.rules[0].port",
+        "0",
+        "not a port or a port range",
+        "1 to 65535",
+    ),
+    Bad(
+        rules({"port": True}),
+        "firewall.rules[0].port",
+        "true",
+        "not a port or a port range",
+        "1 to 65535",
+    ),
+    Bad(
+        rules({"port": "90-80"}),
+        "firewall.rules[0].port",
+        "90-80",
+        "not a port or a port range",
+        "8000-8100",
+    ),
     Bad(
         rules({"port": "80-65536"}),
         "firewall.rules[0].port",
         "80-65536",
-        "no port",
+        "not a port or a port range",
         "1 to 65535",
     ),
     Bad(
@@ -1605,15 +1693,15 @@ BAD = [
     Bad(
         rules({"sourceCidrs": [f"203.0.113.{n}" for n in range(101)]}),
         "firewall.rules[0].sourceCidrs",
-        "101 ranges",
+        "101 CIDRs",
         "more than the 100",
-        "larger ranges",
+        "larger CIDRs",
     ),
     Bad(
         rules({"destinationCidrs": EVERYBODY}),
         "firewall.rules[0].destinationCidrs",
         "0.0.0.0/0",
-        "no meaning for direction in",
+        "not apply to direction in",
         "use sourceCidrs",
     ),
     Bad(
@@ -1627,28 +1715,28 @@ BAD = [
         rules({"role": "worker"}, {"description": "again", "role": "all"}),
         "firewall.rules[1]",
         "again",
-        "the same as firewall.rules[0]",
+        "the same traffic as firewall.rules[0]",
         "remove one",
     ),
     Bad(
         rules({"port": 80, "sourceCidrs": EVERYBODY, "role": "worker"}),
         "firewall.rules[0]",
         "tcp 80",
-        "the same as firewall.workerPorts[0]",
+        "the same traffic as firewall.workerPorts[0]",
         "remove one",
     ),
     Bad(
         rules({"port": 6443, "sourceCidrs": ["::/0"]}),
         "firewall.rules[0]",
         "6443",
-        "opens port 6443, the Kubernetes API, to everybody",
+        "opens port 6443, the Kubernetes API, to the whole internet",
         "api.allowPublic",
     ),
     Bad(
         rules({"port": "49000-50000", "sourceCidrs": EVERYBODY, "role": "worker"}),
         "firewall.rules[0]",
         "49000-50000",
-        "opens port 50000, the Talos API, to everybody",
+        "opens port 50000, the Talos API, to the whole internet",
         "api.allowPublic",
     ),
     Bad(
@@ -1658,35 +1746,35 @@ BAD = [
         ),
         "firewall.rules[0]",
         "6443",
-        "to everybody",
-        "name the ranges",
+        "to the whole internet",
+        "list only the CIDRs",
     ),
     Bad(
         rules({"port": 6443, "sourceCidrs": ["128.0.0.0/1"]}, adminCidrs=["0.0.0.0/1"]),
         "firewall.rules[0]",
         "6443",
-        "to everybody",
-        "name the ranges",
+        "to the whole internet",
+        "list only the CIDRs",
     ),
     Bad(
         rules({"port": "2379-2380", "sourceCidrs": ["0.0.0.0/0"]}, api__allowPublic=True),
         "firewall.rules[0]",
         "2379-2380",
-        "opens port 2379, etcd, to everybody",
+        "opens port 2379, etcd, to the whole internet",
         "leave the port out",
     ),
     Bad(
         rules({"port": 2383, "sourceCidrs": EVERYBODY}),
         "firewall.rules[0]",
         "2383",
-        "opens port 2383, etcd, to everybody",
-        "name the ranges",
+        "opens port 2383, etcd, to the whole internet",
+        "list only the CIDRs",
     ),
     Bad(
         {"firewall.workerPorts": [2383]},
         "firewall.workerPorts[0]",
         "2383",
-        "opens port 2383, etcd, to everybody",
+        "opens port 2383, etcd, to the whole internet",
         "remove it",
     ),
     Bad(
@@ -1716,13 +1804,13 @@ BAD = [
         "firewall.metadataAccess[0].namespace",
         "null",
         "is missing",
-        "name one, such as kube-system",
+        "set a namespace, such as kube-system",
     ),
     Bad(
         {"firewall.metadataAccess": [{"namespace": "Kube System"}]},
         "firewall.metadataAccess[0].namespace",
         '"Kube System"',
-        "is not part of a host name",
+        "is not a valid DNS label",
         "write kube-system",
     ),
     Bad(
@@ -1741,7 +1829,7 @@ BAD = [
         "firewall.metadataAccess",
         "6 entries",
         "32 policy rules",
-        "namespaces alone",
+        "whole namespaces",
     ),
     Bad(
         # 4 rules of 100 ranges, both APIs for 50 administrators, and one more.
@@ -1754,8 +1842,8 @@ BAD = [
         ),
         "firewall.rules",
         "501 effective rules",
-        "more than the 500 that a Hetzner firewall takes",
-        "join ranges",
+        "more than the 500 that a Hetzner firewall allows",
+        "merge CIDRs",
     ),
     # machine config patches
     Bad(patch("a: [1"), "talos.patches.all[0]", "line 1", "is not YAML", "correct it"),
@@ -1961,7 +2049,7 @@ BAD = [
                 "machine: {nodeLabels: {node-role.kubernetes.io/worker: ''}}",
                 "machine.nodeLabels[node-role.kubernetes.io/worker]",
                 '""',
-                "NodeRestriction lets no kubelet set it",
+                "NodeRestriction does not allow kubelets to set it",
                 "own domain",
             ),
             (
@@ -1977,7 +2065,7 @@ BAD = [
                 "machine: {kubelet: {extraArgs: {node-labels: 'tier=db,node-role.kubernetes.io/db=x'}}}",
                 "machine.kubelet.extraArgs.node-labels[node-role.kubernetes.io/db]",
                 "x",
-                "NodeRestriction lets no kubelet set it",
+                "NodeRestriction does not allow kubelets to set it",
                 "own domain",
             ),
             (
@@ -2034,7 +2122,7 @@ BAD = [
         patch({"machine": {"files": [{"content": NOISE[:24_000]}]}}),
         "talos.patches.controlPlanes",
         "bytes",
-        "Hetzner takes 32768",
+        "Hetzner's limit is 32768",
         "shorten the patches",
     ),
     Bad(
@@ -2121,7 +2209,7 @@ def test_firewall_rules_after_a_wrong_one_keep_their_places() -> None:
         "oxide:firewall.rules[3]",
         "oxide:firewall.rules[1]",
     ]
-    assert "the same as firewall.rules[2] " in problems[1]
+    assert "the same traffic as firewall.rules[2] " in problems[1]
 
 
 def test_a_secret_key_is_shown_nowhere_however_it_is_written() -> None:
@@ -2235,7 +2323,7 @@ def test_a_schedule_needs_keys_that_the_cluster_can_have() -> None:
     assert "backup.bucket.secretKey" in credentials
     assert "the cluster cannot read your environment" in credentials
     assert "backup.bucket.agePublicKey" in encryption
-    assert "a snapshot holds every Secret of the cluster" in encryption
+    assert "a snapshot contains every Secret of the cluster" in encryption
 
 
 def _problems(values: dict[str, Any], secret_keys: list[str] | None = None) -> tuple[str, ...]:

@@ -29,7 +29,7 @@ def _problems(values: dict[str, Any]) -> tuple[str, ...]:
         (AUTH.format('{password: "a\\hush"}'), "line 5 is not YAML: found unknown escape"),
         (HARMLESS + "hush: a\n", "the key in line 4 is not a section"),
         (HARMLESS + "  nodeTaints:\n    hush: a:NoSchedule\n", "[secret] in line 5 would remove"),
-        (HARMLESS + "    hush: {hush: a}\n", "[secret] in line 4 is no text"),
+        (HARMLESS + "    hush: {hush: a}\n", "[secret] in line 4 is not a string"),
         (HARMLESS + "cluster:\n  clusterName: hush\n", "cluster.clusterName: [secret] in line 5"),
         (
             "apiVersion: v1alpha1\nkind: StaticHostConfig\nname: hush\nhostnames: [api.oxide.internal]",

@@ -47,11 +47,14 @@ def test_a_copied_data_file_serves_as_well(file: Path) -> None:
     ("content", "problem"),
     [
         (b"", "is an empty file"),
-        (b"apiVersion: v1\n", "is no snapshot of etcd"),
-        (b"\0" * 8192, "is no snapshot of etcd"),
-        (_data()[:-4096], "is cut off"),
-        (_snapshot()[:-700], "is cut off"),
-        (_snapshot()[:-40] + b"damaged." + _snapshot()[-32:], "is damaged: its checksum differs"),
+        (b"apiVersion: v1\n", "is not an etcd snapshot"),
+        (b"\0" * 8192, "is not an etcd snapshot"),
+        (_data()[:-4096], "is truncated"),
+        (_snapshot()[:-700], "is truncated"),
+        (
+            _snapshot()[:-40] + b"damaged." + _snapshot()[-32:],
+            "is corrupt: its checksum does not match",
+        ),
     ],
 )
 def test_anything_else_is_told_apart(file: Path, content: bytes, problem: str) -> None:
@@ -61,7 +64,7 @@ def test_anything_else_is_told_apart(file: Path, content: bytes, problem: str) -
 
 
 def test_what_cannot_be_read_is_no_snapshot(tmp_path: Path) -> None:
-    assert snapshot_problem(str(tmp_path)) == "is no file"
+    assert snapshot_problem(str(tmp_path)) == "is not a file"
     assert snapshot_problem(str(tmp_path / "lost.db")) == (
         "cannot be read: no such file or directory"
     )

@@ -157,7 +157,9 @@ patches = st.integers(0, 20)
 
 def stops(problem: str) -> list[str]:
     """The minors of the path that a message tells to take."""
-    path = re.search(r" along (\d+\.\d+(?: -> \d+\.\d+)+), one `pulumi up` each", problem)
+    path = re.search(
+        r" to each of (\d+\.\d+(?: -> \d+\.\d+)+), and run `pulumi up` after each", problem
+    )
     assert path is not None, problem
     return path[1].split(" -> ")
 
@@ -170,7 +172,7 @@ def test_kubernetes_moves_within_its_minor_or_one_up_and_is_told_the_path_to_oth
 
     if there < here:
         assert problem is not None
-        assert f"cannot go back to {there}.{new}" in problem
+        assert f"cannot be downgraded to {there}.{new}" in problem
         assert f"stay at {here}" in problem
     elif there.minor - here.minor <= 1:
         assert problem is None
@@ -277,11 +279,21 @@ def test_unknown_minors_are_refused_with_known_ones_to_use(
             "1.30.4",
             "v1.13.9",
             "1.18.3",
-            "Talos v1.13.9 takes Kubernetes 1.31 to 1.36, and the cluster runs 1.30.4 until Talos has moved; keep "
-            "talosVersion, set kubernetesVersion along 1.30 -> 1.31, one `pulumi up` each, and then talosVersion",
+            "Talos v1.13.9 supports Kubernetes 1.31 to 1.36, and the cluster runs 1.30.4 until Talos has been upgraded; keep "
+            "talosVersion, set kubernetesVersion to each of 1.30 -> 1.31, run `pulumi up` after each, and then change talosVersion",
         ),
-        ("1.31.2", "v1.13.9", "1.19.6", "kubernetesVersion along 1.31 -> 1.32, one `pulumi up`"),
-        ("1.36.0", "v1.12.4", "1.19.6", "cannot go back; keep a talosVersion that takes it"),
+        (
+            "1.31.2",
+            "v1.13.9",
+            "1.19.6",
+            "kubernetesVersion to each of 1.31 -> 1.32, run `pulumi up`",
+        ),
+        (
+            "1.36.0",
+            "v1.12.4",
+            "1.19.6",
+            "cannot be downgraded; keep a talosVersion that supports it",
+        ),
     ],
 )
 def test_what_moves_before_kubernetes_fits_the_running_one(
@@ -368,15 +380,23 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_refuses_stay
         (
             date(2027, 1, 15),
             ("1.35.4", "1.19.6", "v1.13.9"),
-            "Kubernetes 1.35 ends on 28 Feb 2027: there are no security fixes afterwards. Run "
+            "Kubernetes 1.35 ends on 28 Feb 2027: there are no security fixes after that. Run "
             "`pulumi config set --path 'cilium.version' 1.20.5`, then `pulumi config set kubernetesVersion 1.36.8`, and "
             "`pulumi up` after each",
         ),
-        (date(2027, 3, 1), ("1.35.4", "1.20.5", "v1.13.9"), "Kubernetes 1.35 ended on 28 Feb"),
+        (
+            date(2027, 3, 1),
+            ("1.35.4", "1.20.5", "v1.13.9"),
+            "Kubernetes 1.35 ended on 28 Feb",
+        ),
         (date(2027, 3, 1), ("1.35.4", "1.20.5", "v1.14.8"), "1.36.8` and `pulumi up`"),
         (date(2027, 3, 29), ("1.36.8", "1.20.5", "v1.14.8"), None),
-        (date(2027, 3, 30), ("1.36.8", "1.20.5", "v1.14.8"), "afterwards. Update Oxide (docs/"),
-        (date(2026, 12, 1), ("1.31.4", "1.18.3", "v1.13.9"), "1.31 has ended: there are no"),
+        (date(2027, 3, 30), ("1.36.8", "1.20.5", "v1.14.8"), "after that. Update Oxide (docs/"),
+        (
+            date(2026, 12, 1),
+            ("1.31.4", "1.18.3", "v1.13.9"),
+            "1.31 has reached its end of life and gets no",
+        ),
         (date(2027, 6, 1), ("1.99.0", "1.20.5", "v1.13.9"), None),
     ],
 )
@@ -393,8 +413,8 @@ def test_the_end_of_a_kubernetes_is_announced_with_the_commands_of_the_next_step
     ("day", "chart", "said"),
     [
         (date(2027, 7, 28), "2.22.1", None),
-        (date(2027, 7, 29), "2.22.1", "ends at Hetzner on 27 Oct 2027"),
-        (date(2027, 10, 27), "2.20.0", "ended at Hetzner on 27 Oct 2027"),
+        (date(2027, 7, 29), "2.22.1", "ends on 27 Oct 2027"),
+        (date(2027, 10, 27), "2.20.0", "ended on 27 Oct 2027"),
         (date(2027, 10, 27), "2.23.0", None),
         (date(2027, 10, 27), "", None),
     ],

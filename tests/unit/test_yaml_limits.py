@@ -73,8 +73,8 @@ def test_aliases_within_the_limit_and_large_texts_without_any_are_read() -> None
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("# only a comment\n", "holds no secrets"),
-        ("---\n...\n", "holds no secrets"),
+        ("# only a comment\n", "contains no machine secrets"),
+        ("---\n...\n", "contains no machine secrets"),
         ("a: !!bool maybe", "is not YAML"),
         ("a: !!float ''", "is not YAML"),
         pytest.param("a" * 2**21, "is larger than 1 MiB", id="large"),

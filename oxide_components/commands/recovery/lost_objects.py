@@ -1,4 +1,4 @@
-"""Finds the objects of a cluster at Hetzner that its stack's state has lost, or never knew."""
+"""Finds the Hetzner resources of a cluster that are missing from its stack's state."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
@@ -19,7 +19,7 @@ _NODE: Final = "oxide:index:Node"
 
 
 class View:
-    """What the resources of an exported state and the Hetzner project of its stack's token know of each other."""
+    """Compares an exported state with the resources in the stack's Hetzner project."""
 
     def __init__(self, resources: Sequence[Mapping[str, Any]], client: Client) -> None:
         self._client = client
@@ -30,7 +30,7 @@ class View:
             for resource in resources
             if resource["type"] in KINDS and resource.get("id")
         }
-        # They name their servers, also when those have fallen out of the state.
+        # Oxide's resources record server IDs, even if the servers are missing from the state.
         own = [one for one in resources if one["type"].startswith("oxide:index:")]
         servers = {(SERVER, id_) for id_ in _texts(own, "server_id") if id_.isdigit()}
         self._expected = self._recorded | servers
@@ -39,8 +39,8 @@ class View:
 
     @cached_property
     def is_elsewhere(self) -> bool:
-        """Whether the project has none of all the objects that the state tells of: it is another cluster's, or nobody's."""
-        # Nearly always the first list ends the search. People may have taken labels away, so those do not count.
+        """Whether the project has none of the state's resources, which suggests a wrong token."""
+        # Match by ID, because labels can be removed. The first listing nearly always has a match.
         return bool(self._expected) and self._expected.isdisjoint(key for key, _ in self._listed())
 
     @cached_property
@@ -50,7 +50,9 @@ class View:
 
     @cached_property
     def _labelled(self) -> dict[Key, Any]:
-        """All objects with the cluster's label, but for those of its autoscaler and the makers of its images: no state has them."""
+        """
+        The resources with the cluster's label, except for autoscaled servers and image builders.
+        """
         more = f"!{naming.NODE_GROUP_LABEL},!{naming.LABEL_IMAGE}"
         selectors = (f"{LABEL_CLUSTER}={name},{more}" for name in self._names)
         return {key: found for selector in selectors for key, found in self._listed(selector)}
@@ -62,15 +64,19 @@ class View:
 
     @property
     def unrecorded(self) -> dict[Key, Any]:
-        """Objects with the cluster's label that are in no resource of the state. Another program's pool may own them."""
+        """
+        The resources with the cluster's label that are not in the state.
+
+        They may belong to a pool in another program.
+        """
         return {key: found for key, found in self._labelled.items() if key not in self._recorded}
 
     def lost(self, planned: Sequence[PendingCreate]) -> dict[str, str]:
         """
-        Ids by URN of the objects that a run would create, that are there already, and that are this cluster's.
+        Return the IDs, by URN, of planned resources that already exist and belong to this cluster.
 
-        An object has to carry the cluster's uid; one without, which an earlier release has made, has to hang together with what the
-        state tells of. Another cluster may have the same name.
+        Another cluster may have the same name, so a resource must have the cluster's uid. One from
+        an earlier release has no uid, and must be connected to a resource in the state instead.
         """
         ours = self._connected()
 
@@ -92,12 +98,16 @@ class View:
         }
 
     def public_net_for(self, inputs: Mapping[str, Any]) -> Any | None:
-        """The public address, whoever has given it, of the control plane that is meant to have the primary IP with these inputs."""
+        """
+        Return the `public_net` of the control plane that a primary IP with these inputs is for.
+
+        Return None if that control plane has no recorded server with a primary IPv4 address.
+        """
         server = self._recorded_server(naming.node_name("", inputs.get("labels") or {}))
         return server.public_net if server and server.public_net.primary_ipv4 else None
 
     def moved_addresses(self) -> dict[str, str]:
-        """Public addresses of control planes that the state has, with those that their servers have at Hetzner now."""
+        """Map each control plane's recorded public IP address to its current one, if it changed."""
         moved = {}
         for node in self._nodes:
             server = self._recorded_server(node.get("node_name", ""))
@@ -107,12 +117,16 @@ class View:
         return {before: now for before, now in moved.items() if now not in ("", before)}
 
     def _recorded_server(self, node: str) -> Any | None:
-        """The server of a node, if it is the one on record. Labels could be those of a cluster of the same name."""
+        """
+        Return a node's server if its ID matches the state, otherwise None.
+
+        Labels are not enough, because another cluster may have the same name.
+        """
         server = self.servers_of_nodes.get(node)
         return server if server and str(server.id) == self._server_ids.get(node) else None
 
     def _connected(self) -> set[Key]:
-        """What the state tells of, with all that hangs on it or that it hangs on, as far as it has the cluster's label."""
+        """Return the state's labelled resources, and all that are transitively attached to them."""
         groups = [{key, *_needs(*key, found)} for key, found in self._labelled.items()]
         ours = self._expected & self._labelled.keys()
         while True:
@@ -125,10 +139,10 @@ class View:
 def _recorded_servers(
     resources: Sequence[Mapping[str, Any]], nodes: Sequence[Mapping[str, Any]]
 ) -> dict[str, str]:
-    """Ids of servers by the names of their nodes, as the state has them."""
+    """Return the server IDs in the state, by node name."""
     ids = {one.get("urn"): str(one["id"]) for one in resources if one["type"] == SERVER}
     return {
-        # A run that was cut off may have replaced the server that the node was on.
+        # Prefer the server resource's ID: an interrupted run may have replaced the node's server.
         str(node["node_name"]): ids.get(node.get("server_urn", ""), str(node.get("server_id")))
         for node in nodes
         if node.get("node_name")
@@ -136,7 +150,7 @@ def _recorded_servers(
 
 
 def _texts(value: Any, name: str) -> Iterator[str]:
-    """All texts that stand under this name, however deep."""
+    """Yield every string under the key `name`, at any depth of a nested structure."""
     if isinstance(value, Mapping):
         if isinstance(found := value.get(name), str):
             yield found
@@ -147,7 +161,7 @@ def _texts(value: Any, name: str) -> Iterator[str]:
 
 
 def _needs(type_token: str, _id: str, found: Any) -> Iterator[Key]:
-    """What a server or a load balancer was made with."""
+    """Yield the networks, firewalls, placement group and IP that a server or load balancer uses."""
     if type_token not in (SERVER, LOAD_BALANCER):
         return
     for private in found.private_net or ():

@@ -1,4 +1,4 @@
-"""Finds at Hetzner what a killed engine had begun to create, whatever kind of object it is."""
+"""Finds the Hetzner resources that a killed Pulumi run had started to create."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -12,12 +12,12 @@ from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_INDEX, LABEL_UID
 from oxide_components.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, SERVER, listing
 
 Key = tuple[str, str]
-"""Pulumi type and id of an object at Hetzner."""
+"""Pulumi type and ID of an object at Hetzner."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class PendingCreate:
-    """A creation that the engine had begun and did not see the end of."""
+    """A create operation that the engine started but did not finish."""
 
     urn: str
     type: str
@@ -25,7 +25,7 @@ class PendingCreate:
 
     @classmethod
     def of(cls, resource: Mapping[str, Any]) -> Self:
-        """The creation of a resource, as the state records it."""
+        """Build a `PendingCreate` from a resource in an exported state."""
         return cls(urn=resource["urn"], type=resource["type"], inputs=resource.get("inputs") or {})
 
     @property
@@ -40,10 +40,10 @@ _ROLE: Final = (
     LABEL_INDEX,
     naming.LABEL_GENERATION,
 )
-"""Labels that tell which of a cluster's objects one is."""
+"""The labels that identify a resource within its cluster."""
 
 MADE_AGAIN: Final = frozenset({"hcloud:index/rdns:Rdns"})
-"""Types whose creation can be repeated: it sets a value that is always there."""
+"""The Pulumi types that are safe to create again, because their creation only sets a value."""
 
 
 def pending_resources(deployment: Mapping[str, Any]) -> list[Mapping[str, Any]]:
@@ -56,11 +56,11 @@ def existing_ids(
     pending: Sequence[PendingCreate], client: Client, recorded: Collection[Key] = ()
 ) -> dict[str, str]:
     """
-    Ids, as the provider writes them, of the objects that pending creations made, by URN. The others made none.
+    Return the provider IDs, by URN, of the pending resources that exist at Hetzner.
 
-    Of objects with names only those count that have the label with which they were to be made: the cluster's uid, or its name where an
-    earlier release began. Objects of others, and those that are `recorded` in the state, are never adopted. Parts of an object belong to
-    whom the object does.
+    A named resource must have its planned uid label, or the cluster label if an earlier release
+    created it. Resources of other clusters, and those already `recorded` in the state, are never
+    adopted. A part, such as a subnet, belongs to the owner of its parent.
     """
     parts = {one.urn: _part_id(one, client) for one in pending if one.type in PARTS}
     wholes, found = [], dict[Key, Any]()
@@ -81,10 +81,10 @@ def matched(
     is_own: Callable[[PendingCreate, Key], bool] = lambda *_: True,
 ) -> dict[str, str]:
     """
-    Which object belongs to which creation: ids by URN.
+    Match planned resources with existing ones, and return the IDs by URN.
 
-    People can rename an object, or give it the name of another one. So the labels have to agree, and a name decides only among those
-    that are alike, such as a pool's placement groups.
+    Users can rename resources, so the labels must agree. The name decides only between resources
+    with the same labels, such as a pool's placement groups.
     """
     left, result = dict(found), dict[str, str]()
     for fits in (_is_named, _is_alike):
@@ -101,7 +101,7 @@ def matched(
 
 
 def _is_named(one: PendingCreate, found: Any) -> bool:
-    """Whether an object has the planned name, and no label that speaks against it. Some may have been taken away."""
+    """Return whether a resource has the planned name and no conflicting label."""
     wanted, labels = one.labels, found.labels or {}
     return found.name == one.inputs.get("name") and all(
         labels.get(key) in (None, wanted.get(key)) for key in _ROLE
@@ -110,7 +110,7 @@ def _is_named(one: PendingCreate, found: Any) -> bool:
 
 def _is_alike(one: PendingCreate, found: Any) -> bool:
     wanted, labels = one.labels, found.labels or {}
-    # Without its index, a server could be any of its pool.
+    # Without an index label, a server could be any member of its pool.
     return (one.type != SERVER or LABEL_INDEX in wanted) and all(
         labels.get(key) == wanted.get(key) for key in _ROLE
     )
@@ -123,7 +123,7 @@ def _part_id(part: PendingCreate, client: Client) -> str | None:
 
 
 def whole_of(part: PendingCreate) -> Key:
-    """Pulumi type and id of the object that a part belongs to."""
+    """Return the Pulumi type and ID of the network or load balancer that a part belongs to."""
     is_balancers = "/loadBalancer" in part.type
     kind, name = (LOAD_BALANCER, "loadBalancerId") if is_balancers else (NETWORK, "networkId")
     return kind, str(int(part.inputs[name]))
@@ -144,7 +144,7 @@ def _load_balancer_network(balancer: Any, inputs: Mapping[str, Any]) -> str | No
     network_id = int(str(inputs.get("networkId") or inputs["subnetId"]).split("-")[0])
     if network_id not in [net.network.id for net in balancer.private_net or [] if net.network]:
         return None
-    # The provider switches the public interface after it has attached, and could not do so later without attaching anew.
+    # Set the public interface here: the provider does so only right after it has attached.
     wanted = inputs.get("enablePublicInterface", True)
     if balancer.public_net and balancer.public_net.enabled != wanted:
         switch = balancer.enable_public_interface if wanted else balancer.disable_public_interface
@@ -171,4 +171,7 @@ PARTS: Final[Mapping[str, Callable[[Any, Mapping[str, Any]], str | None]]] = {
     "hcloud:index/loadBalancerService:LoadBalancerService": _load_balancer_service,
     "hcloud:index/loadBalancerTarget:LoadBalancerTarget": _load_balancer_target,
 }
-"""Pulumi type -> id of the part of another object, None where that has no such part. The ids are those that terraform-provider-hcloud writes."""
+"""
+For each Pulumi type of a part, a function that returns the part's ID if the parent has it. The IDs
+have the format of terraform-provider-hcloud.
+"""

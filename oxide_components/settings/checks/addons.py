@@ -1,4 +1,4 @@
-"""Cilium and the other add-ons in a stack's configuration: their charts, and what they need of each other."""
+"""Validates the settings of Cilium and the add-ons: charts, values and dependencies."""
 
 import os
 import re
@@ -18,17 +18,20 @@ from .helm_values import contradictions, user_weaknesses
 from .machine_config_patches import documents
 
 POD_ROUTES: Final = "HCLOUD_NETWORK_ROUTES_ENABLED"
-"""Variable of the cloud controller: whether it keeps a route for every node's pods."""
+"""The cloud controller's environment variable that enables a pod route for each node."""
 
 _REPOSITORY: Final = re.compile(r"https?://[^\s/]+\S*")
 _PINNED_URL: Final = re.compile(r"https?://[^\s/#]+[^\s#]*#sha256=[0-9a-f]{64}")
 _CONTROLLER: Final = ("addons.cloudController", "true")
 _SCHEDULING: Final = "cluster.allowSchedulingOnControlPlanes"
-_ADD_NODES: Final = f"set workers to 1 or more, or leave a pool without NoSchedule and NoExecute, or patch {_SCHEDULING}"
+_ADD_NODES: Final = (
+    "set workers to 1 or more, or add a pool without NoSchedule and NoExecute, "
+    f"or patch {_SCHEDULING}"
+)
 
 
 def addon_problems(settings: Settings) -> Iterator[Problem]:
-    """Charts that cannot be found, and values that undo what Oxide does."""
+    """Yield problems for invalid chart sources and for Helm values that conflict with Oxide's."""
     yield from _cilium_problems(settings)
     for addon in settings_of(Addons):
         if isinstance(chart := settings.addons.given(addon.name), Chart):
@@ -56,17 +59,24 @@ def _value_problems(path: str, chart: Chart) -> Iterator[Problem]:
 
 @check
 def _source_problems(path: str, chart: Chart) -> Iterator[Problem]:
-    """What is wrong with a chart and a repository that name no source, or two; `path` is that of both."""
+    """
+    Yield errors if a chart's `chart` and `repository` are invalid or conflict.
+
+    `path` is the setting that contains both, such as `addons.csi`.
+    """
     name, repository = chart.chart, chart.repository
     if "://" in name and not name.startswith("oci://"):
-        fix = f"use a chart name with {path}.repository, a path such as ./charts/{type(chart).chart}, or oci://..."
+        fix = (
+            f"use a chart name with {path}.repository, a path such as "
+            f"./charts/{type(chart).chart}, or oci://..."
+        )
         yield Problem(f"{path}.chart", show(name), "is not a chart reference", fix)
     elif "/" in name and repository:
-        reason = f"is set although {path}.chart names the chart's source already"
+        reason = f"is set, but {path}.chart is already a path or an OCI reference"
         fix = f"remove {path}.repository, or set {path}.chart to the chart's name"
         yield Problem(f"{path}.repository", show(repository), reason, fix)
     elif repository and not _REPOSITORY.fullmatch(repository):
-        reason = "is not the address of a Helm repository"
+        reason = "is not the URL of a Helm repository"
         fix = f"use one like {chart.official}, or put an oci:// reference into {path}.chart"
         yield Problem(f"{path}.repository", show(repository), reason, fix)
 
@@ -76,29 +86,41 @@ def _manifest_problems(source: str) -> Iterator[Problem]:
     if "://" in source:
         if not _PINNED_URL.fullmatch(source):
             fix = "write https://HOST/FILE.yaml#sha256=CHECKSUM, or the path of a file"
-            yield Problem(key, show(source), "does not say what it has to hold", fix)
+            yield Problem(key, show(source), "is not an HTTP(S) URL with a SHA-256 checksum", fix)
     elif source and not os.path.isfile(source):
-        fix = "give the path of a file with the definitions, or remove the key to use the official ones"
-        yield Problem(key, show(source), "is no file", fix)
+        fix = (
+            "use the path of a file with the Gateway API CRDs, or remove the key to use the "
+            "official CRDs"
+        )
+        yield Problem(key, show(source), "is not a file", fix)
 
 
 def storage_class_problems(settings: Settings) -> Iterator[Problem]:
     csi = settings.addons.csi
     if csi and csi.default_storage_class == ENCRYPTED_VOLUMES and not csi.encrypted_storage_class:
         key, switch = "addons.csi.defaultStorageClass", "addons.csi.encryptedStorageClass"
-        reason, fix = "is not a class of this add-on", f"use another, or set {switch} to true"
+        reason, fix = (
+            "is not a storage class of the CSI add-on",
+            f"use another class, or set {switch} to true",
+        )
         yield Problem(key, ENCRYPTED_VOLUMES, reason, fix, (switch, "true"))
 
 
 def node_address_problems(settings: Settings) -> Iterator[Problem]:
-    """Node IPAM where nodes have no ExternalIP, whose addresses it gives to services."""
+    """Yield an error if `cilium.nodeIpam` is enabled but nodes would have no ExternalIP."""
     network = settings.network
     # Talos excludes control planes from load balancers, unless they are the only nodes.
     public = network.public_workers if settings.worker_count else network.public_control_planes
-    key, harm = "cilium.nodeIpam", "would give services private addresses"
+    key, harm = "cilium.nodeIpam", "would give Services private IP addresses"
     if settings.cilium.node_ipam and not public:
-        reason = f"{harm}, because network.publicNodes is {network.public_nodes} and no node has an ExternalIP"
-        fix = "remove it and use services of type LoadBalancer (addons.cloudController), or set network.publicNodes to all in a new cluster"
+        reason = (
+            f"{harm}, because network.publicNodes is {network.public_nodes} and no node has an "
+            "ExternalIP"
+        )
+        fix = (
+            "remove it and use Services of type LoadBalancer (addons.cloudController), or set "
+            "network.publicNodes to all in a new cluster"
+        )
         yield Problem(key, "true", reason, fix)
     elif settings.cilium.node_ipam and settings.addons.cloud_controller is None:
         reason = f"{harm}, because only the cloud controller sets a node's ExternalIP"
@@ -107,39 +129,43 @@ def node_address_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
-    """What only the cloud controller can provide, where it does not."""
+    """Yield an error if the cloud controller's pod routes do not match `cilium.routingMode`."""
     controller, mode = settings.addons.cloud_controller, settings.cilium.routing_mode
     wanted = mode == "native"
     if controller is not None:
         at, value = find(controller.values, f"env.{POD_ROUTES}.value") or ("", wanted)
         if as_text(value) != as_text(wanted):
-            why = f"which {'needs' if wanted else 'has no use for'} a route per node"
+            why = f"which {'needs' if wanted else 'does not use'} a route per node"
             if value is None:
-                why = "because null means the chart's own default"
+                why = "because null selects the chart's default"
             reason = f"contradicts cilium.routingMode {mode}, {why}"
-            fix = "remove it; cilium.routingMode decides"
+            fix = "remove it; Oxide sets it from cilium.routingMode"
             yield Problem(f"addons.cloudController.values.{at}", show(value), reason, fix)
     elif wanted:
-        reason = "needs a route per node in the Hetzner network, which the cloud controller makes"
+        reason = "needs a route per node in the Hetzner network, which the cloud controller creates"
         fix = "set addons.cloudController to true, or use tunnel"
         yield Problem("cilium.routingMode", mode, reason, fix, _CONTROLLER)
 
 
 def _are_open(settings: Settings, *, default: bool) -> bool:
-    """Whether control planes take ordinary pods, of which the last patch decides that says something."""
+    """Return whether control planes run ordinary pods. The last patch that sets this wins."""
     patches = (*settings.talos.patches.all, *settings.talos.patches.control_planes)
     said = [value_at(one, _SCHEDULING) for patch in patches for one in documents(patch)]
     return next((value for value in reversed(said) if isinstance(value, bool)), default)
 
 
 def scheduling_problems(settings: Settings) -> Iterator[Problem]:
-    """Releases whose pods would find no node, because Helm waits for them, and what other pods find."""
+    """
+    Yield problems if no node accepts pods without tolerations.
+
+    That is a warning, but an error for add-ons whose pods Helm would wait for in vain.
+    """
     pools = [pool for pool in settings.pools if pool.size]
     if any(pool.takes_any_pod for pool in pools) or _are_open(settings, default=not pools):
         return
     if pools:
         names = ",".join(pool.name for pool in pools)
-        why = "control planes take ordinary pods only where there are no workers"
+        why = "control planes run ordinary pods only if there are no workers"
         reason = f"have taints that keep pods without tolerations off every worker, and {why}"
         yield Problem("workerPools", show(names), reason, _ADD_NODES, level=WARNING)
     elif settings.most_workers:
@@ -148,14 +174,17 @@ def scheduling_problems(settings: Settings) -> Iterator[Problem]:
         why = f"a patch sets {_SCHEDULING} to false"
         reason = f"leaves no node for ordinary pods, because {why}"
         yield Problem("workers", "0", reason, _ADD_NODES, level=WARNING)
-    reason = f"would wait for pods that no node takes: {'all workers have taints, and ' if pools else ''}{why}"
+    reason = (
+        "would wait for pods that cannot be scheduled: "
+        f"{'all workers have taints, and ' if pools else ''}{why}"
+    )
     hubble, server = settings.cilium.hubble, settings.addons.metrics_server
     parts = [f"hubble.{part}.tolerations" for part in ("relay", "ui") if hubble in (part, "ui")]
-    # Pools of other programs may have joined since.
+    # Only warn for an existing cluster: another program may have added workers.
     level: Level = "refused" if pools else ONLY_NEW
     if bare := [path for path in parts if not value_at(settings.cilium.values, path)]:
-        fix = f"{_ADD_NODES}, or set it to metrics, or give {' and '.join(bare)} in cilium.values"
+        fix = f"{_ADD_NODES}, or set it to metrics, or set {' and '.join(bare)} in cilium.values"
         yield Problem("cilium.hubble", hubble, reason, fix, level=level)
     if server and not server.values.get("tolerations"):
-        fix = f"{_ADD_NODES}, or remove it, or give tolerations in addons.metricsServer.values"
+        fix = f"{_ADD_NODES}, or remove it, or set tolerations in addons.metricsServer.values"
         yield Problem("addons.metricsServer", "true", reason, fix, level=level)

@@ -1,4 +1,4 @@
-"""Checks of a stack against what Hetzner offers and what exists there."""
+"""Validates the settings against Hetzner's offers and the project's existing resources."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -20,13 +20,17 @@ from oxide_components.settings.schema.unread import UnreadError, check
 
 from .talos import needs_newer_talos
 
-_ELSEWHERE = "choose a free part of the network"
+_ELSEWHERE = "choose an unused CIDR in the network"
 _NAMED = 6
-"""Server types of each sort that a message names."""
+"""The most server types of one family that a message suggests. It lists twice as many in all."""
 
 
 def catalogue_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
-    """What Hetzner does not have. Servers that exist are never in question: only new ones need an offer."""
+    """
+    Yield problems for server types, images and networks that are unavailable at Hetzner.
+
+    Server types and images are checked only for new servers.
+    """
     yield from _offer_problems(settings, catalogue)
     yield from _load_balancer_problems(settings, catalogue)
     yield from _network_problems(settings, catalogue)
@@ -40,7 +44,9 @@ def _new_groups(settings: Settings, catalogue: Catalogue) -> Iterator[Group]:
 
 @check
 def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
-    """Each problem once, with all the settings that have it."""
+    """
+    Yield the problems of new servers' types. Settings with the same problem share one message.
+    """
     alike: dict[object, dict[str, Group]] = {}
     for group in _new_groups(settings, catalogue):
         with suppress(UnreadError):
@@ -57,7 +63,7 @@ def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
 
 
 def _type_path(group: Group, settings: Settings) -> str:
-    """The setting that names a group's server type. A pool can inherit it."""
+    """Return the setting that defines a group's server type, which a pool can inherit."""
     entries = (one for one in settings.worker_pools if one.name == group.pool.name)
     is_inherited = any(not one.server_type for one in entries)
     return "workerServerType" if is_inherited else group.type_path
@@ -93,13 +99,20 @@ def _load_balancer_problems(settings: Settings, catalogue: Catalogue) -> Iterato
 def _ipv6_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     bare = _public_servers(settings) & catalogue.without_ipv6
     if bare and settings.network.rdns and settings.network.ipv6:
-        reason = f"gives {', '.join(sorted(bare))} no IPv6 network, which only new servers get, and network.rdns has to name one"
-        fix = "set it to false as long as they are there, or take network.rdns away"
+        reason = (
+            f"does not add IPv6 to the existing servers {', '.join(sorted(bare))}, but "
+            "network.rdns needs their IPv6 addresses"
+        )
+        fix = "set it to false while these servers exist, or remove network.rdns"
         yield Problem("network.ipv6", "true", reason, fix)
 
 
 def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
-    """The fix that names other server types, and its end that names other locations where there are some."""
+    """
+    Return a fix that suggests other server types, and a suffix that suggests other locations.
+
+    Either string can be empty.
+    """
     server_type, location, now = group.pool.server_type, group.pool.location, datetime.now(UTC)
     free = {
         name: {where for where, last in ends.items() if not last or last > now}
@@ -107,7 +120,7 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
         for name, ends in catalogue.server_types.items()
     }
     zone = catalogue.locations.get(location)
-    # What a location has that Hetzner does not know is anybody's guess.
+    # For an unknown location, suggest types from all locations.
     others = [one for one in free if one != server_type and (not zone or location in free[one])]
     is_control_plane = group.pool.name == CONTROL_PLANE_POOL
     others = [x for x in others if catalogue.is_large_enough(x, is_control_plane=is_control_plane)]
@@ -115,14 +128,14 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
         others = list(alternatives(server_type, others))
     named = ", ".join(_likely(others, server_type, location, catalogue))
     near = [one for one in free.get(server_type, ()) if catalogue.locations.get(one, one) == zone]
-    places = f"{' or '.join(sorted(near))}, where it is free" if near else ""
+    places = f"{' or '.join(sorted(near))}, where it is available" if near else ""
     if not named:
         return f"use {places}" if places and not group.names & catalogue.servers else "", ""
-    # A changed type would restart the nodes that there are.
+    # Warn that changing the type restarts existing nodes.
     if group.names & catalogue.servers or (group.pool.autoscale and catalogue.servers):
         use = "put new nodes into a pool with another type"
         if is_control_plane:
-            use = "take another type, which restarts the control planes one after another"
+            use = "use another type, which restarts the control planes one at a time"
         return f"{use}: {named}", ""
     elsewhere = f", or {places}" if places else ""
     return f"use {f'one that {location} has:' if zone else 'another, such as'} {named}", elsewhere
@@ -140,7 +153,7 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
     elif location not in catalogue.locations:
         return
     elif location not in offers:
-        yield problem(f"is not to be had in {location}", use)
+        yield problem(f"is not available in {location}", use)
     elif end and end <= datetime.now(UTC):
         yield problem(f"can no longer be ordered in {location} since {end:%Y-%m-%d}", use)
     elif (server_type, location) in catalogue.sold_out:
@@ -151,7 +164,7 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
 
 
 def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Problem:
-    """Hetzner's flag is only an indicator, so it refuses nothing."""
+    """Build the warning for a sold-out type. It is not an error: Hetzner's flag can be wrong."""
     server_type, location = group.pool.server_type, group.pool.location
     reason = f"is listed as sold out in {location}"
     usable = catalogue.orderable(server_type, group.pool.fallback_types, location)
@@ -159,7 +172,7 @@ def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Pro
         reason += f", so new servers get {free[0]} if Hetzner has it"
         fix = f"to wait for {server_type} instead, remove {group.fallback_path}"
         return Problem(group.type_path, server_type, reason, fix, level=WARNING)
-    reason += ", so Hetzner may refuse new servers"
+    reason += ", so Hetzner may reject new servers"
     offered = [
         one
         for one in alternatives(server_type, catalogue.server_types)
@@ -178,7 +191,7 @@ def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Pro
 
 
 def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalogue) -> list[str]:
-    """Server types that somebody may take instead: first those of the same kind, then the cheapest."""
+    """Return server types to suggest instead of `wanted`: its family first, then by price."""
     cheap = sorted(names, key=lambda one: (catalogue.prices.get((one, location), inf), one))
     alike = [name for name in cheap if name.rstrip(digits) == wanted.rstrip(digits)][:_NAMED]
     return [*alike, *(name for name in cheap if name not in alike)][: 2 * _NAMED]
@@ -187,7 +200,7 @@ def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalog
 @check
 def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     image, image_id = catalogue.image, settings.talos.image_id
-    # Servers that exist outlive their image.
+    # Only new servers need the image.
     wanted = {group.pool.architecture for group in _new_groups(settings, catalogue)}
     if settings.talos.image and wanted and needs_newer_talos(settings):
         reason = f"must have Talos {NEWER_TALOS} or newer, or new servers cannot read their config"
@@ -196,14 +209,17 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
     if image_id is None or not wanted:
         return
     if image is None:
-        reason = "is no image of this Hetzner project"
-        fix = "give the id that `hcloud image list --type snapshot` shows"
+        reason = "is not an image in this Hetzner project"
+        fix = "use an ID from `hcloud image list --type snapshot`"
     elif image.status != "available":
-        reason = f"is {image.status}, and servers boot from nothing but what is available"
+        reason = f"is {image.status}, and servers can boot only from an available image"
         fix = "wait until it is available, or use another image"
     elif wanted - {image.architecture}:
-        reason = f"is an image for {image.architecture}, and new servers need {', '.join(sorted(wanted))}"
-        fix = "give an image of that architecture, or remove it, and Oxide makes one"
+        reason = (
+            f"is an image for {image.architecture}, and new servers need "
+            f"{', '.join(sorted(wanted))}"
+        )
+        fix = "use an image of that architecture, or remove the key to let Oxide create one"
     else:
         return
     yield Problem("talos.image", str(image_id), reason, fix)
@@ -211,16 +227,16 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
 
 @check
 def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
-    """An existing network that has no room for the cluster's ranges, and what only the user can tell."""
+    """Yield problems if the existing network of `network.id` does not fit the cluster."""
     network, own, number = catalogue.network, settings.network, settings.network.id
     if number is None:
         return
     if network is None:
-        fix = "give the id that `hcloud network list` shows"
-        yield Problem("network.id", str(number), "is no network of this Hetzner project", fix)
+        fix = "use an ID from `hcloud network list`"
+        yield Problem("network.id", str(number), "is not a network in this Hetzner project", fix)
         return
     if network.range != own.cidr:
-        reason, right = f"is not the range of network {number}, {network.range}", str(network.range)
+        reason, right = f"is not the CIDR of network {number}, {network.range}", str(network.range)
         correction = ("network.cidr", right)
         yield Problem("network.cidr", str(own.cidr), reason, f"set it to {right}", correction)
     yield from _subnet_problems(settings, network, has_servers=bool(catalogue.servers))
@@ -230,7 +246,9 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
         yield Problem("network.id", str(number), reason, "use a network of the cluster's zone")
     has_gateway = own.nat_gateway or IPv4Network("0.0.0.0/0") in network.routes
     if settings.private_nodes and not has_gateway:
-        reason = f"leaves nodes without a way to the internet: network {number} has no route for 0.0.0.0/0"
+        reason = (
+            f"leaves nodes without internet access: network {number} has no route for 0.0.0.0/0"
+        )
         fix = "add the route, or set network.natGateway"
         yield Problem("network.publicNodes", own.public_nodes, reason, fix)
     if settings.cilium.routing_mode == "native":
@@ -240,7 +258,11 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
 def _subnet_problems(
     settings: Settings, network: ExistingNetwork, *, has_servers: bool
 ) -> Iterator[Problem]:
-    """Subnets that are taken. Hetzner would refuse them too, but only after the identity has fixed their ranges."""
+    """
+    Yield problems for subnets that conflict with those of the existing network.
+
+    Hetzner would reject them too, but only after the state has recorded their immutable CIDRs.
+    """
     name = f"network {settings.network.id}"
     for key, cidr in settings.address_plan.subnets.items():
         occupants = sorted({one for at, one in network.occupants.items() if at in cidr})
@@ -250,31 +272,36 @@ def _subnet_problems(
                 yield Problem(key, str(cidr), reason, _ELSEWHERE)
             elif subnet == cidr and occupants:
                 names = ", ".join(occupants[:5])
-                reason = f"is a subnet of {name} where others live: {names}"
+                reason = f"is a subnet of {name} that is already used by {names}"
                 yield Problem(key, str(cidr), reason, _ELSEWHERE)
             elif subnet == cidr and not has_servers:
-                reason = f"is a subnet of {name} already, and Hetzner takes no second one"
-                fix = f"if an earlier run of this stack made it, all is well; else {_ELSEWHERE}, or delete it"
+                reason = f"is already a subnet of {name}, and Hetzner rejects a duplicate"
+                fix = (
+                    "ignore this if an earlier run of this stack created it; otherwise "
+                    f"{_ELSEWHERE}, or delete the subnet"
+                )
                 yield Problem(key, str(cidr), reason, fix, level=WARNING)
 
 
 def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Problem]:
-    """What stands in the way of pods and services, which native routing brings into the network."""
+    """Yield subnets and routes that overlap the pod or service CIDR under native routing."""
     name = f"network {settings.network.id}"
     others = [one for one in network.subnets if one not in settings.address_plan.subnets.values()]
-    # Once there were nodes, the cloud controller has made routes to their pods, which outlive the servers.
+    # Ignore routes once the cluster has had nodes: the cloud controller's pod routes outlive the
+    # servers.
     routes = {} if network.begun else network.routes
     for key, cidr in settings.address_plan.cluster_ranges.items():
         taken = [f"overlaps subnet {one} of {name}" for one in others if one.overlaps(cidr)]
         taken += [
-            f"holds the route of {name} to {destination} through {gateway}"
+            f"contains the route of {name} to {destination} through {gateway}"
             for destination, gateway in routes.items()
             if key == "podCidr" and destination.subnet_of(cidr)
         ]
         for reason in taken:
-            # The ranges of a running cluster are fixed: refused, it could not be changed any more.
+            # Only warn for an existing cluster. Its CIDRs are immutable, so an error would block
+            # every update.
             level: Level = WARNING if network.begun else "refused"
-            fix = "let whoever made it move it" if network.begun else _ELSEWHERE
+            fix = "move that subnet to another CIDR" if network.begun else _ELSEWHERE
             yield Problem(key, str(cidr), reason, fix, level=level)
 
 

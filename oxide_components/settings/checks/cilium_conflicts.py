@@ -1,5 +1,5 @@
 """
-Combinations of Helm values with which Cilium's agent exits at startup.
+Detects combinations of Helm values that make Cilium's agent exit at startup.
 
 The chart renders all of them, and Helm does not wait for every agent. Sources in cilium/cilium:
 pkg/kpr/initializer, daemon/cmd, pkg/egressgateway and pkg/datapath/linux/bandwidth.
@@ -42,7 +42,7 @@ _STOPS: Final = "stops Cilium's agents from starting"
 
 
 def agent_options(values: Mapping[str, Any]) -> Iterator[tuple[str, str, object]]:
-    """Path, option and value of everything that the chart passes to the agent unchanged."""
+    """Yield the Helm path, name and value of each agent option in the chart's `extra*` values."""
     config, arguments, variables = map(values.get, ("extraConfig", "extraArgs", "extraEnv"))
     for option, value in config.items() if isinstance(config, Mapping) else ():
         yield f"extraConfig.{option}", str(option), value
@@ -74,7 +74,7 @@ class Agent:
         return self[option] == "true"
 
     def problem(self, option: str, reason: str, fix: str = "remove it") -> Problem:
-        """A problem with the Helm value that sets an option."""
+        """Build a `Problem` for the Helm value that sets an agent option."""
         path, value = self._given[option]
         return Problem(path, show(value), reason, fix)
 
@@ -90,7 +90,11 @@ class Agent:
 
 
 def startup_conflicts(values: Mapping[str, Any]) -> Iterator[Problem]:
-    """Values that stop the agent. `values` are Oxide's and the user's, merged."""
+    """
+    Yield problems for values that stop the agent from starting.
+
+    `values` are the user's values merged into Oxide's.
+    """
     agent = Agent(values)
     is_tunnel = agent["routing-mode"] != "native"
     yield from _load_balancer_conflicts(agent, is_tunnel=is_tunnel)
@@ -148,7 +152,11 @@ def _masquerading_conflicts(agent: Agent) -> Iterator[Problem]:
 
 
 def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterator[Problem]:
-    """Values that are usually copied from a cluster with another network. `own` are Oxide's."""
+    """
+    Yield problems for values that were probably copied from a cluster with another network.
+
+    `own` are Oxide's default values.
+    """
     agent = Agent(values)
     cidr, expected = agent["ipv4-native-routing-cidr"], own["ipv4NativeRoutingCIDR"]
     if _is_cidr(cidr) and cidr != expected:

@@ -1,4 +1,4 @@
-"""Who reaches what beside the firewalls: the API's load balancer, nodes without public addresses, and pods."""
+"""Validates the API load balancer, NAT gateway, reverse DNS and metadata access settings."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -17,20 +17,23 @@ PUBLIC: Final = "public"
 NO_LOAD_BALANCER: Final = "none"
 
 MAX_METADATA_RULES: Final = 32
-"""Rules into which exceptions may unfold; more is a sign of exceptions that should be a namespace."""
+"""The most policy rules that `firewall.metadataAccess` may expand into."""
 
 
 def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
     if settings.api.load_balancer == PUBLIC and not settings.api.allow_public:
-        reason = "lets everybody reach the Kubernetes API, because no Hetzner firewall covers a load balancer"
+        reason = (
+            "exposes the Kubernetes API to the internet, because Hetzner firewalls do not apply "
+            "to load balancers"
+        )
         fix = "set api.allowPublic to true, or use private"
         yield Problem("api.loadBalancer", PUBLIC, reason, fix, ("api.loadBalancer", "private"))
 
 
 def needless_setting_problems(settings: Settings) -> Iterator[Problem]:
-    """Settings that mean nothing without public addresses that the cluster does not have."""
+    """Yield errors for settings that have no effect because nodes have no public IP addresses."""
     firewall, network = settings.firewall, settings.network
-    # The project file hands defaults over as if they were set.
+    # Compare with the default: Pulumi passes the defaults in Pulumi.yaml as if they were set.
     own_ports = firewall.worker_ports != DEFAULT_WORKER_INGRESS_PORTS
     needless: dict[str, str] = {}
     if not network.public_control_planes:
@@ -45,11 +48,14 @@ def needless_setting_problems(settings: Settings) -> Iterator[Problem]:
         for index, extra in enumerate(firewall.rules):
             if extra.role == "worker":
                 needless[f"firewall.rules[{index}]"] = "role worker"
-        # Without workers the control planes open them.
+        # Without workers, these ports are opened on the control planes.
         if settings.worker_count and firewall.worker_ports and own_ports:
             needless["firewall.workerPorts"] = ", ".join(map(str, firewall.worker_ports))
     nobody = "no worker" if network.public_control_planes else "no node"
-    reason = f"is set although network.publicNodes is {network.public_nodes}: it is about public addresses, and {nobody} has one"
+    reason = (
+        f"has no effect, because network.publicNodes is {network.public_nodes} and {nobody} has a "
+        "public IP address"
+    )
     for key, value in needless.items():
         yield Problem(key, value, reason, "remove it, or set network.publicNodes to all")
 
@@ -58,10 +64,13 @@ def nat_problems(settings: Settings) -> Iterator[Problem]:
     network = settings.network
     if network.nat_gateway is not None:
         yield from _gateway_problems(network.nat_gateway, settings)
-    # An existing network may have a route of its own, which Hetzner is asked for.
+    # An existing network may have its own default route. The catalogue checks verify that.
     elif settings.private_nodes and network.id is None:
-        reason = "leaves nodes without a way to the internet, from which they pull their images"
-        fix = "set network.natGateway to the private address of a NAT gateway, or network.id to a network that has a default route"
+        reason = "leaves nodes without internet access, which they need to pull images"
+        fix = (
+            "set network.natGateway to the private IP address of a NAT gateway, or network.id to "
+            "a network that has a default route"
+        )
         yield Problem("network.publicNodes", network.public_nodes, reason, fix)
 
 
@@ -78,15 +87,16 @@ def _gateway_problems(address: IPv4Address, settings: Settings) -> Iterator[Prob
         **dict.fromkeys(control_planes, "the address of a control plane"),
     }
     if address not in plan.network:
-        fix = "give the address that the NAT gateway has in the cluster's network"
+        fix = "use the NAT gateway's IP address in the cluster's network"
         yield problem(f"is not in network.cidr {plan.network}", fix)
     elif address in taken:
         yield problem(f"is {taken[address]}", "give the NAT gateway an address of its own")
-    # The ranges of a running cluster are fixed, and it needs its gateway while that one moves.
+    # Only warn: the CIDRs are immutable, and a running cluster needs its gateway until it has
+    # moved.
     for key, cidr, danger in (
-        ("network.workerSubnet", plan.worker_subnet, "Hetzner may give it to a worker"),
-        ("podCidr", plan.pods, "it may become a pod's"),
-        ("serviceCidr", plan.services, "it may become a service's"),
+        ("network.workerSubnet", plan.worker_subnet, "Hetzner may assign it to a worker"),
+        ("podCidr", plan.pods, "it may be assigned to a pod"),
+        ("serviceCidr", plan.services, "it may be assigned to a Service"),
     ):
         if address in cidr:
             fix = "put the NAT gateway into a subnet of its own"
@@ -101,21 +111,23 @@ def rdns_problems(settings: Settings) -> Iterator[Problem]:
         yield Problem("network.rdns", show(template), "gives all nodes the same name", fix)
     elif template and not is_dns_name(example):
         fix += "; {name} is the server's name"
-        yield Problem("network.rdns", show(template), f"makes no DNS name ({example})", fix)
+        yield Problem(
+            "network.rdns", show(template), f"does not give a valid DNS name ({example})", fix
+        )
 
 
 def metadata_problems(settings: Settings) -> Iterator[Problem]:
-    """Names that Kubernetes does not know, and entries that unfold into too many rules."""
+    """Yield errors for invalid or too many entries in `firewall.metadataAccess`."""
     exceptions = settings.firewall.metadata_access
     for index, access in enumerate(exceptions):
         path = f"firewall.metadataAccess[{index}]"
         if not access.given("namespace"):
-            fix = "name one, such as kube-system"
+            fix = "set a namespace, such as kube-system"
             yield Problem(f"{path}.namespace", "null", "is missing", fix)
         for key in access.labels:
             if reason := qualified_name_problem(key):
                 yield Problem(inside(f"{path}.labels", key), show(key), reason, "correct the label")
     if prod(1 + len(access.labels) for access in exceptions) > MAX_METADATA_RULES:
-        reason = f"unfold into more than {MAX_METADATA_RULES} policy rules"
-        fix = "use fewer labels per entry, or namespaces alone"
+        reason = f"expand into more than {MAX_METADATA_RULES} policy rules"
+        fix = "use fewer labels per entry, or select whole namespaces"
         yield Problem("firewall.metadataAccess", f"{len(exceptions)} entries", reason, fix)

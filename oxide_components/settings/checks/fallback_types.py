@@ -1,4 +1,4 @@
-"""Checks of `fallbackServerTypes`: each listed type has to be of use to some node."""
+"""Validates `fallbackServerTypes`: each listed type must be usable by at least one node."""
 
 from collections.abc import Iterator, Sequence
 
@@ -10,7 +10,7 @@ from oxide_components.settings.schema.settings import Settings
 
 
 def fallback_problems(settings: Settings, catalogue: Catalogue | None) -> Iterator[Problem]:
-    """Yield the listed types that no server can get."""
+    """Yield a problem for each fallback type that no server can use."""
     users: dict[str, list[Group]] = {}
     for group in groups(settings):
         users.setdefault(group.fallback_path, []).append(group)
@@ -24,11 +24,11 @@ def fallback_problems(settings: Settings, catalogue: Catalogue | None) -> Iterat
 
 
 def architecture_problem(setting: str, fallback: str, types: Sequence[str]) -> Problem | None:
-    """Return the problem of a fall-back type whose architecture none of these types has."""
+    """Return a problem if a fallback type's architecture matches none of `types`, else None."""
     own = server_type_architecture(fallback)
     if own in map(server_type_architecture, types):
         return None
-    reason = f"is for {own} and cannot stand in for {types[0]}"
+    reason = f"is an {own} type and cannot replace {types[0]}"
     return Problem(
         setting, fallback, reason, f"use a type for {server_type_architecture(types[0])}"
     )
@@ -39,7 +39,7 @@ def _offer_problems(
 ) -> Iterator[Problem]:
     users = [group for group in sharing if fallback in group.pool.fallback_types]
     if not users:
-        # It is the server type itself.
+        # The fallback is the pool's own server type.
         return
     small = [one for one in users if not catalogue.can_stand_in(fallback, one.pool.server_type)]
     names = sorted(name for group in small for name in group.names)
@@ -51,7 +51,9 @@ def _offer_problems(
         yield Problem(setting, fallback, "does not exist at Hetzner", level=level)
     elif kept:
         wanted = next(group.pool.server_type for group in small if kept[0] in group.names)
-        reason = f"has less memory than {wanted}, and stays on {listed(kept)} while it is listed"
+        reason = (
+            f"has less memory than {wanted}, but is kept for {listed(kept)} as long as it is listed"
+        )
         yield Problem(setting, fallback, reason, "remove it to change their type", level=WARNING)
     elif small == users and not is_in_use:
         least = min((group.pool.server_type for group in small), key=catalogue.memory.__getitem__)

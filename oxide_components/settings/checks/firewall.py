@@ -1,4 +1,4 @@
-"""Who gets through the firewalls of a cluster: what is wrong with the ranges, ports and rules that a stack or a program names."""
+"""Validates the CIDRs, ports and rules of a cluster's Hetzner firewalls."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -29,9 +29,10 @@ _PRIVATE: Final = (*RFC1918, IPv4Network("100.64.0.0/10"))
 def admin_problems(settings: Settings) -> Iterator[Problem]:
     if settings.admin_cidrs is not None:
         yield from admin_cidr_problems(
-            # An example keeps the indexes of the other entries, and is an IPv4 address like it.
+            # Replace `current` with an example IPv4 address, so that the other entries keep their
+            # indexes.
             [_EXAMPLE if cidr == CURRENT else cidr for cidr in settings.admin_cidrs],
-            # What cannot be read may allow it.
+            # An invalid `allowPublic` counts as true, to avoid a follow-up error.
             allow_public=bool(settings.api.given("allow_public")),
             public_nodes=settings.network.public_control_planes,
         )
@@ -41,13 +42,13 @@ def opening_problems(settings: Settings) -> Iterator[Problem]:
     rules, ports = settings.firewall.rules, settings.firewall.worker_ports
     yield from rule_problems(rules)
     admins: tuple[str, ...] = ()
-    # Ranges with host bits are told already.
+    # CIDRs with host bits are reported by `admin_problems`.
     with suppress(UnreadError, ValueError):
         admins = normalise(settings.fixed_admin_cidrs)
     opened = {f"firewall.workerPorts[{index}]": port for index, port in enumerate(ports)}
     allow_public = bool(settings.api.given("allow_public"))
     yield from firewall_problems("worker", admins, opened, rules, allow_public=allow_public)
-    # Without workers the control planes serve what workers would.
+    # Without workers, the worker ports are opened on the control planes.
     opened = {} if settings.worker_count else opened
     yield from firewall_problems("controlPlane", admins, opened, rules, allow_public=allow_public)
 
@@ -55,21 +56,27 @@ def opening_problems(settings: Settings) -> Iterator[Problem]:
 def admin_cidr_problems(
     cidrs: Sequence[object], *, allow_public: bool, public_nodes: bool = True
 ) -> Iterator[Problem]:
-    """What is wrong with `adminCidrs`, an empty list included; `public_nodes` is whether anything is reached at a public address."""
+    """
+    Yield the problems of `adminCidrs`, including an empty list.
+
+    `public_nodes` is whether any node has a public IP address.
+    """
     if not cidrs:
-        fix = "list your ranges, or remove the key to have your own address detected"
-        yield Problem("adminCidrs", "[]", "admits nobody, not even this program", fix)
+        fix = "list your CIDRs, or remove the key to have your public IP address detected"
+        yield Problem("adminCidrs", "[]", "blocks all access to the APIs, including Pulumi's", fix)
     if found := list(_range_problems("adminCidrs", cidrs)):
         yield from found
         return
     texts = normalise(map(str, cidrs))
     listed = ", ".join(CURRENT if text == _EXAMPLE else text for text in texts)
     if is_public(texts) and not allow_public:
-        reason = "opens the Talos and Kubernetes APIs to everybody"
-        fix = "list your own ranges, or set api.allowPublic to true"
+        reason = "opens the Talos and Kubernetes APIs to the whole internet"
+        fix = "list your own CIDRs, or set api.allowPublic to true"
         yield Problem("adminCidrs", listed, reason, fix)
     elif texts and public_nodes and all(":" in text for text in texts):
-        reason = "admits nobody, not even this program, because nodes are reached over IPv4"
+        reason = (
+            "blocks all access to the APIs, including Pulumi's, because nodes are reached over IPv4"
+        )
         yield Problem("adminCidrs", listed, reason, "add your public IPv4 address")
     elif is_wide(texts) and not allow_public:
         reason = "opens the Talos and Kubernetes APIs to a large part of the internet"
@@ -77,45 +84,49 @@ def admin_cidr_problems(
         yield Problem("adminCidrs", listed, reason, fix, level=WARNING)
     for network in map(ip_network, texts):
         if isinstance(network, IPv4Network) and any(map(network.subnet_of, _PRIVATE)):
-            reason = "is a private range, which never appears as a source on public addresses"
-            fix = "use the public address of your network"
+            reason = "is a private CIDR, which never matches traffic from the internet"
+            fix = "use the public IP address of your network"
             yield Problem("adminCidrs", str(network), reason, fix, level=WARNING)
 
 
 def _range_problems(setting: str, cidrs: Sequence[object]) -> Iterator[Problem]:
-    """What is wrong with ranges, IPv4 or IPv6, alone and as those of one rule; a bare address counts as a range of one."""
+    """
+    Yield errors for invalid CIDRs, and for more CIDRs than one firewall rule allows.
+
+    A bare IPv4 or IPv6 address is accepted as a single-host CIDR.
+    """
     for index, cidr in enumerate(cidrs):
         path, text = f"{setting}[{index}]", str(cidr)
-        fix = "write a public range like 203.0.113.7/32 or 2001:db8::/64"
+        fix = "use a public CIDR like 203.0.113.7/32 or 2001:db8::/64"
         if "%" in text:
-            reason = "names an interface, which Hetzner's firewalls know nothing of"
+            reason = "has an interface suffix, which Hetzner firewalls do not support"
             yield Problem(path, show(cidr), reason, fix)
             continue
         try:
             loose, single = ip_network(text, strict=False), ip_network(text.partition("/")[0])
         except ValueError:
-            yield Problem(path, show(cidr), "is not an IP range", fix)
+            yield Problem(path, show(cidr), "is not a valid CIDR", fix)
             continue
         if single.network_address != loose.network_address:
-            fix = f"write {loose} for the range or {single} for the address"
+            fix = f"use {loose} for the network or {single} for the single address"
             yield Problem(path, text, "has host bits set", fix)
     if len(set(cidrs)) > (most := hetzner_limits.MAX_SOURCES_PER_RULE):
-        reason = f"is more than the {most} that a Hetzner rule takes"
-        yield Problem(setting, f"{len(set(cidrs))} ranges", reason, "join them into larger ranges")
+        reason = f"is more than the {most} that a Hetzner firewall rule allows"
+        yield Problem(setting, f"{len(set(cidrs))} CIDRs", reason, "merge them into larger CIDRs")
 
 
 @check
 def rule_problems(rules: Sequence[ExtraRule]) -> Iterator[Problem]:
-    """What is wrong with the user's rules, each by itself."""
+    """Yield the errors of each of the user's firewall rules, checked on its own."""
     for index, extra in enumerate(rules):
         yield from _entry_problems(f"{_KEY}[{index}]", extra)
 
 
 def valid_rules(rules: Sequence[ExtraRule], role: Role) -> tuple[Rule, ...]:
     """
-    The rules for a role, each with its setting as the description.
+    Return the user's rules for a role, each with its setting's path as the description.
 
-    Returns none if a rule is invalid, because that one may be what the others lack.
+    The result is empty if any rule is invalid, to avoid follow-up errors about missing rules.
     """
     if any(rule_problems(rules)):
         return ()
@@ -136,15 +147,15 @@ def _entry_problems(path: str, extra: ExtraRule) -> Iterator[Problem]:
     cidrs = peers.pop(wanted)
     for other, stray in peers.items():
         if stray is not None:
-            reason = f"has no meaning for direction {extra.direction}"
+            reason = f"does not apply to direction {extra.direction}"
             yield Problem(f"{path}.{other}", show(stray), reason, f"use {wanted}")
     if not cidrs:
-        fix = "list the ranges; 0.0.0.0/0 and ::/0 are everybody"
+        fix = "list the CIDRs; 0.0.0.0/0 and ::/0 match all addresses"
         yield Problem(f"{path}.{wanted}", show(cidrs), "is missing", fix)
     yield from _range_problems(f"{path}.{wanted}", cidrs or ())
     has_ports = extra.protocol in ("tcp", "udp")
     if extra.port is not None and not has_ports:
-        reason = f"is given for {extra.protocol}, which has none"
+        reason = f"is set, but {extra.protocol} has no ports"
         yield Problem(f"{path}.port", show(extra.port), reason)
     elif extra.port is None and has_ports:
         fix = 'write a port, a range such as "8000-8100", or any'
@@ -160,18 +171,18 @@ def firewall_problems(
     allow_public: bool,
 ) -> Iterator[Problem]:
     """
-    What the firewall of one role opens too much, has twice, or cannot take.
+    Yield exposed cluster ports, duplicate rules and exceeded limits of one role's firewall.
 
     Args:
-        admin_cidrs: Empty where they are yet to be found out.
-        ports: Ports that are open to everybody, by the settings that name them.
-        extra: The user's rules. Those that are wrong in themselves do not count.
+        admin_cidrs: Empty if they have not been detected yet.
+        ports: The ports that are open to the internet, by the path of their setting.
+        extra: The user's rules. Invalid ones are skipped.
     """
     opened = {key: Rule("in", "tcp", str(port), ANYWHERE, "") for key, port in ports.items()}
     reach = {key: range(port, port + 1) for key, port in ports.items()}
     for index, one in enumerate(extra):
         key = f"{_KEY}[{index}]"
-        # Of one that cannot be read whole, nobody knows whether its ranges are some.
+        # Skip a rule that was not parsed completely: its CIDRs may be invalid.
         with suppress(UnreadError, ValueError):
             if one.is_for(role) and not any(_entry_problems(key, one)):
                 opened[key], reach[key] = one.rule, one.ports
@@ -189,7 +200,7 @@ def _exposed_services(
     *,
     allow_public: bool,
 ) -> Iterator[Problem]:
-    """Rules that open a TCP port of the cluster's own services to the internet."""
+    """Yield problems for rules that open a TCP port of a cluster service to the internet."""
     inbound = [key for key, one in opened.items() if (one.direction, one.protocol) == ("in", "tcp")]
     told: set[str] = set()
     wide: dict[str, str] = {}
@@ -205,12 +216,12 @@ def _exposed_services(
         elif keys and keys[0] not in told:
             first = keys[0]
             told.add(first)
-            fix = "leave the port out or name the ranges that need it"
+            fix = "leave the port out, or list only the CIDRs that need it"
             if first in ports:
-                fix = "remove it; adminCidrs decides who reaches the APIs"
+                fix = "remove it; adminCidrs controls access to the APIs"
             elif is_api:
-                fix = "name the ranges that need it, or set api.allowPublic to true"
-            reason = f"opens port {port}, {service}, to everybody"
+                fix = "list only the CIDRs that need it, or set api.allowPublic to true"
+            reason = f"opens port {port}, {service}, to the whole internet"
             yield Problem(first, opened[first].port, reason, fix)
     for key in (key for key in wide if key not in told):
         fix = "leave the port out, or list only the CIDRs that need it"
@@ -222,18 +233,24 @@ def _duplicates(own: Sequence[Rule], opened: Mapping[str, Rule]) -> Iterator[Pro
     for key, rule in opened.items():
         if (first := first_with.setdefault(rule.traffic, key)) != key:
             value = rule.description or f"{rule.protocol} {rule.port}".strip()
-            reason = f"admits the same as {first} for the same nodes"
+            reason = f"allows the same traffic as {first} on the same nodes"
             yield Problem(key, value, reason, "remove one of them")
 
 
 def too_many(role: Role, rules: Sequence[Rule], setting: str = _KEY) -> Iterator[Problem]:
-    """More rules than Hetzner takes for one firewall, Oxide's own among them."""
+    """Yield errors if a firewall's rules, including Oxide's own, exceed Hetzner's limits."""
     if len(rules) > (most := hetzner_limits.MAX_RULES_PER_FIREWALL):
-        reason = f"for role {role}, with Oxide's own, are more than the {most} that a Hetzner firewall takes"
-        fix = "open fewer ports, or join rules with port ranges or several CIDRs"
+        reason = (
+            f"for role {role}, including Oxide's own, are more than the {most} that a Hetzner "
+            "firewall allows"
+        )
+        fix = "open fewer ports, or merge rules by using port ranges or several CIDRs"
         yield Problem(setting, f"{len(rules)} rules", reason, fix)
     effective = sum(one.effective for one in rules)
     if effective > (most := hetzner_limits.MAX_EFFECTIVE_RULES):
-        reason = f"for role {role} are more than the {most} that a Hetzner firewall takes; each rule counts once for each of its ranges, and those of Oxide count too"
-        fix = "join ranges, in adminCidrs as well, or make a port range of several rules"
+        reason = (
+            f"for role {role}, including Oxide's own, are more than the {most} that a Hetzner "
+            "firewall allows; a rule counts once per CIDR"
+        )
+        fix = "merge CIDRs, also in adminCidrs, or merge rules into port ranges"
         yield Problem(setting, f"{effective} effective rules", reason, fix)

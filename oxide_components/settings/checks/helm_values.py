@@ -1,6 +1,8 @@
-"""Helm values of the user that contradict what Oxide wires together, or undo without a word what it protects or relies on.
+"""
+Detects user Helm values that conflict with Oxide's or silently disable a protection.
 
-Clusters that exist may have the latter. There they are no more than a warning, and what is new of them the release itself refuses.
+An existing cluster may already have values that disable a protection, so it only gets a warning
+here. The Helm release itself rejects such values if they are new.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -19,7 +21,7 @@ from .cilium_conflicts import agent_options, doubtful_values, startup_conflicts
 
 
 class _Harm(NamedTuple):
-    """What is wrong with some values at a path."""
+    """A test for harmful values at one Helm path, with the reason and fix to report."""
 
     is_done_by: Callable[[Any], bool]
     reason: str
@@ -34,21 +36,24 @@ def _is_not(text: object) -> Callable[[Any], bool]:
     return lambda value: as_text(value) != as_text(text)
 
 
-_METADATA: Final = "reach Hetzner's metadata service and, in it, the secrets of the machine configs"
-_UNENFORCED: Final = f"would switch network policies off, and pods could {_METADATA}"
+_METADATA: Final = "reach Hetzner's metadata service and read the secrets in the machine configs"
+_UNENFORCED: Final = f"would disable network policies, and pods could {_METADATA}"
 _BLIND: Final = (
-    "would hide from Oxide whether a node's pods have a network before it touches the next node"
+    "would keep Oxide from checking that a node's pod network is ready before it updates the "
+    "next node"
 )
 
 _WIRED: Final = {
-    "k8sServiceHost": "would take Cilium away from KubePrism at {}",
-    "k8sServicePort": "would take Cilium away from KubePrism on port {}",
-    "kubeProxyReplacement": "would leave the cluster without a service proxy, because Talos runs no kube-proxy here",
+    "k8sServiceHost": "would disconnect Cilium from KubePrism at {}",
+    "k8sServicePort": "would disconnect Cilium from KubePrism on port {}",
+    "kubeProxyReplacement": (
+        "would leave the cluster without a service proxy, because Talos runs no kube-proxy here"
+    ),
     "autoDirectNodeRoutes": "fails at Hetzner, where nodes reach each other through a gateway",
     "cgroup.autoMount.enabled": "fails on Talos, which mounts cgroups itself",
-    "rollOutCiliumPods": "would leave running agents with the configuration that they have started with",
+    "rollOutCiliumPods": "would leave running agents with their old configuration",
 }
-"""Values of Cilium's chart that have to stay as Oxide sets them, and what a different one does."""
+"""The Cilium values that must keep Oxide's value, each with the effect of a change."""
 
 _DECIDED: Final = {
     "routingMode": ("routingMode",),
@@ -59,23 +64,25 @@ _DECIDED: Final = {
     "bandwidthManager": ("bandwidthManager.enabled",),
     "nodeIpam": ("nodeIPAM.enabled",),
 }
-"""More of them, by the setting that decides them."""
+"""The Cilium values that Oxide derives from a setting, by the key of that setting."""
 
 _UNFIT: Final = {
     "ipam.mode": _Harm(
         lambda value: value != "kubernetes",
-        "would ignore the pod ranges that Kubernetes gives to nodes",
-        "remove it; podCidr and network.nodeCidrMaskSize decide the ranges",
+        "would ignore the pod CIDRs that Kubernetes assigns to nodes",
+        "remove it; podCidr and network.nodeCidrMaskSize define the pod CIDRs",
     ),
-    "ipv6.enabled": _Harm(_is(True), "needs IPv6 pod ranges, and podCidr is IPv4"),
-    "ipv4.enabled": _Harm(_is_not(True), "leaves pods without addresses, because podCidr is IPv4"),
+    "ipv6.enabled": _Harm(_is(True), "needs an IPv6 pod CIDR, but podCidr is IPv4"),
+    "ipv4.enabled": _Harm(
+        _is_not(True), "leaves pods without IP addresses, because podCidr is IPv4"
+    ),
     "securityContext.capabilities.ciliumAgent": _Harm(
         lambda value: "SYS_MODULE" in str(value),
-        "asks for SYS_MODULE, which Talos grants to no container",
+        "requests SYS_MODULE, which Talos denies to all containers",
         "leave SYS_MODULE out",
     ),
 }
-"""Values that do not fit the ranges of the cluster, or Talos."""
+"""The Cilium values that are incompatible with the cluster's CIDRs or with Talos."""
 
 _AGENT_OPTIONS: Final = {
     "policy-audit-mode": _Harm(_is("true", ""), _UNENFORCED),
@@ -83,11 +90,11 @@ _AGENT_OPTIONS: Final = {
     "enable-cilium-clusterwide-network-policy": _Harm(_is("false"), _UNENFORCED),
     "enable-non-default-deny-policies": _Harm(
         _is("false"),
-        "would let the policy for the metadata service cut pods off from everything else as well",
+        "would make the policy that blocks the metadata service block all other egress of pods too",
     ),
     "agent-not-ready-taint-key": _Harm(_is_not("node.cilium.io/agent-not-ready"), _BLIND),
 }
-"""Options of Cilium's agent, which three other values of the chart set as well."""
+"""The harmful options of Cilium's agent, as set by `extraConfig`, `extraArgs` or `extraEnv`."""
 
 _PROTECTIONS: Final = {
     "cilium": {
@@ -96,71 +103,78 @@ _PROTECTIONS: Final = {
         "enableNonDefaultDenyPolicies": _AGENT_OPTIONS["enable-non-default-deny-policies"],
         "agentNotReadyTaintKey": _AGENT_OPTIONS["agent-not-ready-taint-key"],
         "hubble.tls.auto.method": _Harm(
-            _is("helm"), "would end Hubble's relay after a year, because Helm renews no certificate"
+            _is("helm"),
+            "would break Hubble Relay after a year, because Helm does not renew its certificates",
         ),
         "operator.setNodeTaints": _Harm(_is("false"), _BLIND),
         "operator.removeNodeTaints": _Harm(_is("false"), _BLIND),
         "MTU": _Harm(
             lambda value: str(value) not in map(str, range(1, PRIVATE_NETWORK_MTU + 1)),
-            f"would lose packets between nodes: the private network carries {PRIVATE_NETWORK_MTU} bytes",
+            "would drop packets between nodes: the MTU of the private network is "
+            f"{PRIVATE_NETWORK_MTU} bytes",
         ),
     },
     "hcloud-cloud-controller-manager": {
-        "networking.enabled": _Harm(_is("false"), "would take the controller out of the network"),
+        "networking.enabled": _Harm(
+            _is("false"), "would disable the cloud controller's support for the private network"
+        ),
         "env.HCLOUD_LOAD_BALANCERS_USE_PRIVATE_IP.value": _Harm(
             _is_not("true"),
-            "would send load balancers to public addresses, where the firewall drops their requests",
+            "would make load balancers use the nodes' public IP addresses, where the firewall "
+            "drops their requests",
         ),
     },
     "hcloud-csi": {
         "node.hostNetwork": _Harm(
             _is_not("true"),
-            "would keep the driver from the metadata service, where it learns which server it runs on",
+            "would block the CSI driver from the metadata service, which it needs to identify "
+            "its server",
         ),
     },
     "metrics-server": dict.fromkeys(
         ("args", "defaultArgs"),
         _Harm(
             lambda value: "--kubelet-insecure-tls" in str(value),
-            "would trust whoever answers for a kubelet, and kubelets have certificates here",
+            "would disable the verification of kubelet certificates, which are valid in this "
+            "cluster",
         ),
     ),
 }
-"""By the name of a release, which is that of the official chart: what does harm at which path."""
+"""The harmful values of each release by Helm path. A release is named after its official chart."""
 
 _OWNED: Final = {
     "hcloud-cloud-controller-manager": (
         "env.HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE",
-        "is set from network.workerSubnet, where a destroy looks for load balancers",
+        "is set by Oxide from network.workerSubnet, where a destroy looks for load balancers",
     ),
     "hcloud-csi": (
         f"controller.volumeExtraLabels.{LABEL_CLUSTER}",
-        "is set from clusterName, by which a destroy finds volumes",
+        "is set by Oxide from clusterName, so that a destroy can find the volumes",
     ),
 }
-"""By the name of a release: a path that is Oxide's alone, and why."""
+"""The Helm path that only Oxide may set in each release, and the reason."""
 
 
 def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Problem]:
-    """What in the user's values for Cilium would break what Oxide wires together, or contradicts the settings that decide it."""
+    """Yield errors for user values that override Cilium values that Oxide must control."""
     told = set()
     for key in values:
         if isinstance(key, str) and "." in key:
             told.add(key)
             first, rest = key.split(".", 1)
             reason = "has a dot in its name, and Helm values are nested"
-            yield Problem(key, show(values[key]), reason, f"write {first}: with {rest} below it")
+            yield Problem(key, show(values[key]), reason, f"nest {rest} under {first}:")
     for path, harm in (*_locked(modes), *_UNFIT.items()):
         found = find(values, path)
-        # One value may stand in place of several.
+        # Report a value once, even if it replaces a mapping with several locked paths.
         if found is None or found[0] in told:
             continue
         at, value = found
         reason = harm.reason
         if value is None:
-            reason = f"means the chart's own default, and Oxide decides {path}"
+            reason = f"selects the chart's default, but Oxide must set {path}"
         elif at != path:
-            reason = f"is not a mapping, and Oxide decides {path} below it"
+            reason = f"is not a mapping, but Oxide must set {path} inside it"
         elif not harm.is_done_by(value):
             continue
         told.add(at)
@@ -168,7 +182,7 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
 
 
 def own_cilium_values(settings: Settings) -> dict[str, Any]:
-    """Oxide's values for Cilium, except those that depend on the cluster's size and version."""
+    """Return Oxide's Cilium values for validation, assuming one node and the default version."""
     return cilium_values(
         control_plane_count=1,
         worker_count=0,
@@ -179,7 +193,7 @@ def own_cilium_values(settings: Settings) -> dict[str, Any]:
 
 
 def cilium_agent_problems(settings: Settings) -> Iterator[Problem]:
-    """Values that stop Cilium's agents, or that do not fit the nodes' network."""
+    """Yield problems for values that stop Cilium's agents or do not fit the nodes' network."""
     cilium = settings.cilium
     if any(contradictions(cilium.values, cilium)):
         # These are reported already, and would cause follow-up errors here.
@@ -193,23 +207,27 @@ def cilium_agent_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
-    """Paths that have to keep Oxide's own value. The size and the ranges of a cluster decide none of them."""
+    """
+    Yield the Helm paths that must keep Oxide's value, each with its test.
+
+    None of them depends on the size or the CIDRs of the cluster.
+    """
     own = cilium_values(
         control_plane_count=1, worker_count=0, network_cidr="", pod_cidr="", modes=modes
     )
     for path, reason in _WIRED.items():
         value = value_at(own, path)
-        # Helm has several forms of off, such as 0.
+        # Helm treats several values as false, such as 0.
         differs = _is(True) if value is False else _is_not(value)
         yield path, _Harm(differs, reason.format(value))
     for key, paths in _DECIDED.items():
-        reason = f"contradicts cilium.{key}, which also sees to what that needs"
+        reason = f"contradicts cilium.{key}, which also configures the feature's prerequisites"
         fix = f"remove it and set cilium.{key}"
         yield from ((path, _Harm(_is_not(value_at(own, path)), reason, fix)) for path in paths)
 
 
 def user_weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
-    """What the user's part of a release's values undoes."""
+    """Yield problems for user values of a release that disable a protection or belong to Oxide."""
     path, reason = _OWNED.get(release, ("", ""))
     if path and (found := find(values, path)) and found[0] == path:
         yield Problem(path, show(found[1]), reason)
@@ -217,7 +235,7 @@ def user_weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem
 
 
 def weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
-    """What all values of a release undo or break, Oxide's and the user's."""
+    """Yield problems for a release's merged values that disable a protection or stop Cilium."""
     yield from _undone_protections(release, values)
     if release == "cilium":
         yield from startup_conflicts(values)

@@ -1,8 +1,8 @@
 """
-Node profiles: the patches and firewall rules that all control planes, or all workers of a pool, share.
+Builds node profiles: the patches and firewall rules that the nodes of a pool share.
 
-Some mistakes only show when these are combined. The state records the profiles, so that a check
-can reject a new mistake in a running cluster and tolerate one that the cluster already has.
+Some mistakes only show when these are combined. The state records the profiles, so that a check can
+reject a new mistake in a running cluster and tolerate one that the cluster already has.
 """
 
 from collections.abc import Sequence
@@ -24,26 +24,30 @@ class Patch:
     """One strategic merge patch."""
 
     setting: str = ""
-    """The entry that holds it, such as `talos.patches.all[0]`. Empty for Oxide's own."""
+    """
+    The path of the patch's setting, such as `talos.patches.all[0]`. Empty for Oxide's patches.
+    """
     text: str
     is_secret: bool = False
     has_lines: bool = False
-    """Whether it is a secret that was given as this text, so that messages can name its lines."""
+    """
+    Whether the patch is a secret given as a string, so that messages can cite its line numbers.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
 class NodeProfile:
-    """What the nodes of one pool, or the control planes, have in common."""
+    """The patches, subnets and firewall rules of one pool, or of the control planes."""
 
     pool: str
     has_servers: bool = False
-    """Whether nodes certainly run with it. An autoscaled pool may have none."""
+    """Whether at least one node is known to use this profile. An autoscaled pool may be empty."""
     patches: Sequence[Patch] = ()
-    """In the order in which Talos applies them."""
+    """The patches, in the order in which Talos applies them."""
     control_subnet: str
     worker_subnet: str
     admin_cidrs: Sequence[str] = ()
-    """Empty if they are detected, or if the nodes have no public IP addresses."""
+    """The admin CIDRs. Empty if they are autodetected or the nodes have no public IP addresses."""
     rules: Sequence[Rule] = ()
     """The user's firewall rules for these nodes, each with its setting as the description."""
     tunnel_port: int = 0
@@ -55,7 +59,7 @@ class NodeProfile:
 
 
 def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -> list[Patch]:
-    """The entries of a list of patches. `secret` treats all of them as secrets."""
+    """Wrap each patch of a list setting with its path. `secret` marks all of them as secrets."""
     return [
         Patch(
             setting=f"{setting}[{index}]",
@@ -68,7 +72,7 @@ def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -
 
 
 def node_profiles(settings: Settings) -> list[NodeProfile]:
-    """The profiles of the control planes and of each pool that can have nodes."""
+    """Return the profiles of the control planes and of each pool that can have nodes."""
     lists, network = settings.talos.patches, settings.network
     common = named_patches("talos.patches.all", lists.all)
     tunnel_port = Agent(merge(own_cilium_values(settings), settings.cilium.values)).tunnel_port

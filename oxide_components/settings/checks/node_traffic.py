@@ -1,4 +1,4 @@
-"""Traffic that a node needs and a firewall drops, and traffic that no firewall may allow."""
+"""Detects firewall rules that block traffic which nodes need, or that expose Cilium's tunnel."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -16,7 +16,7 @@ from .combined_patches import Document
 from .node_profiles import NodeProfile
 
 _NTS_SINCE: Final = Minor(1, 14)
-"""First Talos whose default time server needs Network Time Security, without a fallback."""
+"""The first Talos version whose default time server requires Network Time Security (NTS)."""
 
 _NTS: Final = ("tcp", 4460)
 _NTP: Final = ("udp", 123)
@@ -27,7 +27,9 @@ _RULE: Final = "NetworkRuleConfig"
 def hetzner_firewall_problems(
     rules: Sequence[Rule], tunnel_port: int, config: Sequence[Document], talos: Minor | None
 ) -> Iterator[Problem]:
-    """Problems of the user's firewall rules for nodes with the documents `config`."""
+    """
+    Yield the problems of the user's Hetzner firewall rules for nodes with this machine config.
+    """
     for rule in rules:
         is_udp = (rule.direction, rule.protocol) == ("in", "udp")
         if is_udp and covers_port(rule.port, tunnel_port) and is_wide(rule.source_ips):
@@ -59,7 +61,7 @@ def _outbound_problems(
     if _uses_default_time_server(config):
         is_older = talos is not None and talos < _NTS_SINCE
         if ports := dropped(_NTS, _NTP):
-            # An older Talos needs the first port after its upgrade.
+            # An older Talos needs the NTS port only after its upgrade.
             is_later = is_older and not dropped(_NTP)
             reason = (
                 f"drops {ports}: without a time sync, a node stops at its next boot"
@@ -88,7 +90,7 @@ def _uses_default_time_server(config: Sequence[Document]) -> bool:
 
 @dataclass(frozen=True)
 class _IngressFirewall:
-    """Talos' own firewall, which filters the private network too."""
+    """The Talos ingress firewall of a node. Unlike Hetzner's, it filters private traffic too."""
 
     blocks_by_default: bool
     rules: Sequence[Mapping[str, Any]]
@@ -106,7 +108,9 @@ class _IngressFirewall:
         )
 
     def allows(self, protocol: str, port: int, sources: Sequence[str]) -> bool:
-        """Whether some address of these CIDRs reaches the port."""
+        """
+        Return whether the firewall allows at least one address in `sources` to reach the port.
+        """
         verdicts = [
             any(_matches(entry, cidr) for entry in _list(rule, "ingress") for cidr in sources)
             for rule in self.rules
@@ -122,7 +126,7 @@ def _list(value: Any, path: str) -> list[Any]:
 
 
 def _matches(entry: Any, cidr: str) -> bool:
-    # Talos reports an invalid CIDR.
+    # Ignore an invalid CIDR, which Talos reports.
     with suppress(ValueError):
         source = ip_network(cidr, strict=False)
         if not ip_network(str(value_at(entry, "subnet")), strict=False).overlaps(source):
@@ -136,7 +140,7 @@ def _matches(entry: Any, cidr: str) -> bool:
 def ingress_firewall_problems(
     profile: NodeProfile, config: Sequence[Document]
 ) -> Iterator[Problem]:
-    """Ports that the patches close with Talos' ingress firewall, although the cluster uses them."""
+    """Yield problems if the patches configure Talos' ingress firewall to block cluster traffic."""
     own = [document for document in config if document.kind in (_DEFAULT_ACTION, _RULE)]
     if not own:
         return
@@ -145,7 +149,7 @@ def ingress_firewall_problems(
     def problem(reason: str, fix: str, level: Level) -> Problem:
         return last.problem(str(last.kind), "ingress", reason, fix, level)
 
-    # A worker is reached through a control plane, and a control plane through the others, too.
+    # Control planes proxy Talos API calls to workers and to each other.
     sources = {profile.control_subnet: [profile.control_subnet]}
     if profile.admin_cidrs and not profile.is_worker:
         sources["adminCidrs"] = list(profile.admin_cidrs)

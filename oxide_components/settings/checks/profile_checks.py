@@ -13,11 +13,11 @@ from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
 
 _WITHOUT_DEFAULTS: Final = "cluster: {apiServer: {admissionControl: {$patch: delete}}}"
-"""A whole config includes the defaults that the checks assume before the first patch."""
+"""A patch that removes the defaults that the checks assume, because a full config includes them."""
 
 
 def profile_problems(profile: NodeProfile, talos_version: str) -> Iterator[Problem]:
-    """Problems of one profile. `talos_version` is empty where only the state knows it."""
+    """Yield the problems of one node profile. `talos_version` is empty if it is not set."""
     config, version = documents_of(profile.patches), parse_talos(talos_version)
     talos = version.series if version else None
     yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
@@ -26,7 +26,7 @@ def profile_problems(profile: NodeProfile, talos_version: str) -> Iterator[Probl
 
 
 def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Problem]:
-    """Problems of the whole machine config of a node, without those that only get a warning."""
+    """Yield the errors, but not the warnings, of a node's complete machine config."""
     documents = documents_of([Patch(text=_WITHOUT_DEFAULTS), Patch(text=config)])
     problems = list(startup_problems(documents, is_worker=is_worker, talos=None))
     for document in documents:
@@ -38,6 +38,6 @@ def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Proble
 
 
 def node_problems(settings: Settings) -> Iterator[Problem]:
-    """Problems of all profiles of a stack."""
+    """Yield the problems of all node profiles of a stack."""
     for profile in node_profiles(settings):
         yield from profile_problems(profile, settings.talos_version)

@@ -1,4 +1,4 @@
-"""Whether the ranges of a cluster fit together, and have room for its nodes."""
+"""Validates that a cluster's CIDRs do not overlap and are large enough for its nodes."""
 
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network
@@ -11,26 +11,26 @@ from oxide_components.settings.schema.settings import Settings
 from oxide_components.settings.schema.unread import known
 
 MAX_NODE_MASK_DIFFERENCE: Final = 16
-"""kube-controller-manager refuses a node mask more than 16 bits longer than the pod range's prefix."""
+"""The most bits by which kube-controller-manager lets a node mask exceed the pod CIDR's prefix."""
 
 LONGEST_NODE_MASK: Final = 28
 
 PUBLIC_GATEWAY: Final = IPv4Address("172.31.1.1")
-"""Gateway of every public interface at Hetzner, and the way to the metadata service."""
+"""The gateway of every public interface at Hetzner. It also routes to the metadata service."""
 
 _CLUSTER_RANGES: Final = (*RFC1918, IPv4Network("100.64.0.0/10"), IPv4Network("198.18.0.0/15"))
 
 
 def address_problems(settings: Settings) -> Iterator[Problem]:
     plan = settings.address_plan
-    # Ranges are checked for an empty cluster where its size cannot be read.
+    # If the node counts are invalid, check the CIDRs for an empty cluster.
     planes, workers = known(lambda: (settings.control_planes, settings.most_workers), (0, 0))
     yield from range_problems(plan, control_planes=planes, workers=workers)
     yield from range_warnings(plan, nodes=planes + workers)
 
 
 def range_problems(plan: AddressPlan, *, control_planes: int, workers: int) -> list[Problem]:
-    """Everything that keeps the ranges from working for that many nodes."""
+    """Return the errors of a cluster's CIDRs for this number of nodes."""
     return [
         *_ownership_problems(plan),
         *_size_problems(plan),
@@ -41,47 +41,53 @@ def range_problems(plan: AddressPlan, *, control_planes: int, workers: int) -> l
 
 
 def range_warnings(plan: AddressPlan, *, nodes: int) -> Iterator[Problem]:
-    """What works today and is worth knowing before it cannot be changed any more."""
+    """Yield warnings for CIDRs that work now but may cause trouble, and cannot change later."""
     if nodes <= plan.pod_node_capacity <= 2 * nodes:
-        reason = f"has room for {plan.pod_node_capacity} nodes at /{plan.node_cidr_mask_size} each and {nodes} are planned"
-        fix = "it cannot change later, so choose a larger range now if the cluster will grow"
+        reason = (
+            f"has room for {plan.pod_node_capacity} nodes at /{plan.node_cidr_mask_size} each and "
+            f"{nodes} are planned"
+        )
+        fix = "it cannot be changed later, so choose a larger CIDR now if the cluster will grow"
         yield Problem("podCidr", str(plan.pods), reason, fix, level=WARNING)
     if plan.worker_subnet < plan.control_subnet:
         reason = (
-            f"lies before network.controlPlaneSubnet {plan.control_subnet}, so attachments that name no subnet "
-            "may take a control plane's fixed address"
+            f"comes before network.controlPlaneSubnet {plan.control_subnet}, so a server that is "
+            "attached without a subnet may get a control plane's static IP address"
         )
-        fix = "put the worker subnet after the control subnet"
+        fix = "put the worker subnet after the control plane subnet"
         yield Problem("network.workerSubnet", str(plan.worker_subnet), reason, fix, level=WARNING)
 
 
 def _ownership_problems(plan: AddressPlan) -> Iterator[Problem]:
-    """Ranges with addresses that belong to others."""
+    """Yield errors for CIDRs that are not private or that contain Hetzner's public gateway."""
     if not any(map(plan.network.subnet_of, RFC1918)):
         fix = "choose one inside 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16"
-        yield Problem("network.cidr", str(plan.network), "is not a private range of RFC 1918", fix)
+        yield Problem("network.cidr", str(plan.network), "is not a private (RFC 1918) CIDR", fix)
     for key, cidr in plan.cluster_ranges.items():
         if not any(map(cidr.subnet_of, _CLUSTER_RANGES)):
-            reason = "is not a private range, so the cluster could not reach the real owners of its addresses"
+            reason = (
+                "is not a private CIDR, so the cluster could not reach internet hosts with these "
+                "addresses"
+            )
             fix = "choose one inside 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 or 100.64.0.0/10"
             yield Problem(key, str(cidr), reason, fix)
     for key, cidr in {"network.cidr": plan.network, **plan.cluster_ranges}.items():
         if PUBLIC_GATEWAY in cidr:
             reason = f"contains {PUBLIC_GATEWAY}, the gateway of Hetzner's public interfaces"
-            yield Problem(key, str(cidr), reason, "choose a range without it")
+            yield Problem(key, str(cidr), reason, "choose a CIDR that does not contain it")
 
 
 def _size_problems(plan: AddressPlan) -> Iterator[Problem]:
     if plan.network.prefixlen > 24:
         reason = "is smaller than /24, Hetzner's minimum"
-        fix = "use a larger range such as 10.0.0.0/21"
+        fix = "use a larger CIDR such as 10.0.0.0/21"
         yield Problem("network.cidr", str(plan.network), reason, fix)
     if plan.services.prefixlen < 12:
-        reason = "is larger than /12, which kube-apiserver refuses"
+        reason = "is larger than /12, which kube-apiserver rejects"
         fix = "use a /12 or smaller, such as 10.0.8.0/21"
         yield Problem("serviceCidr", str(plan.services), reason, fix)
     if plan.services.prefixlen > 28:
-        reason = "is too small for the cluster's DNS service, which takes its tenth address"
+        reason = "is too small for the cluster's DNS Service, which uses the tenth IP address"
         fix = "use a /28 or larger, such as 10.0.8.0/21"
         yield Problem("serviceCidr", str(plan.services), reason, fix)
 
@@ -90,17 +96,17 @@ def _subnet_problems(plan: AddressPlan, control_planes: int, workers: int) -> It
     for key, subnet in plan.subnets.items():
         if not subnet.subnet_of(plan.network):
             reason = f"is not inside network.cidr {plan.network}"
-            yield Problem(key, str(subnet), reason, "choose a part of the network")
+            yield Problem(key, str(subnet), reason, "choose a CIDR inside the network")
         if subnet.prefixlen > 30:
             yield Problem(key, str(subnet), "is smaller than /30, Hetzner's minimum", "use a /24")
     if control_planes > plan.control_plane_capacity:
         reason = (
-            f"has room for {plan.control_plane_capacity} control planes from its address "
-            f".{FIRST_CONTROL_PLANE_OFFSET} on and {control_planes} are wanted"
+            f"has room for {plan.control_plane_capacity} control planes, starting at address "
+            f".{FIRST_CONTROL_PLANE_OFFSET}, but {control_planes} are requested"
         )
         yield Problem("network.controlPlaneSubnet", str(plan.control_subnet), reason, "use a /24")
     if workers > plan.worker_capacity:
-        reason = f"has {plan.worker_capacity} addresses and {workers} workers are wanted"
+        reason = f"has {plan.worker_capacity} IP addresses, but {workers} workers are requested"
         fix = "use a larger subnet or fewer workers"
         yield Problem("network.workerSubnet", str(plan.worker_subnet), reason, fix)
 
@@ -108,16 +114,23 @@ def _subnet_problems(plan: AddressPlan, control_planes: int, workers: int) -> It
 def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
     groups = [{"network.cidr": plan.network, **plan.cluster_ranges}, plan.subnets]
     if plan.native_routing:
-        # The network then holds pods and may hold services, beside its subnets.
+        # With native routing, the network also contains the pod CIDR and may contain the service
+        # CIDR.
         groups = [{**plan.subnets, **plan.cluster_ranges}]
         if not plan.pods.subnet_of(plan.network):
-            reason = f"is not inside network.cidr {plan.network}, and native routing needs routes to it in the network"
-            fix = "choose a part of the network outside both subnets, or a larger network.cidr such as 10.0.0.0/16"
+            reason = (
+                f"is not inside network.cidr {plan.network}, and native routing needs routes to "
+                "it in the network"
+            )
+            fix = (
+                "choose a CIDR in the network outside both subnets, or a larger network.cidr "
+                "such as 10.0.0.0/16"
+            )
             yield Problem("podCidr", str(plan.pods), reason, fix)
     for group in groups:
         for (first, first_cidr), (second, second_cidr) in combinations(group.items(), 2):
             if first_cidr.overlaps(second_cidr):
-                fix = "choose ranges that share no address"
+                fix = "choose CIDRs that do not overlap"
                 yield Problem(second, str(second_cidr), f"overlaps {first} {first_cidr}", fix)
 
 
@@ -125,12 +138,12 @@ def _node_mask_problems(plan: AddressPlan, nodes: int) -> Iterator[Problem]:
     mask, prefix = plan.node_cidr_mask_size, plan.pods.prefixlen
     longest = min(LONGEST_NODE_MASK, prefix + MAX_NODE_MASK_DIFFERENCE)
     if not prefix <= mask <= longest:
-        reason = f"does not cut podCidr {plan.pods} into blocks that Kubernetes accepts"
+        reason = f"does not divide podCidr {plan.pods} into blocks that Kubernetes accepts"
         fix = f"use {prefix} to {longest}; 25 gives a node 126 addresses"
         if prefix > longest:
             fix = f"use a podCidr of /{LONGEST_NODE_MASK} or larger"
         yield Problem("network.nodeCidrMaskSize", str(mask), reason, fix)
     elif nodes > (room := plan.pod_node_capacity):
-        reason = f"has room for {room} nodes at /{mask} each and {nodes} are wanted"
+        reason = f"has room for {room} nodes at /{mask} each, but {nodes} are requested"
         fix = "choose a larger podCidr before the cluster is created, or fewer nodes"
         yield Problem("podCidr", str(plan.pods), reason, fix)

@@ -1,4 +1,4 @@
-"""All checks of a stack's settings. Each is a function in the module of its subject that yields problems."""
+"""Runs all validation checks on a stack's settings. Each check is a generator of problems."""
 
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -32,11 +32,13 @@ def problems(
     settings: Settings, catalogue: Catalogue | None, *, is_secret: bool
 ) -> Iterator[Problem]:
     """
-    What is wrong with the settings, and what deserves attention. A check ends where it needs a value that could not be read.
+    Yield all errors and warnings for the settings.
+
+    A check stops silently if it needs a value that could not be parsed.
 
     Args:
-        catalogue: What Hetzner has; None where it could not be asked.
-        is_secret: Whether the stack stores the settings of backups encrypted, or a program has them.
+        catalogue: Hetzner's offers, or None if Hetzner could not be queried.
+        is_secret: Whether `backup` is stored as a secret or was passed by a program.
     """
     checks: list[Callable[[Settings], Iterator[Problem]]] = [
         lambda settings: parity_problems("controlPlanes", settings.control_planes),
@@ -86,14 +88,14 @@ def problems(
 
 
 def parity_problems(path: str, count: int) -> Iterator[Problem]:
-    """A number of control planes that is even."""
+    """Yield an error if the number of control planes is even."""
     if count % 2 == 0:
-        reason = "is even, which tolerates no more failures than one less"
+        reason = "is even, so etcd tolerates no more failures than with one control plane fewer"
         yield Problem(path, str(count), reason, f"use {count - 1} or {count + 1}")
 
 
 def with_defaults(settings: Settings) -> Settings:
-    """The settings as they are read, with what follows from others where the stack says nothing."""
+    """Return the settings with the defaults filled in that depend on other settings."""
 
     def with_schematic() -> TalosSettings:
         own = settings.talos

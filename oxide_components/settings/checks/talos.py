@@ -1,4 +1,4 @@
-"""Talos in a stack's configuration: the image of the nodes, and what all patches of a node come to."""
+"""Validates the `talos` settings: the image, the extensions and the combined patches."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -18,30 +18,39 @@ from .machine_config_patches import documents, max_pods, user_patch_problems
 
 _CONTROL_PLANE: Final = 14 * 1024, 10 * 1024
 _WORKER: Final = 6 * 1024, 4 * 1024
-"""Upper estimates of the bytes of the configs that Oxide makes without any patch of the user: as they are, and packed."""
+"""Upper estimates of the size in bytes of an unpatched machine config: plain and compressed."""
 
 
 def extension_problems(settings: Settings) -> Iterator[Problem]:
     talos, extensions = settings.talos, list(settings.talos.extensions)
     if extensions and talos.image:
-        reason = "is for images that Oxide makes, and talos.image names one of yours"
-        fix = "remove talos.image, or make your image with these extensions and set talos.schematicId to its schematic instead"
+        reason = "applies only to images that Oxide creates, but talos.image is set"
+        fix = (
+            "remove talos.image, or build your image with these extensions and set "
+            "talos.schematicId to its schematic instead"
+        )
         yield Problem("talos.extensions", show(extensions), reason, fix)
     elif extensions and talos.schematic_id != schematic_id(schematic_of(extensions)):
-        reason = "makes a schematic, and talos.schematicId names another one"
-        fix = "remove talos.schematicId, or choose the extensions for that schematic at factory.talos.dev instead"
+        reason = "results in a different schematic than talos.schematicId"
+        fix = (
+            "remove talos.schematicId, or choose the extensions for that schematic at "
+            "factory.talos.dev instead"
+        )
         yield Problem("talos.extensions", show(extensions), reason, fix)
 
 
 def image_problems(settings: Settings) -> Iterator[Problem]:
     if settings.talos.image_id is not None and len(settings.architectures) > 1:
-        reason = "is one image and the server types need both x86 and arm"
-        fix = "remove it, and Oxide makes an image per architecture, or use a label selector, which finds one for each"
+        reason = "is a single image, but the server types need both x86 and arm"
+        fix = (
+            "remove it to let Oxide create an image per architecture, or use a label selector "
+            "that matches one for each"
+        )
         yield Problem("talos.image", str(settings.talos.image_id), reason, fix)
 
 
 def _patches(settings: Settings) -> dict[str, Sequence[str]]:
-    """All lists of patches by their paths, as far as they can be read."""
+    """Return each list of patches that could be parsed, by the path of its setting."""
     own = settings.talos.patches
     found: dict[str, Sequence[str]] = {
         "talos.patches.all": own.given("all"),
@@ -81,14 +90,14 @@ def _encrypts_system_disk(document: Mapping[str, Any]) -> bool:
 
 
 def needs_newer_talos(settings: Settings) -> bool:
-    """Whether a machine config has documents that Talos 1.13 cannot read."""
+    """Return whether a machine config has documents that Talos 1.13 cannot read."""
     has_own = settings.talos.workload_isolation or settings.talos.filesystem_trim
     texts = (text for texts in _patches(settings).values() for text in texts)
     return has_own or any(map(newer_parts, texts))
 
 
 def pod_problems(settings: Settings) -> Iterator[Problem]:
-    """Patches that let a kubelet run more pods than its node has addresses for, and the same without any."""
+    """Yield problems if a kubelet's `maxPods` exceeds the number of pod IP addresses per node."""
     mask, addresses = settings.network.node_cidr_mask_size, settings.address_plan.pods_per_node
     said = [
         (f"{key}[{index}] {path}", pods)
@@ -98,18 +107,24 @@ def pod_problems(settings: Settings) -> Iterator[Problem]:
     ]
     for path, pods in said:
         if pods > addresses:
-            reason = f"is more than the {addresses} pod addresses that a node has with network.nodeCidrMaskSize {mask}"
+            reason = (
+                f"is more than the {addresses} pod addresses that a node has with "
+                f"network.nodeCidrMaskSize {mask}"
+            )
             fix = f"use {addresses} or less, or a lower network.nodeCidrMaskSize in a new cluster"
             yield Problem(path, str(pods), reason, fix)
     is_lowered = any(path.startswith("talos.patches.all") for path, _ in said)
     if addresses < KUBELET_MAX_PODS and not is_lowered:
-        reason = f"gives a node {addresses} pod addresses and kubelets start up to {KUBELET_MAX_PODS} pods"
+        reason = (
+            f"gives a node {addresses} pod addresses and kubelets start up to {KUBELET_MAX_PODS} "
+            "pods"
+        )
         fix = "use 25 or less, or lower maxPods with a talos.patches.all entry"
         yield Problem("network.nodeCidrMaskSize", str(mask), reason, fix, level=WARNING)
 
 
 def user_data_problems(settings: Settings) -> Iterator[Problem]:
-    """Configs that are too long for Hetzner, both as they are and packed."""
+    """Yield errors for machine configs that exceed Hetzner's user data limit even compressed."""
     own, limit = settings.talos.patches, hetzner_limits.USER_DATA_LIMIT
     nodes = {
         "talos.patches.controlPlanes": ("a control plane", _CONTROL_PLANE, own.control_planes),
@@ -123,8 +138,11 @@ def user_data_problems(settings: Settings) -> Iterator[Problem]:
         added = "".join((*own.all, *texts))
         size = packed + len(hetzner_limits.packed(added))
         if plain + len(added.encode()) > limit and size > limit:
-            reason = f"is what the packed config of {node} comes to with all patches, and Hetzner takes {limit}"
-            fix = "shorten the patches; large files belong into images or into the cluster"
+            reason = (
+                f"is the compressed size of the machine config of {node} with all patches, but "
+                f"Hetzner's limit is {limit}"
+            )
+            fix = "shorten the patches; put large files into an image or into the cluster instead"
             yield Problem(path, f"{size} bytes", reason, fix)
             if path == "talos.patches.workers":
                 return

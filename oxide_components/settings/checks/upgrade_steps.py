@@ -1,4 +1,4 @@
-"""Which steps lead a running cluster from one version to another, and when the next one is due."""
+"""Validates upgrade paths of Talos, Kubernetes and Cilium, and suggests the next upgrade."""
 
 import re
 from datetime import date, timedelta
@@ -16,13 +16,15 @@ TALOSCTL_PAGE: Final = "https://www.talos.dev/latest/talos-guides/install/talosc
 _TALOSCTL: Final = re.compile(r"v(\d{1,9})\.(\d{1,9})\.\d")
 
 _READY_FOR_ETCD: Final[dict[Minor, Version]] = {Minor(3, 7): Version(1, 13, 1)}
-"""Oldest Talos whose control planes may go to a minor of etcd.
+"""
+The oldest Talos version from which control planes can upgrade to each etcd minor version.
 
-etcd 3.7 wants members of 3.6.11 or newer (upgrade_3_7.md of etcd-io/website). Talos 1.13.0 has 3.6.9, 1.13.1 has 3.6.11.
+etcd 3.7 requires members of 3.6.11 or newer (upgrade_3_7.md in etcd-io/website). Talos 1.13.0 has
+3.6.9, and 1.13.1 has 3.6.11.
 """
 
 _Versions = tuple[str, ...]
-"""Versions of Talos, Cilium and Kubernetes, in the order in which they change."""
+"""The versions of Talos, Cilium and Kubernetes, in the order in which they are upgraded."""
 
 _SETTINGS: Final = ("talosVersion", "cilium.version", "kubernetesVersion")
 _RELEASES: Final = (
@@ -37,57 +39,67 @@ _DEFAULTS: Final = (
 )
 
 DEADLINE_NOTICE: Final = timedelta(days=90)
-"""How long before its end a version is announced."""
+"""How long before a version's end of life Oxide starts to warn."""
 
 _VOLUMES_CHANGE: Final = date(2027, 10, 27)
-"""Day from which Hetzner's API takes a volume's server as `assignee`, and no longer as `server`."""
+"""The date from which Hetzner's API calls a volume's server `assignee` instead of `server`."""
 
 _CSI_BEFORE_CHANGE: Final = Version(2, 22, 1)
-"""Newest known release of chart hcloud-csi that says `server`. Source: go.mod of hetznercloud/csi-driver, whose hcloud-go knows no `assignee` of volumes."""
+"""
+The newest known hcloud-csi chart that still uses `server`. Source: go.mod of
+hetznercloud/csi-driver, whose hcloud-go version has no `assignee` for volumes.
+"""
 
 MINIMUM_TALOSCTL: Final = Minor(1, 14)
-"""`talosctl upgrade --no-reboot` exists from this minor on."""
+"""The oldest talosctl that supports `talosctl upgrade --no-reboot`."""
 
 
 def minor_path(current: Minor, wanted: Minor) -> str:
-    """The steps from one minor to another of the same major as text: `1.34 -> 1.35 -> 1.36`."""
+    """Format the upgrade path between two minor versions, such as `1.34 -> 1.35 -> 1.36`."""
     step = 1 if wanted.minor >= current.minor else -1
     minors = range(current.minor, wanted.minor + step, step)
     return " -> ".join(f"{current.major}.{minor}" for minor in minors)
 
 
 def kubernetes_step_problem(current: str, wanted: str) -> str | None:
-    """Why a running cluster cannot go from one Kubernetes version to another, with the fix; None if it can.
+    """
+    Return an error message if Kubernetes cannot go from `current` to `wanted`, else None.
 
-    Kubernetes moves within its minor, to an older patch too, or one minor up, never to an older minor. talosctl has the same rule
-    (kubernetes/upgrade/path.go of siderolabs/go-kubernetes).
+    Any patch release of the same or the next minor version is allowed. talosctl has the same rule
+    (kubernetes/upgrade/path.go in siderolabs/go-kubernetes).
     """
     here, there = version_of(current), version_of(wanted)
     if here.major == there.major and there.minor in (here.minor, here.minor + 1):
         return None
     if there.series < here.series:
         return (
-            f"Kubernetes {current} cannot go back to {wanted}, an older minor; "
-            f"stay at {here.series}, or restore a snapshot into a new cluster"
+            f"Kubernetes {current} cannot be downgraded to {wanted}, an older minor version; stay "
+            f"at {here.series}, or restore a snapshot into a new cluster"
         )
     return (
-        f"Kubernetes {current} cannot go to {wanted} at once, only one minor at a time; "
-        f"set kubernetesVersion along {minor_path(here.series, there.series)}, one `pulumi up` each"
+        f"Kubernetes {current} cannot go directly to {wanted}, only one minor version at a time; "
+        f"set kubernetesVersion to each of {minor_path(here.series, there.series)}, and run "
+        "`pulumi up` after each"
     )
 
 
 def talos_with_etcd(minor: Minor) -> str | None:
-    """Newest known release of the first Talos minor that runs this minor of etcd, or a newer one. None where no known one does."""
+    """
+    Return the newest release of the first Talos minor version with at least this etcd version.
+
+    Return None if no known Talos version has it.
+    """
     found = [talos for talos, etcd in versions.TALOS_ETCD.items() if etcd >= minor]
     return f"v{TALOS_RELEASES[min(found)]}" if found else None
 
 
 def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> str | None:
-    """Why existing nodes cannot go from one Talos version to another, with the fix; None if they can.
+    """
+    Return an error message if Talos cannot go from `current` to `wanted`, else None.
 
-    Talos moves one minor at a time, upwards or back. Its installers would also take hosts two minors older
-    (pkg/machinery/compatibility), but Sidero Labs tests and supports one.
-    On a control plane (`runs_etcd`), etcd has to take the step as well.
+    Talos can be upgraded or downgraded by one minor version. Its installer would accept two
+    (pkg/machinery/compatibility), but Sidero Labs tests and supports only one. On a control plane
+    (`runs_etcd`), etcd must support the step too.
     """
     here, there = version_of(current, "v"), version_of(wanted, "v")
     if here.major == there.major and abs(here.minor - there.minor) <= 1:
@@ -96,19 +108,23 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
         if not runs_etcd or oldest is None or here.numbers >= oldest.numbers:
             return None
         return (
-            f"Talos {current} cannot go to {wanted} at once: etcd {etcd} does not join members as old as its own; "
-            f"set talosVersion to v{TALOS_RELEASES[oldest.series]} first, then to {wanted}, one `pulumi up` each"
+            f"Talos {current} cannot go directly to {wanted}: its etcd is too old to upgrade to "
+            f"etcd {etcd}; set talosVersion to v{TALOS_RELEASES[oldest.series]} first, then to "
+            f"{wanted}, and run `pulumi up` after each"
         )
     return (
-        f"Talos {current} cannot go to {wanted} at once, only one minor at a time; "
-        f"set talosVersion along {minor_path(here.series, there.series)}, one `pulumi up` each"
+        f"Talos {current} cannot go directly to {wanted}, only one minor version at a time; set "
+        f"talosVersion to each of {minor_path(here.series, there.series)}, and run `pulumi up` "
+        "after each"
     )
 
 
 def order_problem(running: str, talos: str, cilium: str) -> str | None:
-    """Why a running cluster cannot take both Talos and Cilium versions, with the fix; None if it can.
+    """
+    Return an error message if Talos or Cilium does not support the running Kubernetes version.
 
-    Both are rolled out before Kubernetes moves, so what is fit for the wanted Kubernetes has to be fit for the running one as well.
+    Both are upgraded before Kubernetes, so they must support its old version as well as its new
+    one.
     """
     here = version_of(running)
     for name, setting, version, series, table in (
@@ -118,23 +134,28 @@ def order_problem(running: str, talos: str, cilium: str) -> str | None:
         takes = table.get(series)
         if takes is None or here.series in takes:
             continue
-        # A cluster that runs beyond what Cilium was tested with has been allowed to.
+        # A cluster on an untested Kubernetes version was allowed to upgrade to it earlier.
         if name == "Cilium" and here.series == takes[-1].successor:
             continue
-        reason = f"{name} {version} takes Kubernetes {versions.span_text(takes)}, and the cluster runs {running}"
+        reason = (
+            f"{name} {version} supports Kubernetes {versions.span_text(takes)}, and the cluster "
+            f"runs {running}"
+        )
         if here.series > takes[-1]:
-            return f"{reason}, which cannot go back; keep a {setting} that takes it"
+            return f"{reason}, which cannot be downgraded; keep a {setting} that supports it"
         return (
-            f"{reason} until {name} has moved; keep {setting}, set kubernetesVersion along "
-            f"{minor_path(here.series, takes[0])}, one `pulumi up` each, and then {setting}"
+            f"{reason} until {name} has been upgraded; keep {setting}, set kubernetesVersion to "
+            f"each of {minor_path(here.series, takes[0])}, run `pulumi up` after each, and then "
+            f"change {setting}"
         )
     return None
 
 
 def talosctl_problem(client: str, wanted: str) -> str | None:
-    """Why a talosctl cannot bring nodes to a Talos version, with the fix; None if it can.
+    """
+    Return an error message if talosctl is too old to install a Talos version, else None.
 
-    Its minor must not be older, because its tables of what is compatible end there. Newer ones know the older minors.
+    talosctl knows the compatibility tables only of its own and older minor versions.
     """
     match = _TALOSCTL.match(client)
     if match is None:
@@ -144,13 +165,13 @@ def talosctl_problem(client: str, wanted: str) -> str | None:
         return None
     known = TALOS_RELEASES.get(needed)
     return (
-        f"talosctl {client} is older than {needed}; "
-        f"install talosctl {f'v{known}' if known else wanted} ({TALOSCTL_PAGE}) and run `pulumi up` again"
+        f"talosctl {client} is older than {needed}; install talosctl "
+        f"{f'v{known}' if known else wanted} ({TALOSCTL_PAGE}) and run `pulumi up` again"
     )
 
 
 def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) -> bool:
-    """Whether one `pulumi up` brings a cluster from some versions to others."""
+    """Return whether a single `pulumi up` can upgrade a cluster from `before` to `after`."""
     talos, cilium, kubernetes = after
     wanted = versions.parse_talos(talos), parse(kubernetes), parse(cilium)
     return not (
@@ -162,7 +183,11 @@ def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) 
 
 
 def _steps_to_next_kubernetes(here: _Versions, *, untested: bool) -> list[tuple[str, str]]:
-    """Settings that lead to a newer minor of Kubernetes, for one `pulumi up` each. Empty where this release knows no way."""
+    """
+    Return the shortest list of setting changes that reaches a newer Kubernetes minor version.
+
+    Each change needs its own `pulumi up`. The list is empty if no upgrade path is known.
+    """
     seen = {here}
     ways: list[tuple[_Versions, list[tuple[str, str]]]] = [(here, [])]
     for now, steps in ways:
@@ -181,20 +206,24 @@ def _steps_to_next_kubernetes(here: _Versions, *, untested: bool) -> list[tuple[
 def deadline(
     kubernetes: str, cilium: str, talos: str, today: date, *, untested: bool = False
 ) -> str | None:
-    """When the security fixes of a cluster's Kubernetes end, and the commands of the next step. None as long as that is far away, or not known."""
+    """
+    Return a warning with upgrade commands if Kubernetes is near or past its end of life.
+
+    Return None if that date is far away or unknown.
+    """
     here = version_of(kubernetes).series
     end = versions.KUBERNETES_ENDS.get(here)
     if end is None:
         if here > min(versions.KUBERNETES_ENDS):
             return None
-        said = "has ended: there are no security fixes any more"
+        said = "has reached its end of life and gets no more security fixes"
     elif today < end - DEADLINE_NOTICE:
         return None
     else:
         verb = "ended" if today > end else "ends"
-        said = f"{verb} on {end.day} {end:%b %Y}: there are no security fixes afterwards"
+        said = f"{verb} on {end.day} {end:%b %Y}: there are no security fixes after that"
     steps = _steps_to_next_kubernetes((talos, cilium, kubernetes), untested=untested)
-    fix = "Update Oxide (docs/project.md): this release knows no newer versions that fit"
+    fix = "Update Oxide (docs/project.md): this release knows no newer compatible versions"
     if steps:
         commands = ", then ".join(set_command(*step) for step in steps)
         last = ", and `pulumi up` after each" if len(steps) > 1 else " and `pulumi up`"
@@ -203,22 +232,32 @@ def deadline(
 
 
 def volumes_deadline(csi_chart: str, today: date) -> str | None:
-    """When the CSI driver of a cluster ceases to attach volumes, and what to do. None as long as that is far away, or not to be expected."""
+    """
+    Return a warning if a Hetzner API change is about to break this CSI chart version.
+
+    Return None if the change is far away or the chart is not affected.
+    """
     chart, is_near = parse(csi_chart), today >= _VOLUMES_CHANGE - DEADLINE_NOTICE
     if not is_near or not chart or chart.numbers > _CSI_BEFORE_CHANGE.numbers:
         return None
     verb = "ended" if today >= _VOLUMES_CHANGE else "ends"
     return (
-        f"The way in which chart hcloud-csi {csi_chart} attaches volumes {verb} at Hetzner on "
-        f"{_VOLUMES_CHANGE.day} {_VOLUMES_CHANGE:%b %Y}: pods with volumes do not start on another node afterwards. "
-        "Update Oxide, or give addons.csi.version a release whose notes name the change (https://github.com/hetznercloud/csi-driver/releases)"
+        f"Hetzner's support for the API that chart hcloud-csi {csi_chart} uses to attach volumes "
+        f"{verb} on {_VOLUMES_CHANGE.day} {_VOLUMES_CHANGE:%b %Y}: after that, pods with volumes "
+        "cannot start on another node. Update Oxide, or change addons.csi.version to a "
+        "release whose notes mention the change "
+        "(https://github.com/hetznercloud/csi-driver/releases)"
     )
 
 
 def newer_versions(
     talos: str, cilium: str, kubernetes: str, *, untested: bool = False
 ) -> str | None:
-    """What one `pulumi up` can bring of what new clusters get, as settings in the order of an upgrade. None where there is nothing newer."""
+    """
+    Return a message with the newest versions that one `pulumi up` can reach, or None.
+
+    It suggests no version newer than the defaults for new clusters.
+    """
     here = talos, cilium, kubernetes
     if not (versions.parse_talos(talos) and parse(cilium) and parse(kubernetes)):
         return None
@@ -227,7 +266,7 @@ def newer_versions(
         for old, releases, newest in zip(here, _RELEASES, _DEFAULTS, strict=True)
     ]
     fitting = [one for one in product(*choices) if is_accepted(here, one, untested=untested)]
-    # The newest Kubernetes counts first.
+    # Prefer the newest Kubernetes version.
     best = max(fitting, key=lambda one: [*map(_numbers, reversed(one))], default=here)
     if best == here:
         return None

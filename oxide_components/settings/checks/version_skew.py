@@ -1,4 +1,4 @@
-"""Versions of Talos, Kubernetes and Cilium that do not run together."""
+"""Validates that the versions of Talos, Kubernetes and Cilium are compatible."""
 
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
@@ -9,15 +9,19 @@ from oxide_components.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES,
 from oxide_components.settings.schema.settings import Settings
 
 UNTESTED: Final = "rollout.untestedVersions"
-"""Setting that lets versions be one minor newer than the tables here."""
+"""The setting that allows versions one minor version newer than the compatibility tables."""
 
 _OR_UNTESTED: Final = f", or set {UNTESTED} to true"
 _UPDATE: Final = "update Oxide, or "
-"""Begins the fix for what is newer than the tables."""
+"""The start of the fix for a version that is newer than the compatibility tables."""
 
 
 def version_problems(settings: Settings) -> Iterator[Problem]:
-    """Versions that do not fit together. The identity fills in those that are not set, and checks them all."""
+    """
+    Yield errors for incompatible versions among those that are set.
+
+    `ClusterIdentity` later fills in the other versions and checks all three.
+    """
     yield from skew_problems(
         versions.parse_talos(settings.talos_version),
         versions.parse(settings.kubernetes_version),
@@ -33,9 +37,11 @@ def skew_problems(
     *,
     untested: bool = False,
 ) -> list[Problem]:
-    """What keeps three versions from running together. None is a version that is not chosen yet.
+    """
+    Return the incompatibilities between three versions. A version that is None is skipped.
 
-    With `untested`, they may be one minor newer than this release of Oxide was tested with. What Talos itself refuses stays refused.
+    `untested` allows versions one minor version newer than those tested with this release of Oxide.
+    Combinations that Talos itself rejects are still errors.
     """
     return [
         *_talos_problems(talos, kubernetes, untested=untested),
@@ -57,7 +63,7 @@ def _talos_problems(
         yield from _unknown("talosVersion", f"v{talos}", talos.series, known, untested=untested)
     elif kubernetes and kubernetes.series not in known[talos.series]:
         takes = versions.span_text(known[talos.series])
-        reason = f"does not run on Talos v{talos}, which takes Kubernetes {takes}"
+        reason = f"does not run on Talos v{talos}, which supports Kubernetes {takes}"
         fix = f"use Kubernetes {takes}"
         if kubernetes.series > max(minor for taken in known.values() for minor in taken):
             fix = _UPDATE + fix
@@ -77,7 +83,10 @@ def _cilium_problems(
     elif kubernetes and kubernetes.series not in takes:
         is_next = kubernetes.series == takes[-1].successor
         if not (untested and is_next):
-            reason = f"is tested with Kubernetes {versions.span_text(takes)} and not with {kubernetes.series}"
+            reason = (
+                f"is tested with Kubernetes {versions.span_text(takes)} and not with "
+                f"{kubernetes.series}"
+            )
             fix = _cilium_fix(talos, kubernetes.series) + _OR_UNTESTED * is_next
             yield Problem(key, str(cilium), reason, fix)
 
@@ -85,10 +94,10 @@ def _cilium_problems(
 def _unknown(
     key: str, value: str, series: Minor, known: Collection[Minor], *, untested: bool
 ) -> Iterator[Problem]:
-    """Reports a minor that is in no table, unless it is the next one and allowed untested."""
+    """Yield an error for an unknown minor version, unless it is the next one and `untested`."""
     is_next = series == max(known).successor
     if not (untested and is_next):
-        reason = "is a minor that this release of Oxide does not know"
+        reason = "is a minor version that this release of Oxide does not know"
         fix = _UPDATE * (series > max(known)) + f"use one of {_listed(known)}"
         yield Problem(key, value, reason, fix + _OR_UNTESTED * is_next)
 
@@ -101,7 +110,7 @@ def _cilium_fix(talos: Version | None, kubernetes: Minor) -> str:
     fitting = [minor for minor, takes in CILIUM_KUBERNETES.items() if kubernetes in takes]
     if not fitting:
         tested = {minor for takes in CILIUM_KUBERNETES.values() for minor in takes}
-        # What Talos does not run either is no fix.
+        # Suggest only Kubernetes versions that Talos supports too.
         both = sorted(tested & {*TALOS_KUBERNETES.get(talos.series, tested)} if talos else tested)
         return _UPDATE * (kubernetes > max(tested)) + f"use Kubernetes {versions.span_text(both)}"
     if versions.version_of(versions.DEFAULT_CILIUM_VERSION).series in fitting:

@@ -1,4 +1,4 @@
-"""Worker pools in a stack's configuration."""
+"""Validates worker pools, both in `workerPools` and as arguments of a `WorkerPool`."""
 
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
@@ -18,15 +18,17 @@ from .machine_config_patches import user_patch_problems
 
 
 def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> WorkerPoolConfig:
-    """A pool that a program gives, with the names of its settings as in a stack or in snake_case.
+    """
+    Parse and validate the arguments of a `WorkerPool`, with snake_case or camelCase keys.
 
-    `join` is the cluster that it joins; what is still an output of it is not checked. Raises ConfigError with every problem at once.
+    `join` describes the cluster to join. Its unresolved outputs are not checked. Raises one
+    ConfigError that lists all problems.
     """
     reader = Reader(["configPatches"], from_stack=False)
     given = from_program(f"WorkerPool {name}", args)
     pool = reader.record("", {"name": name, **given}, WorkerPoolConfig)
     reader.add_all(_joining_problems(pool, join))
-    # What is recorded of the pool is not known here.
+    # The state is not available here, so assume that the pool may exist.
     refuse(f"WorkerPool {name}", reader.problems(may_exist=True)[0])
     return pool.but(server_type=pool.server_type or Settings.worker_server_type)
 
@@ -36,12 +38,15 @@ def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterat
     yield from _fallback_problems(pool)
     yield from user_patch_problems("configPatches", known(lambda: pool.config_patches, ()), "")
     if join.get("public", True) is True and join.get("firewall_ids") in (None, [], ()):
-        reason = "leaves every port of public servers open to everybody"
-        fix = "give the id of a firewall; for servers that are meant to be open, that of one which admits everybody"
+        reason = "leaves every port of the public servers open to the internet"
+        fix = (
+            "pass the ID of a firewall; to leave the servers open on purpose, use a firewall "
+            "that allows all traffic"
+        )
         yield Problem("join.firewallIds", "[]", reason, fix)
     if pool.given("autoscale"):
         fix = "give the pool a count, or put it into the cluster's workerPools"
-        yield Problem("autoscale", "a mapping", "is for the pools of a cluster itself", fix)
+        yield Problem("autoscale", "a mapping", "is supported only in a cluster's workerPools", fix)
 
 
 @check
@@ -53,7 +58,7 @@ def _fallback_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
 
 
 def pool_problems(settings: Settings) -> Iterator[Problem]:
-    """What Hetzner or Kubernetes would refuse of a pool, names that are taken, and what the autoscaler needs."""
+    """Yield errors for invalid pools, duplicate names and unmet requirements of the autoscaler."""
     yield from _without_problems("workersWithout", "workers", settings.pools[0])
     taken, scaled = {DEFAULT_WORKER_POOL}, []
     for index, pool in enumerate(settings.worker_pools):
@@ -70,7 +75,7 @@ def pool_problems(settings: Settings) -> Iterator[Problem]:
 @check
 def _controller_problems(settings: Settings, path: str) -> Iterator[Problem]:
     if settings.addons.cloud_controller is None:
-        reason = "needs the cloud controller, which takes nodes out of Kubernetes when their servers are gone"
+        reason = "needs the cloud controller, which deletes the Node objects of deleted servers"
         yield Problem(path, "a mapping", reason, "set addons.cloudController to true")
 
 
@@ -84,7 +89,11 @@ def _version_problems(settings: Settings, path: str) -> Iterator[Problem]:
 
 
 def _pool_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) -> Iterator[Problem]:
-    """`path` leads to the pool's settings, and `taken` are the names of other pools."""
+    """
+    Yield the errors of one pool.
+
+    `path` is the prefix of its settings, and `taken` are the names of the other pools.
+    """
     yield from _name_problems(f"{path}name", pool, taken)
     yield from _size_problems(path, pool)
     yield from _without_problems(f"{path}without", f"{path}count", pool)
@@ -98,11 +107,11 @@ def _name_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) ->
     if not name:
         yield Problem(path, "null", "is missing", "give the pool a name")
     elif name == CONTROL_PLANE_POOL:
-        yield Problem(path, name, "is the name of the control planes", "use another name")
+        yield Problem(path, name, "is reserved for the control planes", "use another name")
     elif name in taken:
         fix = "use another name"
         if name == DEFAULT_WORKER_POOL:
-            fix += "; workers and workerServerType describe this pool"
+            fix += "; workers and workerServerType configure this pool"
         yield Problem(path, name, "is already a pool of this cluster", fix)
 
 
@@ -113,7 +122,9 @@ def _size_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
         fix = f"use 0 to {MAX_SERVERS_PER_NETWORK}, or set autoscale"
         yield Problem(f"{path}count", "null", "is missing", fix)
     elif scale and count is not None:
-        yield Problem(f"{path}count", str(count), "is set beside autoscale", "remove one of them")
+        yield Problem(
+            f"{path}count", str(count), "is set together with autoscale", "remove one of them"
+        )
     elif scale and scale.min > scale.max:
         reason = f"is more than autoscale.max, which is {scale.max}"
         yield Problem(f"{path}autoscale.min", str(scale.min), reason, "raise max or lower min")
@@ -123,10 +134,10 @@ def _size_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
 def _without_problems(path: str, count_path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
     for index, number in enumerate(pool.without):
         if pool.autoscale:
-            reason = "names no node, because the nodes of an autoscaled pool have no numbers"
+            reason = "matches no node, because the nodes of an autoscaled pool are not numbered"
             yield Problem(f"{path}[{index}]", str(number), reason, "remove it")
         elif pool.count is not None and number > pool.count:
-            reason = f"names no node, because {count_path} is {pool.count}"
+            reason = f"matches no node, because {count_path} is {pool.count}"
             yield Problem(f"{path}[{index}]", str(number), reason, "correct or remove it")
 
 

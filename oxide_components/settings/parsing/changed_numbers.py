@@ -1,4 +1,4 @@
-"""Values without quotes that YAML reads as a different number: `1.20` is 1.2, and `010` is 8."""
+"""Detects unquoted values that YAML parses as a different number, such as `1.20` or `010`."""
 
 import re
 from collections.abc import Iterator
@@ -12,16 +12,16 @@ from .raw_values import date_error
 from .stack_file import StackFile
 
 _FILE_MODE: Final = re.compile(r"(?:permissions|mode) 0o?[0-7]+", re.IGNORECASE)
-"""The end of a path and a value that is meant to be octal."""
+"""Matches the key and value of a file mode, where octal is intended."""
 
 
 def changed_number(path: str, value: Any, setting: Setting, file: StackFile) -> Problem | None:
-    """The problem of a single setting whose value is not what was typed."""
+    """Return a problem if YAML has changed the number typed for a setting, otherwise None."""
     typed = _typed(path, value, file)
     if typed is None or NEVER_SHOWN in setting.notes:
         return None
     if setting.type is str and NUMBER not in setting.notes:
-        # A fraction in place of a text has always been refused.
+        # Reject a float for a string setting in existing clusters too: no release has accepted it.
         return _problem(path, typed, "refused" if isinstance(value, float) else ONLY_NEW)
     if re.fullmatch("0+[1-7][0-7]+", typed):
         reason = f"is read as the octal number {value}"
@@ -32,7 +32,11 @@ def changed_number(path: str, value: Any, setting: Setting, file: StackFile) -> 
 
 
 def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]:
-    """Warnings of such numbers, and of dates, in Helm values or a patch: a number may be meant."""
+    """
+    Yield warnings for unquoted numbers and dates that YAML changed in Helm values or a patch.
+
+    They are not errors, because a number may be intended.
+    """
     if isinstance(value, dict):
         for key, entry in value.items():
             yield from changed_numbers(inside(path, str(key)), entry, file)
@@ -46,9 +50,9 @@ def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]
 
 
 def _typed(path: str, value: Any, file: StackFile) -> str | None:
-    """What the file has for a number, if the program gets it with other digits."""
+    """Return a number as typed in the stack file if parsing changed its digits, otherwise None."""
     typed = file.numbers.get(path)
-    # The run may have its values from a different file. At the top level, all of them are texts.
+    # Check that the value came from this file. Top-level values arrive as strings.
     if typed is None or value not in (go_yaml.load(typed), _as_read(typed)):
         return None
     return typed if typed != _as_read(typed) else None
@@ -59,8 +63,8 @@ def _as_read(typed: str) -> str:
 
 
 def _problem(path: str, typed: str, level: Level) -> Problem:
-    # `pulumi config set` stores anything as a text but a whole number without a leading zero.
+    # Suggest no command for a signed integer: `pulumi config set` would store it as a number again.
     correction = None if re.fullmatch("[-+][0-9]+", typed) else (path, typed)
-    fix = "put it in quotes" if level != WARNING else "if it is a text, put it in quotes"
+    fix = "put it in quotes" if level != WARNING else "if it is meant as a string, put it in quotes"
     reason = f"has no quotes, and is read as the number {_as_read(typed)}"
     return Problem(path, show(typed), reason, fix, correction, level, is_erasable=True)

@@ -1,4 +1,4 @@
-"""Settings that the program does not get: those with a wrong prefix, and those outside `config:`."""
+"""Detects settings that are ignored because they have a wrong prefix or are outside `config:`."""
 
 import difflib
 from collections.abc import Collection, Iterator, Mapping
@@ -13,7 +13,7 @@ from .stack_file import StackFile
 
 
 class Misplaced(NamedTuple):
-    """A setting that is ignored, with the value that it is meant to have."""
+    """An ignored setting, with its intended key and value."""
 
     key: str
     value: Any
@@ -23,7 +23,11 @@ class Misplaced(NamedTuple):
 def misplaced_keys(
     project: str, stack: str, config: Mapping[str, Any], secrets: Collection[str], file: StackFile
 ) -> Iterator[Misplaced]:
-    """`config` has the values of all namespaces by their full keys; `secrets` are such keys."""
+    """
+    Yield the settings that are ignored because of their prefix or position in the stack file.
+
+    `config` has the values of all namespaces by full key. `secrets` are the keys of secret values.
+    """
     names = {stack, str(config.get(f"{project}:clusterName")), "hcloud", *file.stacks}
     for name, value in config.items():
         prefix, _, key = name.partition(":")
@@ -59,7 +63,8 @@ def _outside(project: str, file: StackFile) -> Iterator[Misplaced]:
     for top, entry in file.outside.items():
         entries = {top: entry}
         if isinstance(entry, dict) and top.rpartition(":")[2] not in SETTINGS_BY_KEY:
-            # Such as a misspelt `config:`. Other mappings may be there for their anchors.
+            # Look inside a misspelled `config:` only. Other mappings may exist for their YAML
+            # anchors.
             is_config = difflib.get_close_matches(top.lower(), ["config", project], cutoff=0.75)
             entries = entry if is_config else {}
         for name, value in entries.items():

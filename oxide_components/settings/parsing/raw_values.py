@@ -1,4 +1,4 @@
-"""General rules for what people type: `shaped` brings a value into the shape of its setting, `single` gives one value its type."""
+"""Converts raw config values to the structure (`shaped`) and type (`single`) of their setting."""
 
 import json
 import re
@@ -22,46 +22,52 @@ from oxide_components.settings.schema.declaration import (
 _SEPARATOR: Final = r"[\s,;]+"
 
 _WHOLE_NUMBER: Final = r"([+-]?[0-9]+(?:_[0-9]+)*)(\.(?!000$)0*)?"
-"""As Python reads it. Three zeros behind a dot are thousands to many people."""
+"""Matches an integer. `1.000` is rejected, because in many locales it means one thousand."""
 
 _DATE: Final = r"(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d)(?:\.\d+)? [+-]\d{4} \S+"
-"""What Pulumi makes of a date or a time that stands without quotes in a stack's file."""
+"""Matches the string into which Pulumi converts an unquoted date or time in a stack file."""
 
 
 @dataclass
 class WrongError(Exception):
-    """Why a value cannot be read. The reader adds its path and the value."""
+    """A value cannot be parsed. `Reader` adds the setting's path and the value to the message."""
 
     reason: str
     fix: str
     right: str | None = None
-    """The one value that puts it right, where there is one."""
+    """The corrected value, if there is an obvious one."""
 
 
 def structure(given: Any) -> Any:
-    """What a text holds, or the text itself where that is neither JSON, as Pulumi stores it, nor YAML, as people paste it."""
+    """
+    Parse a string as JSON or YAML, or return it unchanged if it is neither.
+
+    Raises WrongError if the value is too large, too deeply nested or not valid as JSON.
+    """
     with suppress(RecursionError):
         value = _parsed(given) if isinstance(given, str) else given
         if not _is_deeper(value, go_yaml.MAX_DEPTH):
             try:
-                # Python's own JSON also has NaN, and halves of letters.
+                # Python's JSON parser also accepts NaN and lone surrogates.
                 text = json.dumps(value, ensure_ascii=False, allow_nan=False).encode()
             except ValueError:
-                raise WrongError("holds an endless number or half a letter", "correct it") from None
+                raise WrongError(
+                    "contains NaN, infinity or invalid Unicode", "correct it"
+                ) from None
             if len(text) > go_yaml.MAX_SIZE:
-                raise WrongError(f"is larger than {go_yaml.MAX_SIZE_TEXT}", "write less into it")
+                raise WrongError(f"is larger than {go_yaml.MAX_SIZE_TEXT}", "make it smaller")
             return value
-    raise WrongError(f"is nested more than {go_yaml.MAX_DEPTH} levels deep", "write less into it")
+    raise WrongError(f"is nested more than {go_yaml.MAX_DEPTH} levels deep", "make it smaller")
 
 
 def _parsed(text: str) -> Any:
     with suppress(ValueError):
         return json.loads(text)
     try:
-        # By way of JSON, which has no sets.
+        # Round-trip through JSON to reject YAML sets.
         return json.loads(json.dumps(go_yaml.load(text)))
     except go_yaml.LimitError as error:
-        raise WrongError(str(error), "write less into it") from None
+        raise WrongError(str(error), "make it smaller") from None
     except (go_yaml.YAMLError, ValueError, TypeError, AttributeError):
         return text
 
@@ -72,7 +78,7 @@ def _is_deeper(value: Any, levels: int) -> bool:
 
 
 def shaped(value: Any, setting: Setting) -> Any:
-    """A value as the list, the mapping or the single value that its setting is, as far as it can mean one."""
+    """Coerce a value to the list, mapping or scalar that its setting expects, where possible."""
     if setting.kind == "array":
         return _as_list(value, setting.entry)
     if setting.kind == "object" and not setting.members:
@@ -93,7 +99,7 @@ def _as_list(value: Any, entry: Setting) -> Any:
         return value
     if not isinstance(value, dict):
         return [value]
-    # A mapping is the only entry, or has the entries by their names.
+    # A mapping is either a single entry, or several entries keyed by name.
     keys = {setting.key for setting in entry.members}
     by_name = "name" in keys and not keys & value.keys()
     if by_name and all(isinstance(inner, dict) for inner in value.values()):
@@ -102,9 +108,9 @@ def _as_list(value: Any, entry: Setting) -> Any:
 
 
 def _split(text: str, entry: Setting) -> Any:
-    """A list that stands in a text: as one, or as values with commas, blanks or lines between them."""
+    """Parse a string as a list: JSON, YAML, or items separated by commas or whitespace."""
     if ANY_TYPE in entry.notes:
-        # A patch is a text of its own.
+        # Never split a patch.
         return value if isinstance(value := structure(text), list) else [text]
     has_no_text_form = entry.members and not hasattr(entry.type, "typed")
     if has_no_text_form or re.match(r"\s*(\[|\{|- )", text):
@@ -117,7 +123,7 @@ def _as_mapping(value: Any, entry: Setting) -> Any:
     if isinstance(value, str):
         value = structure(value)
     if entry.type is not Any and isinstance(value, str | list):
-        # As kubectl takes them: a=b,c=d.
+        # Accept kubectl's syntax: a=b,c=d.
         pairs = value if isinstance(value, list) else re.split(_SEPARATOR, value)
         if all(isinstance(pair, str) and "=" in pair for pair in pairs):
             return dict(pair.split("=", 1) for pair in pairs)
@@ -125,22 +131,26 @@ def _as_mapping(value: Any, entry: Setting) -> Any:
 
 
 def unquoted_date(value: Any, setting: Setting) -> WrongError | None:
-    """What to say where a text is no longer the date that was typed."""
+    """Return an error if Pulumi has converted the value of a string setting to a timestamp."""
     takes_text = setting.type is str and not {NUMBER, ANY_TYPE} & {*setting.notes}
     return date_error(value) if takes_text else None
 
 
 def date_error(value: Any) -> WrongError | None:
-    """The same for a value of any setting."""
+    """Return an error if a value is a timestamp that Pulumi made from an unquoted date."""
     if not (isinstance(value, str) and (match := re.fullmatch(_DATE, value))):
         return None
     day, time = match.groups()
-    reason = "is what Pulumi makes of a date or a time without quotes"
+    reason = "is an unquoted date or time that Pulumi has converted"
     return WrongError(reason, "put it in quotes", day if time == "00:00:00" else f"{day}T{time}Z")
 
 
 def single(value: Any, setting: Setting, *, is_secret: bool) -> Any:
-    """A value becomes a text, the text gets its one form, and that gets the setting's type. No guess is shown for a secret."""
+    """
+    Parse a scalar into its setting's type, or raise WrongError.
+
+    If `is_secret` is true, the error does not suggest a corrected value.
+    """
     text = value if ANY_TYPE in setting.notes else _text(value, setting)
     if not (form := setting.form):
         return _typed(text, setting)
@@ -151,13 +161,13 @@ def single(value: Any, setting: Setting, *, is_secret: bool) -> Any:
 
 
 def _text(value: Any, setting: Setting) -> str:
-    """What was typed, as far as it can be known, without what is no part of it."""
+    """Convert a scalar to the string that the user most likely typed, without stray characters."""
     notes, has_form = setting.notes, setting.type is not str or setting.form is not None
     if isinstance(value, dict | list) or value is None:
-        raise WrongError("is no single value", "give one value")
+        raise WrongError("is not a single value", "use one value")
     is_switch = isinstance(value, bool) and not has_form and ANY_TEXT not in notes
     if is_switch or (NEVER_SHOWN in notes and not isinstance(value, str)):
-        raise WrongError("is not text", "put it in quotes")
+        raise WrongError("is not a string", "put it in quotes")
     is_rounded = isinstance(value, float) or (isinstance(value, int) and value >= 2**64)
     if is_rounded and setting.type is str and NUMBER not in notes:
         right = json.dumps(value) if isinstance(value, float) else None
@@ -182,7 +192,7 @@ def _typed(text: str, setting: Setting) -> Any:
         return _integer(text, setting)
     if get_origin(setting.type) is Literal:
         if not (choice := chosen(text, get_args(setting.type))):
-            raise WrongError("is no choice", setting.choices)
+            raise WrongError("is not a supported value", setting.choices)
         return choice
     if setting.type is IPv4Network:
         return _ipv4_range(text, f"write one like {setting.default}")
@@ -197,7 +207,7 @@ def _integer(text: str, setting: Setting) -> int:
     least, most = setting.bounds
     if not (match := re.fullmatch(_WHOLE_NUMBER, text)):
         raise WrongError("is not a whole number", setting.choices)
-    # Python reads no number of thousands of digits as a whole one.
+    # Compare as floats: `int` rejects strings with thousands of digits.
     if float(match[1]) < least:
         raise WrongError(f"is less than {least}", setting.choices)
     if float(match[1]) > most:
@@ -210,7 +220,7 @@ def _ipv4_range(text: str, fix: str) -> IPv4Network:
     try:
         loose = IPv4Network(text, strict=False)
     except ValueError:
-        reason = "is IPv6; cluster ranges are IPv4" if ":" in text else "is not an IPv4 range"
+        reason = "is IPv6, but cluster CIDRs must be IPv4" if ":" in text else "is not an IPv4 CIDR"
         raise WrongError(reason, fix) from None
     if "/" not in text:
         raise WrongError("has no prefix length", fix)

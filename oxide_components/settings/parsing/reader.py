@@ -1,4 +1,4 @@
-"""Walks through a stack's raw values along the declared settings, and remembers every problem on the way."""
+"""Parses a stack's raw values according to the declared settings, and collects all problems."""
 
 import os
 import re
@@ -32,14 +32,18 @@ from .report import Report
 _Record = TypeVar("_Record")
 
 _PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
-"""Path and value of a chart's address with credentials."""
+"""Matches the setting and value of a chart URL that contains credentials."""
 
 
 class Reader(Report):
-    """One pass over the values. What cannot be read becomes `UNREAD`, and its problem is remembered."""
+    """Parses raw values into settings. An invalid value is reported and becomes `UNREAD`."""
 
     def settings(self, values: Mapping[str, Any], texts: Collection[str], stack: str) -> Settings:
-        """All settings of a stack; `texts` are keys of structures that its file has as one text."""
+        """
+        Parse all settings of a stack.
+
+        `texts` are the keys of structures that the stack file stores as one string.
+        """
         written = {key: self._written(key, raw) for key, raw in values.items()}
         if not visible(str(written.get("clusterName") or "")):
             written["clusterName"] = stack
@@ -47,30 +51,30 @@ class Reader(Report):
         return self.record("", written, Settings)
 
     def _written(self, key: str, raw: Any) -> Any:
-        """What the stack's file has under a key, out of the text that Pulumi hands over."""
+        """Decode the string that Pulumi passes for a top-level key."""
         setting = SETTINGS_BY_KEY.get(key)
         try:
             if setting and key in self.secret_keys and note.SECRET not in setting.notes:
-                fix = "give it as a plain value"
+                fix = "pass it as a plain value"
                 if self.from_stack:
                     fix = f'set it without --secret: `pulumi config set {key} "$(pulumi config get {key})"`'
                 reason = "is stored as a secret but shows up in names, plans and messages"
                 return self._unread(key, raw, WrongError(reason, fix))
             if raw == "null":
-                # Pulumi says so of what is empty.
+                # Pulumi passes an empty value as "null".
                 return None
             return structure(raw) if setting and setting.kind in ("array", "object") else raw
         except WrongError as error:
             return self._unread(key, raw, error)
 
     def record(self, path: str, values: dict[str, Any], kind: type[_Record]) -> _Record:
-        """A mapping as the dataclass that declares its keys."""
+        """Parse a mapping into the dataclass `kind`, and report unknown keys."""
         declared = {setting.key: setting for setting in settings_of(cast(type, kind))}
         if not self.from_stack:
-            # Programs write them in snake_case.
+            # Programs write keys in snake_case.
             values = {key_of(name): value for name, value in values.items()}
         for key in [key for key in values if key not in declared]:
-            # Few stacks need it, and each run starts the program twice.
+            # Import late: few stacks have unknown keys, and each run starts the program twice.
             from .unknown_keys import refuse_unknown
 
             if meant := refuse_unknown(self, path, key, values[key], kind):
@@ -78,15 +82,15 @@ class Reader(Report):
         return kind(**{one.name: self._setting(path, values, one) for one in declared.values()})
 
     def _setting(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
-        """One key of a mapping, which may be missing, empty or a switch."""
+        """Parse one key of a mapping, which may be missing, empty, or a boolean for an add-on."""
         path, value = inside(above, setting.key), values.get(setting.key)
         is_switch = note.BOOL_OR_MAPPING in setting.notes
         if value is UNREAD:
             return UNREAD
         if value is None:
             if is_switch and setting.key in values and self.from_stack:
-                fix = "switch it on, or remove the key"
-                error = WrongError("has nothing below it and stays off", fix, "true")
+                fix = "set it to true, or remove the key"
+                error = WrongError("is empty, so it stays disabled", fix, "true")
                 self._remember(path, None, error, WARNING)
             return self._default(path, None, setting)
         if is_switch:
@@ -100,17 +104,17 @@ class Reader(Report):
         return self._read(path, value, setting)
 
     def _default(self, path: str, value: str | None, setting: Setting) -> Any:
-        """What a missing key or an empty text means."""
+        """Return the default for a missing key or an empty string, or report it as an error."""
         if setting.default is MISSING:
             reason = "is missing" if value is None else "is empty"
             return self._unread(path, value, WrongError(reason, setting.choices))
         if value is None or setting.optional or setting.default in ("", ()):
             return setting.default
-        fix = f"give a value, or remove the key to use {show(str(setting.default))}"
+        fix = f"set a value, or remove the key to use {show(str(setting.default))}"
         return self._unread(path, value, WrongError("is empty", fix))
 
     def _read(self, path: str, value: Any, setting: Setting) -> Any:
-        """A value gets the shape of its setting, and then its parts are read in the same way."""
+        """Coerce a value to the structure of its setting, and parse its parts recursively."""
         try:
             value = shaped(value, setting)
             if setting.kind == "array":
@@ -139,9 +143,10 @@ class Reader(Report):
 
     def _patch(self, path: str, value: Any, setting: Setting) -> Any:
         patch = single(value, setting, is_secret=self.is_secret(path))
-        # A mapping that the stack file shows has secret values at most, which no message has.
+        # Only values can be encrypted in a mapping that the stack file shows, and messages omit
+        # values.
         if self.is_secret(path) and path not in self.file.mappings:
-            # A single patch may stand in place of the list.
+            # A single patch is accepted instead of a list.
             entry = path if path.endswith("]") else f"{path}[0]"
             patch = SecretPatch.at(entry, patch, has_lines=isinstance(value, str))
             self.secret_patches.append(patch)
@@ -165,14 +170,14 @@ class Reader(Report):
         else:
             found = [self._read(path, value, entry)]
         if any(one is UNREAD for one in found):
-            # The indexes of the others would be wrong in messages to come.
+            # Drop the whole list: later messages would cite wrong indexes for the other entries.
             return UNREAD
         return tuple(dict.fromkeys(found) if note.UNIQUE in entry.notes else found)
 
     def _mapping(self, path: str, value: Any, setting: Setting) -> Any:
         if not isinstance(value, dict):
             keys = ", ".join(one.key for one in setting.members)
-            fix = f"give it the keys {keys}" if keys else "write NAME: VALUE pairs"
+            fix = f"use a mapping with the keys {keys}" if keys else "write NAME: VALUE pairs"
             raise WrongError("is not a mapping", fix)
         if setting.members:
             return self.record(path, value, setting.type)
@@ -182,7 +187,7 @@ class Reader(Report):
         return value
 
     def _entries(self, path: str, value: dict[str, Any], setting: Setting) -> dict[str, Any]:
-        """A mapping whose keys the user chooses, such as labels."""
+        """Parse a mapping with user-defined keys, such as labels."""
         if len(value) > MAX_KEYS:
             reason = f"is more than the limit of {MAX_KEYS}"
             self.add(Problem(path, f"{len(value)} keys", reason, "use fewer", level=ONLY_NEW))
@@ -191,8 +196,8 @@ class Reader(Report):
             if isinstance(inner, dict) and inner:
                 self.add(split_key(path, name, inner))
             elif inner is None and self.is_secret(path):
-                # The key may be the rest of a secret, after a comma without quotes.
-                fix = "give it one, or put a value with a comma in quotes"
+                # Hide the key: it may be the rest of a secret that has an unquoted comma.
+                fix = "add the value, or put values that contain a comma in quotes"
                 self.add(Problem(path, SECRET_TEXT, "has a key without a value", fix))
             elif (read := self._read(inside(path, name), inner, setting.entry)) is not UNREAD:
                 found[name] = read
@@ -208,7 +213,7 @@ class Reader(Report):
 
     @staticmethod
     def accepts(setting: Setting, value: Any) -> bool:
-        """Whether a value is one of that setting, which not every text is."""
+        """Return whether a value is valid for a setting. Always false for a free-form string."""
         is_free = setting.type is str and not (setting.form and setting.form.reason)
         if is_free or value is None or isinstance(value, dict | list):
             return False

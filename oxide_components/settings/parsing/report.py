@@ -1,4 +1,4 @@
-"""What is wrong with the values of a stack, or with the arguments of a program, as it can be shown."""
+"""Collects the problems of a stack's settings or a component's arguments, and hides secrets."""
 
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -13,16 +13,16 @@ from .stack_file import StackFile
 _PART: Final = re.compile(r'\["(?P<quoted>.*?)"\]|\[(?P<index>[0-9]{1,9})\]|\.?(?P<name>[^.\[]+)')
 
 _NOTHING: Final = frozenset({"", '""', "null"})
-"""What a message shows of a value that is missing, which is no secret."""
+"""The ways in which messages show a missing value. They need not be hidden as secrets."""
 
 
 class Report:
-    """Problems, in the order in which they were found."""
+    """A list of problems without duplicates, in the order in which they were found."""
 
     written: Mapping[str, Any] = {}
     """Values of the stack by their keys."""
     texts: Collection[str] = ()
-    """Keys of structures that the stack's file has as one text."""
+    """The keys of structures that the stack file stores as one string."""
 
     def __init__(
         self,
@@ -31,20 +31,22 @@ class Report:
         from_stack: bool = True,
         file: StackFile | None = None,
     ) -> None:
-        """`secret_keys` are stored encrypted. `from_stack` is false where a program has the values."""
+        """Start an empty report. `from_stack` is false if the values are a program's arguments."""
         self.secret_keys, self.from_stack = frozenset(secret_keys), from_stack
         self.file = file or StackFile()
         self.unexpanded: dict[str, str] = {}
-        """Addresses with variables, as they were typed, by setting. A variable may be a secret."""
+        """
+        URLs as typed, by setting, before their environment variables (maybe secrets) were expanded.
+        """
         self.secret_patches: list[SecretPatch] = []
-        # What concerns control planes and workers may be found for each.
+        # An ordered set: the same problem can be found for control planes and for workers.
         self._found: dict[Problem, None] = {}
 
     def is_secret(self, path: str) -> bool:
         return re.split(r"[.\[ ]", path, maxsplit=1)[0] in self.secret_keys
 
     def add(self, problem: Problem) -> None:
-        """Remember a problem, without a secret value, and without a command that Pulumi would refuse."""
+        """Add a problem, hiding secret values and dropping a fix command that would not work."""
         for patch in self.secret_patches:
             if problem.setting.startswith(patch.entry):
                 self._found[patch.without_text(problem)] = None
@@ -67,22 +69,30 @@ class Report:
             self.add(problem)
 
     def problems(self, *, may_exist: bool) -> tuple[list[Problem], list[Problem]]:
-        """What is refused, and what is only warned of. A cluster that may exist may have settings that a new one no longer gets."""
+        """
+        Return the errors and the warnings.
+
+        If the cluster may already exist, problems of level `ONLY_NEW` count as warnings.
+        """
         allowed = {WARNING, ONLY_NEW} if may_exist else {WARNING}
         refused = [one for one in self._found if one.level not in allowed]
         if refused:
-            # The fix of a refusal rewrites the stack file, and these would never be shown.
+            # Add the warnings whose evidence is lost when fixing an error rewrites the stack file.
             refused += [one for one in self._found if one.level in allowed and one.is_erasable]
         return refused, [one for one in self._found if one.level in allowed]
 
     def obstacle(self, path: str) -> str | None:
-        """What has to be removed before Pulumi sets a value there, empty for nothing; None where that would take other values with it."""
+        """
+        Return the setting to remove before `pulumi config set --path` can set `path`.
+
+        Return "" if nothing is in the way, or None if setting it would lose other values.
+        """
         parts = list(_PART.finditer(path))
         key = parts.pop(0)[0] if parts else ""
         value = self.written.get(key) if parts else None
         if not value:
             return ""
-        # Of a text and of a secret Pulumi knows no parts: it puts a new mapping in their place.
+        # Pulumi cannot set a part of a string or a secret: it replaces the whole value.
         if key in {*self.secret_keys, *self.texts}:
             return None
         for part in parts:

@@ -1,4 +1,4 @@
-"""What a stack's file says, and Pulumi does not pass on to the program."""
+"""Reads the details of a stack file that Pulumi does not pass to the program."""
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -18,11 +18,11 @@ _SUFFIXES: Final = ("yaml", "yml", "json")
 
 @dataclass(frozen=True, kw_only=True)
 class StackFile:
-    """The parts of `Pulumi.<stack>.yaml`. With `--config-file`, a run has other values."""
+    """Details of `Pulumi.<stack>.yaml`. With `--config-file`, a run uses a different file."""
 
     name: str = "the stack file"
     texts: Collection[str] = tuple(SETTINGS_BY_KEY)
-    """Keys whose value is one text or one secret, of which no command can set a part."""
+    """The keys whose value is one string or one secret, so that no command can set a part of it."""
     mappings: set[str] = field(default_factory=set)
     """Paths of the mappings whose keys are not encrypted."""
     numbers: dict[str, str] = field(default_factory=dict)
@@ -34,7 +34,7 @@ class StackFile:
 
     @classmethod
     def read(cls, root: Path, stack: str, namespace: str) -> Self:
-        """Read the file of a stack in a project's directory. Nothing is known of an invalid one."""
+        """Read a stack's file in a project directory. Return the defaults if it is invalid."""
         directory = root / str(value_at(_load(root, "Pulumi")[1], "stackConfigDir") or "")
         file, content = _load(directory, f"Pulumi.{stack}")
         if not isinstance(content, dict):
@@ -68,7 +68,7 @@ class StackFile:
         elif node.tag.endswith((":int", ":float")):
             self.numbers[path] = node.value
         elif ":" in node.value and not in_text:
-            # A text can stand in place of a mapping.
+            # A string can contain a YAML mapping.
             with suppress(go_yaml.YAMLError, IndexError):
                 self._walk(path, go_yaml.compose_all(node.value)[0], in_text=True)
 
@@ -81,7 +81,7 @@ def _load(directory: Path, stem: str) -> tuple[Path, Any]:
 
 
 def _entries(node: yaml.Node | None) -> dict[str, yaml.Node]:
-    """The entries of a mapping, including those that it merges with `<<`."""
+    """Return the entries of a mapping, including those that it merges with `<<`."""
     entries: dict[str, yaml.Node] = {}
     for key, value in node.value if isinstance(node, yaml.MappingNode) else ():
         if key.tag.endswith(":merge"):

@@ -1,4 +1,4 @@
-"""What people mean who set a key that does not exist."""
+"""Reports unknown config keys, and suggests the setting that was probably meant."""
 
 import difflib
 import re
@@ -17,7 +17,9 @@ _OTHER_NAMES: Final[dict[str, dict[str, str]]] = {
     "Settings": {
         "location": "region datacenter dc site",
         "workers": "nodes count workercount workernodes nodecount replicas agents",
-        "controlPlanes": "masters mastercount controlplanecount controlplanenodes controllers servers",
+        "controlPlanes": (
+            "masters mastercount controlplanecount controlplanenodes controllers servers"
+        ),
         "workerServerType": "servertype instancetype machinetype workertype workersize",
         "controlPlaneServerType": "mastertype controlplanetype controlplanesize",
         "workerPools": "pools nodepools workernodepools nodegroups",
@@ -47,7 +49,7 @@ _OTHER_NAMES: Final[dict[str, dict[str, str]]] = {
         "secretKey": "secretaccesskey",
     },
 }
-"""Names that other tools and guides have for the settings of a class, in lower case."""
+"""The lowercase names that other tools use for Oxide's settings, by settings class."""
 
 TOKEN: Final = "hcloud:token"
 
@@ -55,7 +57,11 @@ _SECRET: Final = re.compile("token|secret|passw|credential|privatekey|apikey|acc
 
 
 def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any) -> str | None:
-    """Report a key that the mapping at `above` does not have. Returns its key that is meant, unless that is unknown or stands elsewhere."""
+    """
+    Report an unknown key in the mapping at `above`.
+
+    Return the key that was probably meant, or None if there is none in the same mapping.
+    """
     name, path = (key, inside(above, key)) if above else (key.partition("[")[0], key)
     reason, hidden = "is set for a key that does not exist", "a value"
     settings = dict(_walk(settings_of(kind)))
@@ -68,7 +74,7 @@ def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
                 again = set_command(TOKEN, secret=True)
                 fix += f": {remove_command(key, whole=True)}, then {again}"
         if above and reader.is_secret(above):
-            # The key may be the rest of a secret, after a comma without quotes.
+            # Hide the key: it may be the rest of a secret that has an unquoted comma.
             path, reason = above, "has a key that does not exist"
         reader.add(Problem(path, hidden, reason, fix))
         return None
@@ -80,7 +86,7 @@ def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
     is_valid = reader.accepts(setting, value) and key not in reader.secret_keys
     is_single = not isinstance(value, dict | list)
     top = re.split(r"[.\[]", where)[0]
-    # Pulumi would put a new mapping in place of a text, and with that drop the other values.
+    # Pulumi would replace the string with a new mapping, and drop its other values.
     is_lost = top != where and top in reader.texts and reader.written.get(top)
     if reader.from_stack and is_single and not is_lost and reader.obstacle(path) is not None:
         may_be_secret = SECRET in SETTINGS_BY_KEY[top].notes
@@ -92,7 +98,12 @@ def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
 
 
 def _meant(name: str, settings: dict[str, Setting], other_names: dict[str, str]) -> str | None:
-    """The path that a name means: a whole path counts most, then other tools' names, then a path's last part, then a similar path."""
+    """
+    Return the path of the setting that `name` probably means, or None.
+
+    The order of precedence is: a full path, another tool's name, a path's last part, a similar
+    path.
+    """
     keys = [setting.key for setting in settings.values()]
     paths = {bare(one.key): path for path, one in settings.items() if keys.count(one.key) == 1}
     for path, names in other_names.items():

@@ -1,4 +1,4 @@
-"""Helm charts in a stack: where each comes from, what the user adds to its values, and what Cilium does."""
+"""Declares the settings of Cilium and the add-ons: chart sources, Helm values and features."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -14,18 +14,18 @@ from .unread import Part
 _HCLOUD_CHARTS: Final = "https://charts.hetzner.cloud"
 
 VOLUMES: Final = "hcloud-volumes"
-"""Storage class of plain volumes."""
+"""The name of the StorageClass for unencrypted volumes."""
 
 NO_STORAGE_CLASS: Final = "none"
 
 ENCRYPTED_VOLUMES: Final = "hcloud-volumes-encrypted"
-"""Storage class of volumes that nodes encrypt (LUKS) before they write to them."""
+"""The name of the StorageClass for volumes that the nodes encrypt with LUKS."""
 
 StorageClass = Annotated[
     str,
     Form(
         lambda text: chosen(text, (VOLUMES, ENCRYPTED_VOLUMES, NO_STORAGE_CLASS)),
-        "is not a class of this add-on",
+        "is not a storage class of the CSI add-on",
         f"use {VOLUMES}, {ENCRYPTED_VOLUMES} or {NO_STORAGE_CLASS}",
     ),
 ]
@@ -34,54 +34,82 @@ Encryption = Literal["none", "wireguard", "ipsec"]
 Hubble = Literal["off", "metrics", "relay", "ui"]
 
 MAX_IPSEC_KEY_ID: Final = 15
-"""Cilium carries the key's id in four bits of a packet's mark; 0 is no key."""
+"""The highest IPsec key ID. Cilium stores it in four bits of the packet mark; 0 means no key."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class CiliumModes(Part):
-    """What a cluster's network does beyond connecting pods."""
+    """The routing mode and the optional features of Cilium."""
 
     routing_mode: Literal["tunnel", "native"] = "tunnel"
-    """How packets get from node to node: `tunnel` (inside VXLAN) or `native` (by the routes of the Hetzner network). Fixed."""
+    """
+    How pod traffic is routed between nodes: `tunnel` (VXLAN) or `native` (routes in the Hetzner
+    network). Cannot be changed later.
+    """
     encryption: Encryption = "none"
-    """Encryption of packets between pods of two nodes: `none`, `wireguard` or `ipsec`. A change restarts Cilium."""
+    """
+    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. A change restarts
+    Cilium.
+    """
     hubble: Hubble = "metrics"
-    """Observation of traffic: `off`, `metrics` (on each node), `relay` (over all nodes too) or `ui` (in a web interface too). A change restarts Cilium."""
+    """
+    Hubble network observability: `off`, `metrics` (metrics on each node), `relay` (also
+    cluster-wide flows) or `ui` (also the web interface). A change restarts Cilium.
+    """
     gateway_api: bool = False
-    """Whether Cilium serves Gateways; needs their CustomResourceDefinitions. A change restarts Cilium."""
+    """
+    Enables Cilium's Gateway API support, which requires the Gateway API CRDs. A change restarts
+    Cilium.
+    """
     egress_gateway: bool = False
-    """Enables CiliumEgressGatewayPolicy, with which chosen pods reach the internet from the address of one node. A change restarts Cilium."""
+    """
+    Enables CiliumEgressGatewayPolicy, which routes the internet traffic of selected pods through
+    the IP address of one node. A change restarts Cilium.
+    """
     bandwidth_manager: bool = False
-    """Whether pods' bandwidth annotations are obeyed. A change restarts Cilium."""
+    """
+    Enables Cilium's bandwidth manager, which enforces the bandwidth annotations of pods. A change
+    restarts Cilium.
+    """
     node_ipam: bool = False
-    """Gives services with `loadBalancerClass: io.cilium/node` the public addresses of nodes. Needs `addons.cloudController`. A change restarts Cilium."""
+    """
+    Enables node IPAM, which gives the nodes' public IP addresses to Services with
+    `loadBalancerClass: io.cilium/node`. Requires `addons.cloudController`. A change restarts
+    Cilium.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
 class Chart(Part):
-    """A Helm chart, and what the user adds to its values."""
+    """The source, version and additional values of a Helm chart."""
 
     official: ClassVar[str]
-    """Helm repository of the official chart."""
+    """The URL of the official chart's Helm repository."""
 
     version: ChartVersion = ""
-    """Version of the chart."""
+    """Version of the Helm chart."""
     values: Mapping[str, Any] = field(default_factory=dict)
-    """Helm values, merged over Oxide's mapping by mapping; lists are replaced whole."""
+    """Helm values, deep-merged into Oxide's defaults. Lists are replaced, not merged."""
     chart: Path = ""
-    """Name of the chart in the repository, a path such as `./charts/cilium`, or an `oci://` reference."""
+    """
+    Name of the chart in the repository, a local path such as `./charts/my-chart`, or an `oci://`
+    reference.
+    """
     repository: str = ""
-    """Helm repository. Default: the official one; none where the chart is a path or a reference."""
+    """
+    URL of the Helm repository. Default: the official repository, unless `chart` is a path or an
+    `oci://` reference.
+    """
 
     @property
     def address(self) -> str | None:
-        """Helm repository to ask; None where the chart is a path or a reference."""
+        """The URL of the Helm repository, or None if the chart is a path or an OCI reference."""
         return None if "/" in self.chart else self.repository or self.official
 
 
 @dataclass(frozen=True, kw_only=True)
 class CloudController(Chart):
-    """Hetzner's cloud controller manager."""
+    """The Helm chart of Hetzner's cloud controller manager (CCM)."""
 
     official = _HCLOUD_CHARTS
     version: ChartVersion = versions.HCLOUD_CCM_CHART_VERSION
@@ -90,20 +118,23 @@ class CloudController(Chart):
 
 @dataclass(frozen=True, kw_only=True)
 class CsiAddon(Chart):
-    """The storage driver."""
+    """The Helm chart and the storage classes of Hetzner's CSI driver."""
 
     official = _HCLOUD_CHARTS
     version: ChartVersion = versions.HCLOUD_CSI_CHART_VERSION
     chart: Path = "hcloud-csi"
     encrypted_storage_class: bool = False
-    """Adds the storage class `hcloud-volumes-encrypted`, whose volumes nodes encrypt (LUKS). A destroy deletes the passphrase (docs/operations.md, Destroying)."""
+    """
+    Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS. A
+    destroy deletes the passphrase (docs/operations.md, Destroying).
+    """
     default_storage_class: StorageClass = VOLUMES
-    """Class of claims that name none: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
+    """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class MetricsServer(Chart):
-    """metrics-server."""
+    """The Helm chart of metrics-server."""
 
     official = "https://kubernetes-sigs.github.io/metrics-server/"
     version: ChartVersion = versions.METRICS_SERVER_CHART_VERSION
@@ -112,20 +143,29 @@ class MetricsServer(Chart):
 
 @dataclass(frozen=True, kw_only=True)
 class CiliumSettings(CiliumModes, Chart):
-    """The cluster's network: Cilium's chart, and what it does beyond connecting pods."""
+    """The Helm chart and the features of Cilium, the cluster's network plugin (CNI)."""
 
     official = "https://helm.cilium.io"
     version: CiliumVersion = ""
-    """Version of the chart. Default: the cluster's. A change restarts Cilium."""
+    """
+    Version of the Cilium chart. Default: new clusters get the version that this release of Oxide
+    recommends, and existing clusters keep their version. A change restarts Cilium.
+    """
     values: Mapping[str, Any] = field(default_factory=dict)
-    """Helm values, merged over Oxide's mapping by mapping; lists are replaced whole. A change restarts Cilium."""
+    """
+    Helm values, deep-merged into Oxide's defaults. Lists are replaced, not merged. A change
+    restarts Cilium.
+    """
     chart: Path = "cilium"
     timeout: Seconds = 900
-    """Seconds that Helm may wait for Cilium's pods."""
+    """Timeout in seconds for Helm to wait for Cilium's pods."""
     ipsec_key_id: Annotated[int, Between(1, MAX_IPSEC_KEY_ID)] = 1
-    """Number of the IPsec key, 1 to 15. A new number creates a new key (docs/operations.md)."""
+    """ID of the IPsec key, 1 to 15. Change it to rotate the key (docs/operations.md)."""
     gateway_api_manifest: Path | None = None
-    """File with the Gateway API's definitions, or its address followed by `#sha256=` and its checksum, where the official ones cannot be reached."""
+    """
+    Alternative source of the Gateway API CRDs, for when the official download is unreachable: the
+    path of a file, or a URL followed by `#sha256=` and the file's checksum.
+    """
 
 
 OFFICIAL: Final = frozenset({_HCLOUD_CHARTS, MetricsServer.official, CiliumSettings.official})
@@ -134,11 +174,17 @@ OFFICIAL: Final = frozenset({_HCLOUD_CHARTS, MetricsServer.official, CiliumSetti
 
 @dataclass(frozen=True, kw_only=True)
 class Addons(Part):
-    """What the cluster has besides Cilium. None means off."""
+    """The optional add-ons of a cluster. An add-on that is not set is disabled."""
 
     cloud_controller: Annotated[CloudController | None, BOOL_OR_MAPPING] = None
-    """Hetzner's cloud controller manager: provider ids and public addresses of nodes, load balancers of Services, pod routes for native routing."""
+    """
+    Hetzner's cloud controller manager (CCM). It sets the provider IDs and public IP addresses of
+    nodes, creates load balancers for Services, and creates the pod routes for native routing.
+    """
     csi: Annotated[CsiAddon | None, BOOL_OR_MAPPING] = None
-    """Hetzner's CSI driver: volumes for claims."""
+    """Hetzner's CSI driver, which provisions volumes for PVCs."""
     metrics_server: Annotated[MetricsServer | None, BOOL_OR_MAPPING] = None
-    """metrics-server, for `kubectl top` and the autoscaling of pods, with an approver for the kubelets' certificates."""
+    """
+    metrics-server, for `kubectl top` and pod autoscaling (HPA). Includes an approver for the
+    kubelets' serving certificates.
+    """

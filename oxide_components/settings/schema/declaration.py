@@ -1,4 +1,4 @@
-"""How a setting is declared: a field of a dataclass, its annotation with notes, and its default."""
+"""Defines how settings are declared: as dataclass fields with `Annotated` metadata."""
 
 import ast
 import inspect
@@ -16,88 +16,95 @@ from oxide_components.errors import ConfigError, OxideError
 
 
 class Between(NamedTuple):
-    """Note of a setting: the bounds of its number."""
+    """An annotation that gives the inclusive bounds of an integer setting."""
 
     least: int
     most: int
 
 
 class Form(NamedTuple):
-    """Note of a value with a form of its own: what reads the text that people type."""
+    """An annotation that gives the format of a setting: a parser and its error message."""
 
     convert: Callable[[str], str | None]
-    """Gives the one form of it, or None for what is none."""
+    """Returns the canonical form of a string, or None if the string is invalid."""
     reason: str = ""
-    """What a message says about one that is none."""
+    """The reason in the error message for an invalid value."""
     fix: str = ""
     suggest: Callable[[str], str | None] | None = None
-    """Gives the value that is most likely meant by one that is none, so that a message has the whole command; None for none."""
+    """
+    Returns the likely intended value of an invalid string, or None. The error message then includes
+    the command that sets this value.
+    """
 
 
 SECRET: Final = "secret"
-"""Note of a setting that a stack may store encrypted; all others appear in names, plans and messages."""
+"""
+Marks a setting that may be stored as a secret. All others appear in names, plans and messages.
+"""
 
 NEVER_SHOWN: Final = "never shown"
-"""Note of a value that no message shows, however the stack stores it."""
+"""Marks a setting whose value never appears in messages, even if it is stored in plain text."""
 
 ANY_TEXT: Final = "any text"
-"""Note of a text that stays as it is typed, blanks and line ends included."""
+"""Marks a string that is kept exactly as typed, including whitespace and line breaks."""
 
 PATH: Final = "path"
-"""Note of a text that is a path, which means what a shell makes of it."""
+"""Marks a file path, in which `~` and environment variables are expanded."""
 
 ANY_TYPE: Final = "any type"
-"""Note of a value that `Form` reads whatever its type is."""
+"""Marks a setting whose `Form` receives the raw value, which need not be a string."""
 
 NUMBER: Final = "number"
-"""Note of a text in whose place a number may stand, because it loses nothing as one or is checked later."""
+"""
+Marks a string that may be given as a number, because no digits are lost or it is checked later.
+"""
 
 UNIQUE: Final = "unique"
-"""Note of entries that mean the same when they are listed twice."""
+"""Marks list entries whose duplicates are dropped."""
 
 MAY_BE_EMPTY: Final = "may be empty"
-"""Note of a text with a default, where emptiness means something else."""
+"""Marks a string setting for which an empty string is a valid value that overrides the default."""
 
 BOOL_OR_MAPPING: Final = "bool or mapping"
-"""Note of a mapping in whose place true and false may stand."""
+"""Marks a mapping that may also be given as `true` or `false`."""
 
 
 class Setting(NamedTuple):
-    """One declared value, as its annotation and default describe it."""
+    """The declaration of one setting, derived from its type annotation and default."""
 
     name: str
-    """Name in Python."""
+    """The snake_case name in Python."""
     key: str
-    """Name in a stack."""
+    """The camelCase name in a stack file."""
     type: Any
-    """Type without notes and None."""
+    """The type without `Annotated` metadata and without `| None`."""
     optional: bool
-    """Whether it may be None, which is what an empty text means."""
+    """Whether the setting can be None. An empty string then selects the default."""
     notes: tuple[Any, ...]
     default: Any
-    """MISSING where it is required."""
+    """The default value, or `MISSING` if the setting is required."""
 
     @property
     def kind(self) -> str:
-        """Its type as Pulumi names it."""
+        """The name of the setting's type in Pulumi, such as `integer` or `array`."""
         origin = get_origin(self.type) or self.type
         kinds = {bool: "boolean", int: "integer", tuple: "array", Mapping: "object"}
         return "object" if is_dataclass(origin) else kinds.get(origin, "string")
 
     @property
     def entry(self) -> "Setting":
-        """An entry of its list or its mapping, which has neither a name nor a default."""
+        """The declaration of one item of this list or mapping. It has no name and no default."""
         hint = get_args(self.type)[0 if self.kind == "array" else 1]
         return Setting("", "", *unwrapped(hint), MISSING)
 
     @property
     def members(self) -> tuple["Setting", ...]:
-        """The settings inside of it, where its type is a class of settings."""
+        """The nested settings if this setting is a dataclass, otherwise an empty tuple."""
         return settings_of(cast(Any, self.type)) if is_dataclass(self.type) else ()
 
     @property
     def choices(self) -> str:
-        """The fix for a number or a choice."""
+        """The fix for an error message: the valid range of a number, or the values of an enum."""
         if self.type is int:
             return f"use {self.bounds.least} to {self.bounds.most}"
         *first, last = get_args(self.type)
@@ -114,7 +121,7 @@ class Setting(NamedTuple):
 
 @cache
 def settings_of(kind: type[Any]) -> tuple[Setting, ...]:
-    """What a class of settings declares, in order."""
+    """Return the settings that a dataclass declares, in the order of its fields."""
     hints = get_type_hints(kind, include_extras=True)
     return tuple(
         Setting(
@@ -128,7 +135,7 @@ def settings_of(kind: type[Any]) -> tuple[Setting, ...]:
 
 
 def unwrapped(hint: Any) -> tuple[Any, bool, tuple[Any, ...]]:
-    """An annotation without its notes and None, whether it had None, and the notes."""
+    """Split a type hint into its bare type, whether it allows None, and its annotations."""
     notes: tuple[Any, ...] = ()
     optional = False
     while True:
@@ -141,15 +148,16 @@ def unwrapped(hint: Any) -> tuple[Any, bool, tuple[Any, ...]]:
 
 
 def key_of(name: str) -> str:
-    """The name that a setting has in a stack: `worker_pools` is workerPools there."""
+    """Convert a Python name to a stack key: `worker_pools` becomes `workerPools`."""
     first, *others = name.split("_")
     return first + "".join(map(str.capitalize, others))
 
 
 def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
-    """Settings that a program gives, as a stack would have them but for names inside of structures.
+    """
+    Convert a component's arguments to JSON values with camelCase top-level keys.
 
-    Raises ConfigError for an output, or another object that stands for no value.
+    Raises ConfigError for a `pulumi.Output` or another object that is not a plain value.
     """
     found: dict[str, Any] = {}
     for name, value in args.items():
@@ -159,38 +167,38 @@ def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
         except OxideError as error:
             reason = str(error)
         except TypeError:
-            reason = "a mapping with a key that is no text"
+            reason = "a mapping with a key that is not a string"
         except (ValueError, RecursionError):
-            reason = "a value that contains itself, or is too long"
-        raise ConfigError([f"{title}:{name}: holds {reason}; give a plain value"])
-    # None is what many programs have where nothing is set.
+            reason = "a circular reference, or a value that is too long"
+        raise ConfigError([f"{title}:{name}: contains {reason}; use a plain value"])
+    # Treat None as not set.
     return {key: value for key, value in found.items() if value is not None}
 
 
 def _written(value: Any) -> Any:
-    """What JSON has for an object. Raises OxideError for what stands for no value."""
+    """Convert an object to a JSON-serializable value, or raise OxideError if there is none."""
     if is_dataclass(value):
         return {name: inner for name, inner in vars(value).items() if inner is not None}
     if isinstance(value, Mapping):
         return dict(value)
     if isinstance(value, set | frozenset):
-        # In the same order in each run.
+        # Sort sets, so that each run gets the same order.
         return sorted(value, key=str)
     if isinstance(value, PathLike) or type(value).__module__ == "ipaddress":
         return str(value)
     if (name := type(value).__name__) == "Output":
-        raise OxideError("an output, and settings have to be known before resources are made")
-    raise OxideError(f"a value of type {name}, which no setting takes")
+        raise OxideError("an output, but settings must be known before resources are created")
+    raise OxideError(f"a value of the unsupported type {name}")
 
 
 def without_pages(meaning: str) -> str:
-    """A meaning for editors: an installed package has no docs/."""
+    """Remove the references to docs/ from a description. The installed package has no docs."""
     return re.sub(r" \(docs/[^)]*\)", "", meaning)
 
 
 @cache
 def meanings(kind: type[Any]) -> dict[str, str]:
-    """The docstring below each field, those of its base classes included."""
+    """Return the docstring of each field of a dataclass and its bases, as one line each."""
     found: dict[str, str] = {}
     for base in filter(is_dataclass, kind.__bases__):
         found |= meanings(base)
@@ -198,5 +206,6 @@ def meanings(kind: type[Any]) -> dict[str, str]:
     body = cast(ast.ClassDef, definition).body
     for field, below in pairwise(body):
         if isinstance(field, ast.AnnAssign) and isinstance(below, ast.Expr):
-            found[cast(ast.Name, field.target).id] = str(ast.literal_eval(below.value))
+            text = str(ast.literal_eval(below.value))
+            found[cast(ast.Name, field.target).id] = " ".join(text.split())
     return found

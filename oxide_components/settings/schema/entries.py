@@ -1,4 +1,4 @@
-"""Entries of the lists in a stack: pools of workers, firewall rules, and exceptions for pods."""
+"""Declares the entries of list settings: worker pools, firewall rules and metadata access."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -15,18 +15,18 @@ from .unread import Part, UnreadError
 
 @dataclass(frozen=True, kw_only=True)
 class Taint(Part):
-    """Keeps pods without a matching toleration off a pool's nodes."""
+    """A Kubernetes taint on the nodes of a pool."""
 
     key: str = ""
-    """Required. Name of the taint."""
+    """Required. Key of the taint."""
     value: kinds.LabelValue = ""
-    """May be left out."""
+    """Optional value of the taint."""
     effect: kinds.Effect = ""
     """Required. `NoSchedule`, `PreferNoSchedule` or `NoExecute`."""
 
     @staticmethod
     def typed(text: str) -> object:
-        """The keys of `key=value:effect`, as kubectl takes it."""
+        """Parse kubectl's `key=value:effect` into a mapping. Return other strings unchanged."""
         taint, colon, effect = text.rpartition(":")
         key, _, value = taint.partition("=")
         return {"key": key, "value": value, "effect": effect} if colon else text
@@ -34,58 +34,82 @@ class Taint(Part):
 
 @dataclass(frozen=True, kw_only=True)
 class Autoscale(Part):
-    """How many nodes an autoscaled pool may have."""
+    """The minimum and maximum size of an autoscaled pool."""
 
     min: kinds.Count = 0
-    """Nodes that are always there."""
+    """Minimum number of nodes."""
     max: Annotated[int, Between(1, hetzner_limits.MAX_SERVERS_PER_NETWORK)]
-    """Required. Nodes that the pool grows to, while pods wait for a place."""
+    """Required. Maximum number of nodes. The pool grows while pods are unschedulable."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class WorkerPoolConfig(Part):
-    """Workers that are alike."""
+    """A pool of workers with the same server type, location, labels and taints."""
 
     name: kinds.Name = ""
-    """Required and unique: lower-case letters, digits, inner hyphens; not `cp` and not `worker`. A change replaces the nodes."""
+    """
+    Required and unique. Name of the pool: lowercase letters, digits and inner hyphens. `cp` and
+    `worker` are reserved. A change replaces the nodes.
+    """
     count: kinds.Count | None = None
-    """Number of nodes; 0 keeps the pool without any. Required, unless the pool has `autoscale`."""
+    """Number of nodes, which can be 0. Required unless the pool has `autoscale`."""
     without: tuple[kinds.NodeNumber, ...] = ()
-    """Numbers of the nodes to remove: `count: 3` with `[2]` keeps nodes 1 and 3."""
+    """Numbers of the nodes to remove. For example, `count: 3` with `[2]` keeps nodes 1 and 3."""
     autoscale: Autoscale | None = None
-    """Lets the cluster autoscaler make and delete the pool's nodes (docs/operations.md); needs `addons.cloudController`. Fixed."""
+    """
+    Lets the cluster autoscaler create and delete the pool's nodes (docs/operations.md). Requires
+    `addons.cloudController`. Cannot be changed later.
+    """
     server_type: kinds.ServerType = ""
     """Hetzner server type. Default: `workerServerType`. A change drains the nodes."""
     fallback_server_types: tuple[kinds.FallbackType, ...] | None = None
-    """Server types that a new server takes, in this order, if `serverType` is sold out; `[]` for none. Default: `fallbackServerTypes`."""
+    """
+    Server types to try, in order, if `serverType` is sold out. `[]` disables the fallback. Default:
+    the cluster's `fallbackServerTypes`.
+    """
     location: kinds.Location = ""
-    """Hetzner location, in the cluster's network zone. Default: `location`. For new nodes only."""
+    """
+    Hetzner location, which must be in the cluster's network zone. Default: the cluster's
+    `location`. For new nodes only.
+    """
     generation: kinds.Generation = 1
-    """Generation of the pool's servers, 1 to 999. A change replaces the nodes."""
+    """
+    Generation of the pool's servers, 1 to 999. Raise it to get new servers. A change replaces the
+    nodes.
+    """
     labels: Mapping[str, kinds.LabelValue] = field(default_factory=dict)
-    """Kubernetes labels of the nodes. Kubelets may not set labels of `kubernetes.io` and `k8s.io`, except those under `node.kubernetes.io` and `kubelet.kubernetes.io` and the well-known topology labels."""
+    """
+    Kubernetes labels of the nodes. Kubelets are not allowed to set labels in `kubernetes.io` and
+    `k8s.io`, except for those in `node.kubernetes.io` and `kubelet.kubernetes.io` and the
+    well-known topology labels.
+    """
     taints: tuple[Taint, ...] = ()
-    """Kubernetes taints of the nodes: `key`, `value` (may be left out) and `effect` (`NoSchedule`, `PreferNoSchedule` or `NoExecute`), or as text: `key=value:NoSchedule`."""
+    """
+    Kubernetes taints of the nodes. Each is a string such as `key=value:NoSchedule`, or a mapping of
+    `key`, `effect` and an optional `value`.
+    """
     annotations: Mapping[str, kinds.AnyText] = field(default_factory=dict)
     """Kubernetes annotations of the nodes."""
     config_patches: tuple[kinds.Patch, ...] = ()
-    """Machine config patches, applied after `talos.patches.workers`. A change may drain the nodes."""
+    """
+    Machine config patches, applied after `talos.patches.workers`. A change may drain the nodes.
+    """
 
     @property
     def numbers(self) -> list[int]:
-        """The numbers in the names of the fixed nodes; an autoscaled pool has none."""
+        """The numbers at the end of the nodes' names. Empty for an autoscaled pool."""
         if self.count is None and self.autoscale is None:
             raise UnreadError("count")
         return [one for one in range(1, (self.count or 0) + 1) if one not in self.without]
 
     @property
     def size(self) -> int:
-        """Number of fixed nodes."""
+        """The number of nodes that Pulumi manages. It is 0 for an autoscaled pool."""
         return len(self.numbers)
 
     @property
     def most(self) -> int:
-        """Number of nodes that the pool may have."""
+        """The maximum number of nodes: `autoscale.max`, or the size of a fixed-size pool."""
         return self.autoscale.max if self.autoscale else self.size
 
     @property
@@ -94,37 +118,37 @@ class WorkerPoolConfig(Part):
 
     @property
     def fallback_types(self) -> tuple[str, ...]:
-        """The listed fall-back types that its nodes can have."""
+        """The fallback server types that have the architecture of the pool."""
         return hetzner_limits.alternatives(self.server_type, self.fallback_server_types or ())
 
     @property
     def takes_any_pod(self) -> bool:
-        """Whether its nodes take pods without tolerations, be it as the last choice."""
+        """Whether pods without tolerations can be scheduled on the pool's nodes."""
         return all(taint.effect == "PreferNoSchedule" for taint in self.taints)
 
 
 @dataclass(frozen=True, kw_only=True)
 class ExtraRule(Part):
-    """A firewall rule of the user."""
+    """An additional rule for the Hetzner firewalls."""
 
     protocol: Protocol
     """Required. `tcp`, `udp`, `icmp`, `esp` or `gre`."""
     port: kinds.PortRange | None = None
     """Required for `tcp` and `udp`: a port, a range such as `"8000-8100"`, or `any`."""
     source_cidrs: tuple[kinds.Range, ...] | None = None
-    """Required for direction `in`. Ranges, IPv4 or IPv6, that are let in."""
+    """Required for direction `in`. IPv4 or IPv6 CIDRs from which traffic is allowed."""
     destination_cidrs: tuple[kinds.Range, ...] | None = None
-    """Required for direction `out`. Ranges that may be reached."""
+    """Required for direction `out`. IPv4 or IPv6 CIDRs to which traffic is allowed."""
     direction: kinds.RuleDirection = "in"
-    """`in` or `out`. The first outbound rule of a firewall drops all other outbound traffic."""
+    """`in` or `out`. Once a firewall has an outbound rule, it drops all other outbound traffic."""
     role: kinds.Role = "all"
-    """Nodes that it is for: `controlPlane`, `worker` or `all`."""
+    """Which nodes the rule applies to: `controlPlane`, `worker` or `all`."""
     description: str = ""
-    """Shown beside the rule, up to 255 characters."""
+    """Description of the rule at Hetzner, up to 255 characters."""
 
     @property
     def rule(self) -> Rule:
-        """What Hetzner gets of it."""
+        """This entry as a Hetzner firewall rule, with normalized CIDRs."""
         return Rule(
             direction=self.direction,
             protocol=self.protocol,
@@ -136,7 +160,7 @@ class ExtraRule(Part):
 
     @property
     def ports(self) -> range:
-        """Ports that it is about; empty for protocols without ports."""
+        """The ports that the rule covers. Empty for protocols without ports."""
         port = f"1-{MAX_PORT}" if self.port == EVERY_PORT else self.port or ""
         first, _, last = port.partition("-")
         return range(int(first), int(last or first) + 1) if first else range(0)
@@ -147,9 +171,9 @@ class ExtraRule(Part):
 
 @dataclass(frozen=True, kw_only=True)
 class MetadataAccess(Part):
-    """Pods that may read the cloud's metadata service, from which all others are kept away."""
+    """Pods that are allowed to reach Hetzner's metadata service, which is blocked by default."""
 
     namespace: kinds.Name = ""
     """Required. Namespace of the pods."""
     labels: Mapping[str, kinds.LabelValue] = field(default_factory=dict)
-    """Labels that the pods carry. Default: every pod of the namespace."""
+    """Labels that the pods must have. Default: all pods in the namespace."""

@@ -1,4 +1,8 @@
-"""Values with a form of their own: each reads the tidied text, and gives the one form that the rest of Oxide knows, or None."""
+"""
+Defines the value types of settings, such as server types, CIDRs, ports and versions.
+
+Each parser takes a cleaned-up string and returns its canonical form, or None if it is invalid.
+"""
 
 import re
 from collections.abc import Callable, Mapping
@@ -25,7 +29,7 @@ _SELECTOR: Final = r"[A-Za-z0-9._/-]+((==?|!=)[A-Za-z0-9._-]+)?"
 
 
 def _form(reason: str, fix: str) -> Callable[[Callable[[str], str | None]], Form]:
-    """Makes a `Form` of a function, with what a message says where that gives None."""
+    """Return a decorator that turns a parser into a `Form` with this error reason and fix."""
     return lambda convert: Form(convert, reason, fix)
 
 
@@ -71,7 +75,7 @@ def _host_name(text: str) -> str | None:
 def _host(text: str) -> str | None:
     with suppress(ValueError):
         return str(ip_address(text.strip("[]")))
-    # This machine may know a name without dots.
+    # Accept a hostname without dots, which the local resolver may know.
     short = None if text.isdigit() else _dns_label(text)
     return short or _host_name.convert(text)
 
@@ -80,9 +84,9 @@ def _dns_label(text: str) -> str | None:
     return text.lower() if is_dns_label(text.lower()) else None
 
 
-@_form("is not an IP range", "write one like 203.0.113.7/32 or 2001:db8::/64")
+@_form("is not a valid CIDR", "write one like 203.0.113.7/32 or 2001:db8::/64")
 def _ip_range(text: str) -> str | None:
-    """One with host bits stays as it is: whoever uses it refuses them."""
+    """Normalize a CIDR. Return one with host bits unchanged, for a later check to reject."""
     text = re.sub(r"\s*/\s*", "/", text)
     with suppress(ValueError):
         return str(ip_network(text))
@@ -91,13 +95,13 @@ def _ip_range(text: str) -> str | None:
     return None
 
 
-@_form(_ip_range.reason, f"{_ip_range.fix}, or {CURRENT} for your own address")
+@_form(_ip_range.reason, f"{_ip_range.fix}, or {CURRENT} for your own public IP address")
 def _admin_range(text: str) -> str | None:
     return CURRENT if text.lower() == CURRENT else _ip_range.convert(text)
 
 
 @_form(
-    "is no port and no range of ports",
+    "is not a port or a port range",
     f'use 1 to {MAX_PORT}, such as 80 or "8000-8100", or {EVERY_PORT}',
 )
 def _port_range(text: str) -> str | None:
@@ -116,7 +120,7 @@ def _port_number(text: str) -> str | None:
 
 
 def _seconds(text: str) -> str:
-    """A duration, such as 10m; any other text is left to the rules for numbers."""
+    """Convert a duration such as `10m` to seconds. Return other strings unchanged."""
     match = re.fullmatch(_DURATION, text.lower())
     if not match or not any(match.groups()):
         return text
@@ -130,7 +134,11 @@ def _direction(text: str) -> str:
 
 
 def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form, str]:
-    """Notes of a version that has its v where the example has one; `releases` are the newest of each minor."""
+    """
+    Return the annotations of a version setting, with a `v` prefix if `example` has one.
+
+    `releases` maps each minor version to its newest release, for suggestions.
+    """
     mark = "v" * example.startswith("v")
 
     def full(text: str) -> str | None:
@@ -138,11 +146,11 @@ def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form
         return f"{mark}{number}" if versions.parse(number) else None
 
     def newest(text: str) -> str | None:
-        """What a part of a version means: the newest of the same minor, never a different minor."""
+        """Suggest a full version for an invalid one, within the same minor version."""
         numbers = re.findall(r"\b0*([0-9]{1,9})\b", text.lower().removeprefix("v"))[:3]
         right = ".".join(numbers)
         if len(numbers) < 3:
-            # As a number it has lost the zero at its end: 1.20 is 1.2.
+            # YAML drops a trailing zero: 1.20 arrives as 1.2.
             known = {str(minor): release for minor, release in releases.items()}
             right = known.get(right) or known.get(f"{right}0") or ""
         return f"{mark}{right}" if right else None
@@ -158,30 +166,31 @@ _CHARTS: Final = (
 _CHART_RELEASES: Final = {one.series: str(one) for one in map(versions.parse, _CHARTS) if one}
 _NAME: Final = Form(
     _dns_label,
-    "is not part of a host name",
+    "is not a valid DNS label",
     "use lower-case letters, digits and inner hyphens",
     lambda text: _dns_label(re.sub(r"[\W_]+", "-", text).strip("-")),
 )
 _SCHEMATIC: Final = Form(
     lambda text: _matching("[0-9a-f]{64}", text.lower()),
-    "is not a schematic of Image Factory",
+    "is not an Image Factory schematic ID",
     "use the 64 hexadecimal digits that factory.talos.dev shows",
 )
 _LABEL_VALUE: Final = Form(
     lambda text: text if is_label_value(text) else None,
-    f"is not a label value: at most {MAX_NAME_LENGTH} letters, digits, '-', '_' or '.', with a letter or digit at both ends",
+    f"is not a label value: at most {MAX_NAME_LENGTH} letters, digits, '-', '_' or '.', with a "
+    "letter or digit at both ends",
     "change the value, or use an annotation",
 )
 _EFFECT: Final = Form(
     partial(chosen, choices=TAINT_EFFECTS),
     f"is not one of {', '.join(TAINT_EFFECTS)}",
-    "use NoSchedule, or another of them",
+    "use NoSchedule, or one of the other effects",
 )
 
 Count = Annotated[int, Between(0, MAX_SERVERS_PER_NETWORK)]
 NodeNumber = Annotated[int, Between(1, MAX_SERVERS_PER_NETWORK), UNIQUE]
 Generation = Annotated[int, Between(1, 999)]
-"""Bounded, because it becomes part of the names of servers."""
+"""A pool's generation. It is bounded because it becomes part of server names."""
 Id = Annotated[int, Between(1, 2**53)]
 DURATION: Final = Form(_seconds)
 Seconds = Annotated[int, Between(1, 86400), DURATION]
@@ -209,11 +218,13 @@ Schematic = Annotated[str, _SCHEMATIC]
 Patch = Annotated[str, Form(patch_text, "is not a patch", "write YAML text or a mapping"), ANY_TYPE]
 Schedule = Annotated[
     str,
-    Form(cron_schedule, "is no cron schedule", "write five fields of numbers, such as 0 3 * * *"),
+    Form(
+        cron_schedule, "is not a cron schedule", "write five fields of numbers, such as 0 3 * * *"
+    ),
 ]
 AgeKey = Annotated[
     str,
-    Form(public_key, "is no public key of age", "take the one that `age-keygen` shows: age1..."),
+    Form(public_key, "is not a public age key", "use the key that `age-keygen` prints: age1..."),
 ]
 PortNumber = Annotated[int, _port_number, UNIQUE]
 PortRange = Annotated[str, _port_range, NUMBER]

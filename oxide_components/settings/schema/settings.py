@@ -1,7 +1,9 @@
-"""Every setting of a stack, declared once: its name, type, bounds, default and meaning.
+"""
+Declares every stack setting with its name, type, bounds, default and description.
 
-The reader follows the annotations. `python -m scripts.settings_reference` writes the settings of Pulumi.yaml and the tables of
-docs/configuration.md from them, and a test tells when that is due. In a stack a name is written in camelCase.
+The parser follows the annotations. `python -m scripts.settings_reference` generates the settings in
+Pulumi.yaml and the tables in docs/configuration.md, and a test fails if they are out of date. In a
+stack file, the names are in camelCase.
 """
 
 from dataclasses import dataclass
@@ -31,54 +33,96 @@ from .unread import Part
 from .wait_conditions import WaitCondition
 
 MAX_CONTROL_PLANES: Final = 9
-"""etcd gets slower with every member; beyond seven to nine more of them only cost."""
+"""The most control planes of a cluster. Each additional etcd member slows down writes."""
 
 MAX_UNAVAILABLE: Final = 10
-"""Each worker under change keeps talosctl and connections busy where Pulumi runs; to change more at a time, raise the pool's generation."""
+"""
+The most workers that can be updated at once. Each one needs a talosctl process and connections on
+the machine that runs Pulumi. To replace more at once, raise the pool's `generation`.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
 class SnapshotBucket(Part):
-    """Object storage that takes snapshots of etcd."""
+    """An S3-compatible bucket that stores etcd snapshots."""
 
     endpoint: str = ""
-    """Required. Address of the storage, `https://fsn1.your-objectstorage.com` for Hetzner's in Falkenstein."""
+    """
+    Required. URL of the S3 endpoint, such as `https://fsn1.your-objectstorage.com` for Hetzner
+    Object Storage in Falkenstein.
+    """
     bucket: str = ""
     """Required. Name of an existing bucket."""
     region: str = ""
-    """Region of the bucket. Default: the first part of the name of a Hetzner endpoint, else `us-east-1`."""
+    """
+    Region of the bucket. Default: the region in the hostname of a Hetzner endpoint, otherwise
+    `us-east-1`.
+    """
     prefix: str = ""
-    """Folder in the bucket. Default: `clusterName`."""
+    """Key prefix (folder) of the snapshots in the bucket. Default: `clusterName`."""
     access_key: str = ""
-    """Access key. Default: both keys come from the usual environment, such as `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`."""
+    """
+    S3 access key. Default: both keys come from the standard AWS sources, such as
+    `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
+    """
     secret_key: Annotated[str, NEVER_SHOWN] = ""
-    """Secret key; needs `--secret`."""
+    """S3 secret key. Set it with `--secret`."""
     age_public_key: kinds.AgeKey | None = None
-    """Public key of [age](https://age-encryption.org) that encrypts what is uploaded. Default: no encryption."""
+    """
+    Public [age](https://age-encryption.org) key with which snapshots are encrypted before the
+    upload. Default: no encryption.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
 class NetworkSettings(Part):
-    """Addresses of the nodes, and how they reach each other and the world."""
+    """The private network, and the public IP addresses of the nodes."""
 
     id: kinds.Id | None = None
-    """Existing Hetzner network with the range `network.cidr`, for the two subnets. A destroy leaves it. Default: a new network. Fixed."""
+    """
+    ID of an existing Hetzner network in which to create the two subnets. Its CIDR must equal
+    `network.cidr`. A destroy does not delete it. Default: a new network. Cannot be changed later.
+    """
     cidr: IPv4Network = IPv4Network("10.0.0.0/21")
-    """Range of the Hetzner network, /8 to /24 of RFC 1918. Its first address is Hetzner's gateway. Fixed."""
+    """
+    CIDR of the Hetzner network: a private (RFC 1918) /8 to /24. Hetzner uses its first IP address
+    as the gateway. Cannot be changed later.
+    """
     control_plane_subnet: IPv4Network = IPv4Network("10.0.0.0/24")
-    """Subnet of the control planes, which have the fixed addresses .11, .12 and so on. Fixed."""
+    """
+    Subnet CIDR of the control planes, which get the static IP addresses .11, .12 and so on. Cannot
+    be changed later.
+    """
     worker_subnet: IPv4Network = IPv4Network("10.0.1.0/24")
-    """Subnet of the workers, whose addresses Hetzner assigns. It has to come after the control planes' subnet, because Hetzner gives servers that you attach addresses of the last one. Fixed."""
+    """
+    Subnet CIDR of the workers, whose IP addresses Hetzner assigns. It should come after the control
+    plane subnet, because other servers that you attach to the network get IP addresses from the
+    last subnet. Cannot be changed later.
+    """
     node_cidr_mask_size: Annotated[int, Between(1, 32)] = 25
-    """Prefix length of each node's part of `podCidr`. 25 gives 126 addresses, enough for the 110 pods that a kubelet runs. Fixed."""
+    """
+    Prefix length of each node's block of `podCidr`. 25 gives a node 126 IP addresses, enough for
+    the kubelet's default of 110 pods. Cannot be changed later.
+    """
     public_nodes: Literal["all", "controlPlanes", "none"] = "all"
-    """Nodes that have public addresses: `all`, `controlPlanes` or `none`. Fixed."""
+    """
+    Which nodes get public IP addresses: `all`, `controlPlanes` or `none`. Cannot be changed later.
+    """
     nat_gateway: IPv4Address | None = None
-    """Private address of a NAT gateway for nodes without public addresses, outside `network.workerSubnet`, `podCidr` and `serviceCidr`."""
+    """
+    Private IP address of a NAT gateway for nodes without public IP addresses. Choose one outside
+    `network.workerSubnet`, `podCidr` and `serviceCidr`.
+    """
     ipv6: bool = True
-    """Public IPv6 addresses for nodes; Kubernetes itself is IPv4. Cannot be switched on later if `network.rdns` is set. For new nodes only."""
+    """
+    Whether nodes get public IPv6 addresses. Kubernetes itself uses only IPv4. Cannot be enabled
+    later if `network.rdns` is set. For new nodes only.
+    """
     rdns: str | None = None
-    """Reverse DNS name of the nodes' public addresses, with `{name}` for the server's name, such as `{name}.example.com`."""
+    """
+    Reverse DNS (PTR) name of the nodes' public IP addresses, such as `{name}.example.com`. `{name}`
+    is replaced with the server's name.
+    """
 
     @property
     def public_control_planes(self) -> bool:
@@ -91,176 +135,309 @@ class NetworkSettings(Part):
 
 @dataclass(frozen=True, kw_only=True)
 class ApiSettings(Part):
-    """How clients outside the cluster reach the Kubernetes API."""
+    """Access to the Kubernetes API from outside the cluster."""
 
     load_balancer: Literal["none", "private", "public"] = "none"
-    """Load balancer before the Kubernetes API: `none`, `private` (in the cluster's network only) or `public`."""
+    """
+    Load balancer in front of the Kubernetes API: `none`, `private` (reachable only in the cluster's
+    network) or `public`.
+    """
     load_balancer_type: kinds.LoadBalancerType = "lb11"
-    """Hetzner type of that load balancer."""
+    """Hetzner type of the API load balancer."""
     allow_public: bool = False
-    """Lets `adminCidrs` and `firewall.rules` open the APIs to everybody. They still ask for client certificates, but anybody can try to log in. A public load balancer needs it."""
+    """
+    Allows `adminCidrs` and `firewall.rules` to open the Kubernetes and Talos APIs to the whole
+    internet. The APIs still require client certificates, but anyone can connect. Must be true for a
+    public load balancer.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
 class FirewallSettings(Part):
-    """What is open beside the APIs."""
+    """Firewall rules in addition to those for the Kubernetes and Talos APIs."""
 
     worker_ports: tuple[kinds.PortNumber, ...] = DEFAULT_WORKER_INGRESS_PORTS
-    """TCP ports of the workers that are open to everybody."""
+    """TCP ports of the workers that are open to the internet."""
     rules: tuple[ExtraRule, ...] = ()
-    """More firewall rules."""
+    """Additional rules for the Hetzner firewalls."""
     metadata_access: tuple[MetadataAccess, ...] = ()
-    """Pods that may read Hetzner's metadata service."""
+    """Pods that are allowed to reach Hetzner's metadata service."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class PatchSettings(Part):
-    """Talos' strategic merge patches."""
+    """Strategic merge patches for the Talos machine configs."""
 
     all: tuple[Patch, ...] = ()
-    """Patches for all nodes. A change may drain the nodes."""
+    """Machine config patches for all nodes. A change may drain the nodes."""
     control_planes: tuple[Patch, ...] = ()
-    """Patches for control planes, applied after those for all nodes. A change may drain the nodes."""
+    """
+    Machine config patches for control planes, applied after `talos.patches.all`. A change may drain
+    the nodes.
+    """
     workers: tuple[Patch, ...] = ()
-    """Patches for workers, applied after those for all nodes. A change may drain the nodes."""
+    """
+    Machine config patches for workers, applied after `talos.patches.all`. A change may drain the
+    nodes.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
 class TalosSettings(Part):
-    """Talos beyond its version."""
+    """The Talos image, system extensions and machine config patches of the nodes."""
 
     image: kinds.ImageReference | None = None
-    """Your own Talos snapshot: its Hetzner id, or a label selector such as `os=talos` for the newest of each architecture. Default: Oxide creates one. For new nodes only."""
+    """
+    Your own Talos snapshot: its Hetzner ID, or a label selector such as `os=talos`, which selects
+    the newest snapshot of each architecture. Default: Oxide creates a snapshot. For new nodes only.
+    """
     extensions: tuple[kinds.Extension, ...] = ()
-    """Official system extensions of all nodes, such as `[siderolabs/iscsi-tools]`. A change drains the nodes."""
+    """
+    Official Talos system extensions to install on all nodes, such as `[siderolabs/iscsi-tools]`. A
+    change drains the nodes.
+    """
     schematic_id: kinds.Schematic = ""
-    """Schematic of Talos' Image Factory for the nodes' images. Default: the one with `talos.extensions`. A change drains the nodes."""
+    """
+    ID of the Talos Image Factory schematic for the nodes' images. Default: the schematic of
+    `talos.extensions`. A change drains the nodes.
+    """
     disk_encryption: bool = False
-    """Encrypts the partitions STATE and EPHEMERAL, with a key from the server's UUID. An existing node follows with `oxide replace` (docs/talos.md). For new nodes only."""
+    """
+    Encrypts the partitions STATE and EPHEMERAL, with a key from the server's UUID. An existing node
+    follows with `oxide replace` (docs/talos.md). For new nodes only.
+    """
     workload_isolation: bool = False
-    """Runs the kubelet and all pods in their own PID and mount namespaces, apart from Talos' services. Needs Talos 1.14. A change drains the nodes."""
+    """
+    Runs the kubelet and all pods in their own PID and mount namespaces, apart from Talos' services.
+    Needs Talos 1.14. A change drains the nodes.
+    """
     filesystem_trim: bool = False
-    """Discards the unused blocks of each node's filesystems once a week. Needs Talos 1.14. A change may drain the nodes."""
+    """
+    Discards the unused blocks of each node's filesystems once a week. Needs Talos 1.14. A change
+    may drain the nodes.
+    """
     signed_kubelet_certificates: bool = False
-    """Gives kubelets serving certificates from the cluster's CA, and installs an approver for them. `addons.metricsServer` implies it."""
+    """
+    Gives kubelets serving certificates from the cluster's CA, and installs an approver for them.
+    `addons.metricsServer` implies it.
+    """
     patches: PatchSettings = PatchSettings()
-    """Talos' strategic merge patches of machine configs."""
+    """Strategic merge patches for the Talos machine configs."""
 
     @property
     def image_id(self) -> int | None:
-        """Id of the user's snapshot; None where a selector or Oxide finds it."""
+        """The ID in `talos.image`, or None if that setting is a label selector or is not set."""
         return int(self.image) if self.image and self.image.isdigit() else None
 
 
 @dataclass(frozen=True, kw_only=True)
 class RolloutSettings(Part):
-    """How changes reach existing nodes."""
+    """Settings for rolling updates of existing nodes."""
 
     max_unavailable: Annotated[int, Between(1, MAX_UNAVAILABLE)] = 1
-    """Workers of a pool that change at the same time, 1 to 10. Control planes always change one at a time."""
+    """
+    Number of workers per pool that are updated at the same time, 1 to 10. Control planes are always
+    updated one at a time.
+    """
     skip_nodes: tuple[kinds.NodeName, ...] = ()
-    """Names of broken nodes that config changes, upgrades and server type changes leave alone. Every preview prints them."""
+    """
+    Names of broken nodes to skip in config changes, upgrades and server type changes. Every preview
+    lists them.
+    """
     canary: tuple[kinds.NodeName, ...] = ()
-    """Nodes and pools (`cp` for the control planes) that alone get a new `talosVersion`. All others and Kubernetes wait until you remove the setting."""
+    """
+    Nodes and pools (`cp` for the control planes) that get a new `talosVersion` first. The other
+    nodes, and Kubernetes upgrades, wait until you remove this setting.
+    """
     pause: bool = False
-    """While true, no node gets a new Talos or Kubernetes version, those of `rollout.canary` included."""
+    """Pauses Talos and Kubernetes upgrades on all nodes, including those in `rollout.canary`."""
     drain_timeout: kinds.Seconds = 600
-    """Seconds that the drain of one node may take."""
+    """Timeout in seconds for draining one node."""
     node_timeout: kinds.Seconds = 900
-    """Seconds that a new or changed node may take to be healthy."""
+    """Timeout in seconds for a new or updated node to become healthy."""
     wait_for: tuple[WaitCondition, ...] = ()
-    """Conditions that must hold before each drain, for storage and databases that recover later than their node (docs/operations.md)."""
+    """
+    Conditions that must be met before each drain. Use them for storage and databases that take
+    longer to recover than their node (docs/operations.md).
+    """
     untested_versions: bool = False
-    """Lets versions be one minor newer than this release of Oxide was tested with; Talos' own limits stay. Every preview warns."""
+    """
+    Allows versions that are one minor version newer than those tested with this release of Oxide.
+    Talos' own compatibility limits still apply. Every preview shows a warning.
+    """
     workers_generation: kinds.Generation = 1
-    """Generation of the default pool's servers, 1 to 999, as `workerPools[].generation`. A change replaces the nodes."""
+    """
+    Generation of the default pool's servers, 1 to 999, like `workerPools[].generation`. A change
+    replaces the nodes.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
 class BackupSettings(Part):
-    """Snapshots of etcd."""
+    """Backup and restore of etcd."""
 
     directory: Annotated[kinds.Path, MAY_BE_EMPTY] = "etcd-snapshots"
-    """Directory, relative to the project or to your home (`~/...`), for the snapshot of etcd before each upgrade. Empty for none. The files hold the cluster's Secrets: do not commit them."""
+    """
+    Directory for the etcd snapshot that is taken before each upgrade, relative to the project or to
+    your home directory (`~/...`). An empty string disables local snapshots. The files contain the
+    cluster's Secrets: do not commit them.
+    """
     bucket: SnapshotBucket | None = None
-    """Object storage (S3) that also gets this snapshot, before the upgrade begins."""
+    """S3-compatible bucket to which an etcd snapshot is also uploaded before each upgrade."""
     schedule: kinds.Schedule | None = None
-    """Cron schedule, in UTC, for snapshots to `backup.bucket`. Needs `accessKey`, `secretKey` and `agePublicKey` of the bucket. Default: never."""
+    """
+    Cron schedule, in UTC, for etcd snapshots to `backup.bucket`. Requires the bucket's `accessKey`,
+    `secretKey` and `agePublicKey`. Default: no scheduled snapshots.
+    """
     restore_from: str | None = None
-    """Snapshot for a new cluster, or for one that has lost all control planes (docs/backups.md): a path, relative to the project, or an address such as `s3://my-backups/prod/latest`. Remove it after use."""
+    """
+    The etcd snapshot to restore into a new cluster, or into one that has lost all control planes
+    (docs/backups.md): a path relative to the project, or a URL such as
+    `s3://my-backups/prod/latest`. Remove the setting after the restore.
+    """
     age_key_file: kinds.Path | None = None
-    """Path of the private key of age for an encrypted snapshot. Remove it after use."""
+    """
+    Path of the private age key that decrypts the snapshot in `backup.restoreFrom`. Remove the
+    setting after the restore.
+    """
     secrets_file: kinds.Path | None = None
-    """Path, relative to the project, of the machine secrets from `oxide secrets` (docs/backups.md) or `oxide move-in`. Remove it after use. For new clusters only."""
+    """
+    Path, relative to the project, of the machine secrets that `oxide secrets` (docs/backups.md) or
+    `oxide move-in` saved. Remove the setting once the cluster exists. For new clusters only.
+    """
     moved_from: tuple[kinds.Host, ...] = ()
-    """Addresses of the old control planes, as `oxide move-in` prints them (docs/move-in.md). While one of them runs, nothing is restored. Remove it after use."""
+    """
+    IP addresses or hostnames of the old control planes, as printed by `oxide move-in`
+    (docs/move-in.md). The restore is blocked while one of them is running. Remove the setting after
+    the migration.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
 class Settings(Part):
-    """Everything that a stack says about its cluster.
+    """
+    All settings of a cluster.
 
-    Flat is what is set on the first day or changed at night; everything else stands in an object named after its subject.
+    Settings that users need on the first day or in an emergency are at the top level. All others
+    are grouped by subject.
     """
 
     cluster_name: kinds.Name = ""
-    """Name of the cluster and prefix of all its names at Hetzner: lower-case letters, digits, inner hyphens. Unique in the Hetzner project. Default: the stack's name. Fixed."""
+    """
+    Name of the cluster, and prefix of its resources' names at Hetzner: lowercase letters, digits
+    and inner hyphens. Must be unique in the Hetzner project. Default: the stack's name. Cannot be
+    changed later.
+    """
     location: kinds.Location = "nbg1"
-    """Hetzner location of control planes, load balancers and pools that name no other: `nbg1`, `fsn1`, `hel1`, `ash`, `hil` or `sin`. For new nodes only."""
+    """
+    Hetzner location of the control planes and load balancers, and default location of the pools:
+    `nbg1`, `fsn1`, `hel1`, `ash`, `hil` or `sin`. For new nodes only.
+    """
     control_planes: Annotated[int, Between(1, MAX_CONTROL_PLANES)] = 3
-    """Number of control planes: 1, 3, 5, 7 or 9. Even numbers are refused: four survive as many failures as three."""
+    """
+    Number of control planes: 1, 3, 5, 7 or 9. Even numbers are rejected, because four etcd members
+    tolerate no more failures than three.
+    """
     control_plane_locations: tuple[kinds.Location, ...] = ()
-    """Locations that the control planes take in turn, all in one network zone, such as `[nbg1, fsn1, hel1]`. Default: `location` for all. For new nodes only."""
+    """
+    Locations over which the control planes are spread round-robin, such as `[nbg1, fsn1, hel1]`.
+    All must be in one network zone. Default: `location`. For new nodes only.
+    """
     control_plane_server_type: kinds.ServerType = "cx33"
-    """Hetzner server type of the control planes. `cax` types are Arm, all others x86. A change drains the nodes."""
+    """
+    Hetzner server type of the control planes. `cax` types are Arm, all others x86. A change drains
+    the nodes.
+    """
     workers: kinds.Count = 2
-    """Nodes of the default pool, which is named `worker`."""
+    """Number of workers in the default pool, which is named `worker`."""
     workers_without: tuple[kinds.NodeNumber, ...] = ()
-    """Numbers of the nodes to remove from the default pool: `workers: 3` with `[2]` keeps workers 1 and 3."""
+    """
+    Numbers of the nodes to remove from the default pool. For example, `workers: 3` with `[2]` keeps
+    workers 1 and 3.
+    """
     worker_server_type: kinds.ServerType = "cx33"
-    """Server type of the default pool, and of pools that name no other. A change drains the nodes."""
+    """
+    Hetzner server type of the default pool, and default type of the other pools. A change drains
+    the nodes.
+    """
     fallback_server_types: tuple[kinds.FallbackType, ...] = ()
-    """Server types that a new server takes, in this order, if its own is sold out, such as `[cpx32]`. Each pool uses those with its architecture and at least its memory. A node on a listed type keeps it."""
+    """
+    Server types to try, in order, if the type of a new server is sold out, such as `[cpx32]`. Each
+    pool uses only the types with the same architecture and at least as much memory as its own. A
+    node that has a listed type keeps it.
+    """
     worker_pools: Annotated[tuple[WorkerPoolConfig, ...], SECRET] = ()
-    """More pools."""
+    """Additional worker pools."""
     placement_groups: bool = True
-    """Whether servers join a placement group, which puts up to ten of a pool on different hosts. Without, Hetzner has more hosts to choose from, and one host's failure can stop several nodes. For new nodes only."""
+    """
+    Whether servers join a placement group, which spreads up to ten servers of a pool over different
+    hosts. If false, Hetzner has more hosts to choose from, but one host failure can stop several
+    nodes. For new nodes only.
+    """
     talos_version: kinds.TalosVersion = ""
-    """Talos version, 1.13 or 1.14. Default: the cluster's. A change drains the nodes."""
+    """
+    Talos version, a release of 1.13 or 1.14. Default: new clusters get the version that this
+    release of Oxide recommends, and existing clusters keep their version. A change drains the
+    nodes.
+    """
     kubernetes_version: kinds.KubernetesVersion = ""
-    """Kubernetes version. Default: the cluster's."""
+    """
+    Kubernetes version. Default: new clusters get the version that this release of Oxide recommends,
+    and existing clusters keep their version.
+    """
     pod_cidr: IPv4Network = IPv4Network("10.0.16.0/20")
-    """Range of all pods. Fixed."""
+    """CIDR of the pods' IP addresses. Cannot be changed later."""
     service_cidr: IPv4Network = IPv4Network("10.0.8.0/21")
-    """Range of Kubernetes services, /12 to /28. Fixed."""
+    """CIDR of the cluster IPs of Kubernetes Services, /12 to /28. Cannot be changed later."""
     admin_cidrs: tuple[kinds.AdminRange, ...] | None = None
-    """Addresses and ranges that reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Needs an IPv4 one for yourself, or `current`: the public IPv4 address of whoever runs `pulumi up`. Default: your own public address when the cluster was created."""
+    """
+    IP addresses and CIDRs that are allowed to reach the Kubernetes API (port 6443 of the control
+    planes) and the Talos API (port 50000 of all nodes). Include your own IPv4 address, or `current`
+    for the public IPv4 address of the machine that runs `pulumi up`. Default: your public IP
+    address at the time the cluster was created.
+    """
     api_hostname: kinds.HostName | None = None
-    """DNS name of the Kubernetes API for people, such as `api.example.com`; it goes into the certificates and the kubeconfig."""
+    """
+    DNS name of the Kubernetes API for external clients, such as `api.example.com`. It is added to
+    the certificates and used in the kubeconfig.
+    """
     addons: Annotated[Addons, SECRET] = Addons()
-    """Add-ons of the cluster. Each is `true`, `false`, or a mapping, which switches it on. Without a setting it is off; projects from `bin/new` switch `cloudController` and `csi` on."""
+    """
+    Cluster add-ons. Each is `true`, `false`, or a mapping of options, which also enables it.
+    Add-ons are disabled by default; projects from `bin/new` enable `cloudController` and `csi`.
+    """
     deletion_protection: bool = True
-    """While true, a destroy is refused. Set it to false and run `pulumi up` before `pulumi destroy`."""
+    """
+    Blocks `pulumi destroy` while true. To destroy the cluster, set it to false and run `pulumi up`
+    first.
+    """
     delete_volumes: bool = False
-    """A destroy also deletes the volumes of claims. Run `pulumi up` before it."""
+    """
+    Whether `pulumi destroy` also deletes the Hetzner volumes of PVCs. Run `pulumi up` after you
+    change it and before the destroy.
+    """
     cilium: Annotated[CiliumSettings, SECRET] = CiliumSettings()
-    """Cilium, the cluster's network."""
+    """Cilium, the cluster's network plugin (CNI)."""
     network: NetworkSettings = NetworkSettings()
-    """Addresses of the nodes."""
+    """The private network, and the public IP addresses of the nodes."""
     api: ApiSettings = ApiSettings()
-    """How clients outside reach the Kubernetes API."""
+    """Access to the Kubernetes API from outside the cluster."""
     firewall: FirewallSettings = FirewallSettings()
-    """What is open beside the APIs."""
+    """Firewall rules in addition to those for the Kubernetes and Talos APIs."""
     talos: Annotated[TalosSettings, SECRET] = TalosSettings()
-    """Image and machine configs of the nodes."""
+    """The Talos image, system extensions and machine config patches of the nodes."""
     rollout: RolloutSettings = RolloutSettings()
-    """How changes reach existing nodes."""
+    """Settings for rolling updates of existing nodes."""
     backup: Annotated[BackupSettings, SECRET] = BackupSettings()
-    """Snapshots of etcd."""
+    """Backup and restore of etcd."""
 
     @property
     def pools(self) -> tuple[WorkerPoolConfig, ...]:
-        """The default pool `worker` first, even with count 0, then `worker_pools`, each with its server types and location."""
+        """
+        All worker pools, with inherited server types and locations filled in.
+
+        The default pool `worker` comes first, even if its count is 0.
+        """
         server_type, location = self.given("worker_server_type"), self.given("location")
         default = WorkerPoolConfig(
             name=DEFAULT_WORKER_POOL,
@@ -287,7 +464,7 @@ class Settings(Part):
 
     @property
     def control_plane_fallback_types(self) -> tuple[str, ...]:
-        """The listed fall-back types that a control plane can have."""
+        """The fallback server types that have the architecture of the control planes."""
         return alternatives(self.control_plane_server_type, self.fallback_server_types)
 
     @property
@@ -297,7 +474,7 @@ class Settings(Part):
 
     @property
     def allows_current(self) -> bool:
-        """Whether each update allows the address of the machine that runs it."""
+        """Whether `adminCidrs` has the entry `current`, which allows this machine's public IP."""
         return CURRENT in (self.admin_cidrs or ())
 
     @property
@@ -306,12 +483,14 @@ class Settings(Part):
 
     @property
     def worker_count(self) -> int:
-        """Number of fixed workers over all pools; 0 makes the control planes take pods."""
+        """
+        The number of workers in fixed-size pools. If it is 0, control planes run ordinary pods.
+        """
         return sum(pool.size for pool in self.pools)
 
     @property
     def most_workers(self) -> int:
-        """Number of workers that there may be, autoscaled ones included."""
+        """The maximum number of workers, with every autoscaled pool at its `max`."""
         return sum(pool.most for pool in self.pools)
 
     @property
@@ -320,7 +499,7 @@ class Settings(Part):
 
     @property
     def untainted_workers(self) -> int:
-        """Workers that take any pod, which is what cluster services with few tolerations can count on."""
+        """The number of workers in fixed-size pools that accept pods without tolerations."""
         return sum(pool.size for pool in self.pools if pool.takes_any_pod)
 
     @property
@@ -334,7 +513,12 @@ class Settings(Part):
 
     @property
     def architectures(self) -> tuple[Architecture, ...]:
-        """Architectures that need a Talos image. An empty pool counts if the stack names it: pools of other programs may be alike."""
+        """
+        The CPU architectures that need a Talos image.
+
+        An empty pool in `workerPools` counts, so that a `WorkerPool` of another program can use its
+        image.
+        """
         found = {self.control_plane_architecture}
         for pool in self.pools:
             if pool.size or pool.name != DEFAULT_WORKER_POOL:
@@ -342,7 +526,11 @@ class Settings(Part):
         return tuple(sorted(found))
 
     def patches_of(self, pool: WorkerPoolConfig | None = None) -> tuple[str, ...]:
-        """The user's patches for the nodes of a pool, or without one for control planes, which come after those for all nodes."""
+        """
+        Return the user's patches for a pool, or for the control planes if `pool` is None.
+
+        The result does not include `talos.patches.all`, which is applied first.
+        """
         own = self.talos.patches
         return own.control_planes if pool is None else (*own.workers, *pool.config_patches)
 

@@ -1,7 +1,8 @@
 """
-What could not be read of a stack's settings: it raises where a check needs it, and that check says no more.
+Lets validation continue after a setting could not be parsed.
 
-Its own problem is known and refuses the stack, so that a check which stays silent lets nothing through.
+Accessing such a setting raises UnreadError, which ends the current check. That is safe, because the
+parse error is already reported and rejects the configuration.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,15 +16,15 @@ _Asked = ParamSpec("_Asked")
 _T = TypeVar("_T")
 
 UNREAD: Final[Any] = object()
-"""Stands where a value could not be read; its problem is known."""
+"""The placeholder for a value that could not be parsed. Its error is already reported."""
 
 
 class UnreadError(Exception):
-    """A check needs a value that could not be read."""
+    """A check accessed a setting that could not be parsed."""
 
 
 class Part:
-    """Settings that belong together."""
+    """The base class of settings groups. Accessing an unparsed field raises UnreadError."""
 
     def __getattribute__(self, name: str) -> Any:
         value = super().__getattribute__(name)
@@ -32,16 +33,20 @@ class Part:
         return value
 
     def given(self, name: str) -> Any:
-        """A value to hand on, or to ask whether there is any, be it `UNREAD`. Nothing else may be done with it."""
+        """
+        Return a field without raising UnreadError, so the result may be `UNREAD`.
+
+        Use the result only to pass it on, or to test whether the field is set.
+        """
         return vars(self)[name]
 
     def but(self, **changes: Any) -> Self:
-        """The same settings with some others. `dataclasses.replace` would read them all."""
+        """Return a copy with some fields changed. Unlike `dataclasses.replace`, allow `UNREAD`."""
         return type(self)(**{**vars(self), **changes})
 
 
 def known(value: Callable[[], _T], otherwise: _T = UNREAD) -> _T:
-    """A value that is made of others; `otherwise` where one of them could not be read."""
+    """Return `value()`, or `otherwise` if it accesses a setting that could not be parsed."""
     try:
         return value()
     except UnreadError:
@@ -49,7 +54,7 @@ def known(value: Callable[[], _T], otherwise: _T = UNREAD) -> _T:
 
 
 def check(found_by: Callable[_Asked, Iterator[Problem]]) -> Callable[_Asked, Iterator[Problem]]:
-    """A check that ends where it needs a value that could not be read. Those that call it continue."""
+    """Decorate a check so that it stops silently when it accesses an unparsed setting."""
 
     @wraps(found_by)
     def until_unread(*args: _Asked.args, **options: _Asked.kwargs) -> Iterator[Problem]:

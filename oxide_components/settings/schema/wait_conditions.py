@@ -1,4 +1,4 @@
-"""The entries of `rollout.waitFor`."""
+"""Declares and validates the entries of `rollout.waitFor`."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -31,7 +31,7 @@ _JSON_PATH = Form(
 
 @dataclass(frozen=True, kw_only=True)
 class WaitCondition(Part):
-    """A state that Kubernetes objects have to be in before a node is drained."""
+    """A condition that Kubernetes objects must meet before a node is drained."""
 
     resource: Annotated[str, _RESOURCE] = ""
     """Required. Resource type as kubectl accepts it, such as `volumes.longhorn.io`."""
@@ -46,17 +46,20 @@ class WaitCondition(Part):
     value: kinds.AnyText = ""
     """Required. The value that the field must have in every object."""
     other_values: tuple[kinds.AnyText, ...] = ()
-    """More values that satisfy the condition."""
+    """Additional values that satisfy the condition."""
     stable_for: Annotated[int, Between(0, 86400), kinds.DURATION] = 30
-    """Seconds for which the condition must hold without a break, because a status can lag behind a reboot."""
+    """
+    Seconds for which the condition must hold continuously, because a status can lag behind a
+    reboot.
+    """
     timeout: kinds.Seconds = 3600
-    """Seconds to wait before each node, in addition to `stableFor`."""
+    """Timeout in seconds for the wait before each node, in addition to `stableFor`."""
 
 
 def condition_problems(
     conditions: Sequence[WaitCondition], max_unavailable: int
 ) -> Iterator[Problem]:
-    """Incomplete entries, and a setting that weakens all of them."""
+    """Yield errors for incomplete conditions, and a warning if `maxUnavailable` is above 1."""
     examples = {"resource": "statefulsets", "json_path": ".status.readyReplicas", "value": "3"}
     for index, condition in enumerate(conditions):
         path = f"rollout.waitFor[{index}]"
