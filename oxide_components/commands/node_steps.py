@@ -15,7 +15,8 @@ from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
 from oxide_components.rollout.inputs import NodeInputs
 from oxide_components.rollout.kubernetes_version import KubernetesVersion, KubernetesVersionProps
-from oxide_components.rollout.node import Node, NodeProps
+from oxide_components.rollout.node import Node
+from oxide_components.rollout.node_props import NodeProps
 
 from .preview import Preview, Step
 

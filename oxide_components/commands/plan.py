@@ -20,8 +20,9 @@ from oxide_components.kubernetes.places import placement
 from oxide_components.nodes.api_gate import ApiGate
 from oxide_components.nodes.bootstrap import Bootstrap
 from oxide_components.rollout.announcement import Effect
-from oxide_components.rollout.node import Node, NodeProps
+from oxide_components.rollout.node import Node
 from oxide_components.rollout.node_config import NodeConfig
+from oxide_components.rollout.node_props import NodeProps
 from oxide_components.rollout.repairs import Repairs
 from oxide_components.settings.cost import Span
 

@@ -14,8 +14,8 @@ from oxide_components.facts.certificates import has_expired
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import sold_out_reason
-from oxide_components.rollout.node import NodeProps
 from oxide_components.rollout.node_config import NodeConfigProps
+from oxide_components.rollout.node_props import NodeProps
 from oxide_components.rollout.replacement import Replacement
 
 from .accounts import Accounts

@@ -1,24 +1,22 @@
 """The owner of a node: it has joined, is healthy, and has its server type, Talos and config."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import field, replace
-from functools import partial
+from dataclasses import replace
 
 import pulumi
 
 from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.compression import pack, unpack
-from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
+from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_warning
-from oxide_components.engine.properties import Secret, dump, is_known, later, record
+from oxide_components.engine.properties import dump, is_known, later
 from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import explained
-from oxide_components.hetzner.attachment import Lacking, restore_missing
+from oxide_components.hetzner.attachment import Lacking
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
@@ -31,76 +29,14 @@ from oxide_components.talos.talosctl import Talosctl
 
 from . import config_change, server_type
 from .announcement import Effect, announce
-from .changing_node import ChangingNode
 from .foresight import foresee_repair, foresee_restart
-from .inputs import ChangeInputs, NodeInputs, WantedSystem, failure, node_inputs
-from .mark import digest, mark_of
-from .repairs import in_turn, repair_others
+from .inputs import ChangeInputs, WantedSystem, node_inputs
+from .mark import mark_of
+from .node_props import NodeProps, needs_new_type, upgrade_text
+from .node_update import take_turn
 from .steps import config_changes
-from .turn import History, Turn
 
 _RESUMES = "resumes: its last change was not finished"
-
-
-@record
-class NodeProps(NodeInputs):
-    """One node. The inputs are what it is meant to be, and the outputs what it was last seen as."""
-
-    server_type: str
-    fallback_types: Sequence[str] = ()
-    made_as: str = ""
-    """Server type with which the server was created."""
-    made_from: str = ""
-    """Id of the image from which the server was created."""
-    server_urn: str = ""
-    has_deletion: bool = False
-    """Whether the state has a `Deletion` for the server. Until Oxide 0.3, it had none."""
-    lacks: Lacking = field(default_factory=Lacking)
-    """What the server lacks of what it was to be created with, as far as the state knows."""
-    talos_version: str
-    schematic_id: str = ""
-    is_chosen: bool = True
-    """Whether somebody has set the Talos version."""
-    held: str = ""
-    """Setting for which the node waits with a different version."""
-    machine_configuration: Secret = ""
-    """An output: the last config that the node got, packed. The input is that of `NodeConfig`."""
-    pending: bool | None = None
-    """Whether the node is not yet what it is meant to be."""
-    boots_other: bool | None = None
-    """Whether an unfinished node may start another Talos with its next boot."""
-    repair_id: str | None = None
-    """The id of the last repair before its last turn. See `RepairsProps.repair_ids`."""
-
-    @property
-    def last_repair_id(self) -> str | None:
-        if is_known(self.cluster_name) and is_known(self.node_name):
-            return self.run.cluster(self.cluster_name).repair_ids.get(self.node_name)
-        return None
-
-    @property
-    def wanted(self) -> WantedNode:
-        """What the node is meant to be. Without a config if the run leaves `NodeConfig` out."""
-        declared = None
-        if is_known(self.cluster_name) and is_known(self.node_name):
-            declared = self.run.cluster(self.cluster_name).wanted.get(self.node_name)
-        own = WantedNode(
-            name=self.node_name,
-            role=self.role,
-            pool=self.pool,
-            server_type=self.server_type,
-            fallback_types=self.fallback_types,
-            talos_version=self.talos_version,
-            schematic_id=self.schematic_id,
-        )
-        if declared is None:
-            return own
-        return replace(
-            own,
-            image_id=declared.image_id,
-            config=declared.config,
-            is_unfinished=declared.is_unfinished,
-        )
 
 
 class NodeLifeCycle(LifeCycle[NodeProps]):
@@ -153,10 +89,10 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         return effect != Effect.WAITING or needs_record
 
     def create(self, props: NodeProps) -> NodeProps:
-        return _take_turn(props, None)
+        return take_turn(props, None)
 
     def update(self, olds: NodeProps, news: NodeProps) -> NodeProps:
-        return _take_turn(news, _with_repair(_with_older_record(olds)))
+        return take_turn(news, _with_repair(_with_older_record(olds)))
 
     def delete(self, props: NodeProps) -> None:
         departures.refuse_deletion(props.run, props.node_name)
@@ -233,7 +169,7 @@ def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
     with suppress(OxideError), explained(olds.node_name):
         project = Project.for_preview(olds.run, olds.cluster_name)
         if server := by_id(project.client.servers, olds.server_id or None):
-            is_new_type = is_known(news.server_type) and _needs_type(olds, news)
+            is_new_type = is_known(news.server_type) and needs_new_type(olds, news)
             ordered = news.server_type if is_new_type else olds.server_type
             reason = sold_out_reason(project, server.location.name, ordered)
     if reason:
@@ -317,7 +253,7 @@ def _observe(props: NodeProps) -> Observed:
 def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
     """Refuse a version, type or config that the node cannot get. `check` does not know the node."""
     _check_step(olds.talos_version, news)
-    if _needs_type(olds, news) and is_known(news.server_type):
+    if needs_new_type(olds, news) and is_known(news.server_type):
         client = hetzner_api.client(news.run.account, server_type.PREVIEW_PATIENCE)
         server_type.preview(client, news, news.server_type)
         # After a failed change, the old type is the fix.
@@ -344,10 +280,6 @@ def _check_step(before: str, news: NodeProps) -> None:
         raise OxideError(f"talosVersion: {news.node_name}: {problem}")
 
 
-def _needs_type(olds: NodeProps, news: NodeProps) -> bool:
-    return olds.server_type not in (news.server_type, *news.fallback_types)
-
-
 def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
     """Yield what differs and what it costs the node. An empty text is not worth announcing."""
     if olds.server_id != news.server_id:
@@ -356,11 +288,11 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
     # The state tells what a server lacks until the next refresh, also where it has got everything back.
     if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
         yield f"its server gets back what it lacks: {news.lacks}", Effect.SERVING
-    if _needs_type(olds, news):
+    if needs_new_type(olds, news):
         change = f"{olds.server_type} -> {news.server_type}, with its disk kept, from then on at today's price"
         yield change, Effect.REBOOTED
     # A preview may not know what another program's cluster is to run.
-    if is_known(news.talos_version) and (upgrade := _upgrade(olds, news)):
+    if is_known(news.talos_version) and (upgrade := upgrade_text(olds, news)):
         if news.held and is_known(news.held):
             yield f"waits ({news.held}): {upgrade}", Effect.WAITING
         else:
@@ -368,143 +300,3 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
     before, after = unpack(olds.machine_configuration), news.wanted.config
     if after and (of_config := config_change.foreseen(news, before, after)):
         yield of_config
-
-
-def _upgrade(olds: NodeProps, news: NodeProps) -> str:
-    if olds.talos_version != news.talos_version:
-        return f"Talos {olds.talos_version} -> {news.talos_version}"
-    return f"schematic {news.schematic_id[:8]}..." if olds.schematic_id != news.schematic_id else ""
-
-
-def _take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
-    """Bring the node to what is wanted, and return what is recorded then."""
-    had = olds if olds and olds.server_id == news.server_id else None
-    if news.is_skipped:
-        return _unfinished(news, olds, None)
-    turn = None
-    try:
-        if news.lacks:
-            project, say = Project.of(news.run, news.cluster_name), partial(log_warning, news.urn)
-            address = restore_missing(
-                project, news.server_id, news.lacks, news.private_address, say
-            )
-            news = replace(news, private_address=address)
-        if had and not _concerns_node(had, news):
-            return _recorded(news, had, None)
-        with news.locked() as talosctl, in_turn(news):
-            yields = partial(repair_others, talosctl, news)
-            node = ChangingNode(talosctl, news, is_new=had is None, yields=yields)
-            turn = Turn(node, _planned(news, had), _history(news, olds, had))
-            turn.take()
-            if not turn.is_unnoticed:
-                node.finish()
-    except OxideError as error:
-        raise UnfinishedError(failure(error), _unfinished(news, olds, turn)) from None
-    return _recorded(news, had, turn)
-
-
-def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
-    """False if only the record changes, or the server has got back labels, a name or a firewall."""
-    if had.pending or news.wanted.is_unfinished or (news.lacks and news.lacks.subnet_id):
-        return True
-    if _needs_type(had, news) or (_upgrade(had, news) and not news.held):
-        return True
-    if not had.machine_configuration:
-        return bool(news.wanted.config)
-    recorded = Observed(
-        name=had.node_name,
-        is_control_plane=had.is_control_plane,
-        config=unpack(had.machine_configuration),
-    )
-    return bool(config_changes(recorded, news.wanted))
-
-
-def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
-    wanted = news.wanted
-    if had is None:
-        # A run that has failed may have created the server before the extensions changed.
-        return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
-    attempted = replace(wanted, config=unpack(had.machine_configuration))
-    return replace(
-        wanted,
-        needs_schematic=had.schematic_id != news.schematic_id or bool(had.boots_other),
-        is_held=bool(news.held),
-        has_changed=bool(had.pending) and digest(attempted) != digest(wanted),
-        is_unfinished=wanted.is_unfinished or bool(had.pending),
-    )
-
-
-def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> History:
-    config = unpack(olds.machine_configuration) if olds else ""
-    if had is None:
-        # A repair can change the type of a server before its first turn.
-        is_untouched = olds is None and not (news.wanted.is_unfinished or news.last_repair_id)
-        is_as_created = is_untouched and news.made_as in (news.server_type, *news.fallback_types)
-        return History(
-            config=config,
-            has_old_taints=olds is not None,
-            created_as=news.made_as if is_as_created else "",
-        )
-    return History(
-        config=config,
-        talos_version=had.talos_version if had.pending else "",
-        boots_other=bool(had.pending and had.boots_other),
-        has_old_taints=bool(had.pending) or news.wanted.is_unfinished,
-        expects_type=_needs_type(had, news),
-        expects_talos=bool(_upgrade(had, news)),
-    )
-
-
-def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> NodeProps:
-    """Return the record of a node after its turn: what it runs, which a setting may have held."""
-    before = had or news
-    found, is_held = before, True
-    if turn is not None:
-        observed, is_held = turn.observed, turn.wanted.is_held
-        found = replace(
-            before,
-            server_type=observed.server_type or before.server_type,
-            talos_version=observed.talos_version or before.talos_version,
-        )
-        _warn_of_changes_by_hand(news, found)
-    config = news.wanted.config
-    return replace(
-        news,
-        server_type=found.server_type,
-        talos_version=found.talos_version,
-        schematic_id=before.schematic_id if is_held else news.schematic_id,
-        machine_configuration=pack(config) if config else before.machine_configuration,
-        pending=False,
-        repair_id=news.last_repair_id,
-    )
-
-
-def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
-    """A restart that the preview has not announced waits for the next run."""
-    differences = []
-    if _needs_type(found, news):
-        differences.append(f"has the server type {found.server_type}, not {news.server_type}")
-    if found.talos_version != news.talos_version and not news.held:
-        differences.append(f"runs Talos {found.talos_version}, not {news.talos_version}")
-    if differences:
-        fix = "Change the setting, or run `pulumi up` again to change the node"
-        log_warning(news.urn, f"{news.node_name} {', and '.join(differences)}. {fix}")
-
-
-def _unfinished(news: NodeProps, olds: NodeProps | None, turn: Turn | None) -> NodeProps:
-    """Return the record of a node whose turn has failed or is skipped."""
-    had = olds if olds and olds.server_id == news.server_id else news
-    # Until the node has the new taints, the old config tells which of its taints are Oxide's.
-    config = olds.machine_configuration if olds else ""
-    if news.wanted.config and (not config or (turn and turn.has_taints)):
-        config = pack(news.wanted.config)
-    upgrade = turn.upgrade if turn else None
-    return replace(
-        news,
-        server_type=had.server_type,
-        talos_version=had.talos_version,
-        schematic_id=had.schematic_id,
-        machine_configuration=config,
-        boots_other=upgrade.boots_other if upgrade else had.boots_other,
-        pending=True,
-    )

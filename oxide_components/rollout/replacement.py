@@ -16,7 +16,7 @@ from oxide_components.talos.talosctl import Talosctl
 
 from .changing_node import ChangingNode
 from .mark import Mark, digest, mark_of, set_mark
-from .node import NodeProps
+from .node_props import NodeProps
 from .turn import History, Turn
 
 _DELETION_TIMEOUT = 60.0

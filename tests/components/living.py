@@ -11,7 +11,7 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, dump, load
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.rollout import changing_node, config_change, foresight, node
+from oxide_components.rollout import config_change, foresight, node, node_update, watched_node
 from oxide_components.rollout.node_config import NodeConfigLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
@@ -70,10 +70,10 @@ class Living:
         monkeypatch.setattr("time.monotonic", lambda: self.cluster.clock.now)
         for module in (cluster_access, config_change, node):
             monkeypatch.setattr(module, "Talosctl", self._talosctl)
-        for module in (changing_node, config_change, foresight, node):
+        for module in (watched_node, config_change, foresight, node):
             monkeypatch.setattr(module, "KubernetesApi", self._kubernetes_api)
         monkeypatch.setattr(progress, "_log", self._log)
-        monkeypatch.setattr(node, "UnfinishedError", self._unfinished)
+        monkeypatch.setattr(node_update, "UnfinishedError", self._unfinished)
         self.server = FakeServer(self.cluster, "demo-worker-1")
         """It answers for all nodes, unless a test has its own."""
         monkeypatch.setattr(hetzner_api, "client", lambda *_patience: self.server)

@@ -9,7 +9,7 @@ from oxide_components.commands.recovery import recover
 from oxide_components.hetzner import deletions, server
 from oxide_components.nodes import etcd_membership, removal, roster
 from oxide_components.nodes.cluster_node import ClusterNode
-from oxide_components.rollout import gates, node, order, turn
+from oxide_components.rollout import gates, node, node_update, order, turn
 from oxide_components.rollout import steps as steps_of_turn
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.changing_node import ChangingNode
@@ -55,7 +55,7 @@ def _nothing(*_args: Any, **_options: Any) -> None:
 
 def _apply_every_config(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(node, "_changes", lambda *_: [("changes everything", Effect.SERVING)])
-    for module in (node, turn, steps_of_turn):
+    for module in (node, node_update, turn, steps_of_turn):
         patch.setattr(module, "config_changes", lambda *_: ["machine.sysctls"])
 
 

@@ -1,0 +1,155 @@
+"""The update of a `Node` resource: plans the turn from the state, and records its result."""
+
+from dataclasses import replace
+from functools import partial
+
+from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.life_cycle import UnfinishedError
+from oxide_components.engine.progress import log_warning
+from oxide_components.errors import OxideError
+from oxide_components.facts.nodes import WantedNode
+from oxide_components.hetzner.attachment import restore_missing
+from oxide_components.hetzner.project import Project
+from oxide_components.nodes.observation import Observed
+
+from .changing_node import ChangingNode
+from .inputs import failure
+from .mark import digest
+from .node_props import NodeProps, needs_new_type, upgrade_text
+from .repairs import in_turn, repair_others
+from .steps import config_changes
+from .turn import History, Turn
+
+
+def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
+    """Bring the node to what is wanted, and return what is recorded then."""
+    had = olds if olds and olds.server_id == news.server_id else None
+    if news.is_skipped:
+        return _unfinished(news, olds, None)
+    turn = None
+    try:
+        if news.lacks:
+            project, say = Project.of(news.run, news.cluster_name), partial(log_warning, news.urn)
+            address = restore_missing(
+                project, news.server_id, news.lacks, news.private_address, say
+            )
+            news = replace(news, private_address=address)
+        if had and not _concerns_node(had, news):
+            return _recorded(news, had, None)
+        with news.locked() as talosctl, in_turn(news):
+            yields = partial(repair_others, talosctl, news)
+            node = ChangingNode(talosctl, news, is_new=had is None, yields=yields)
+            turn = Turn(node, _planned(news, had), _history(news, olds, had))
+            turn.take()
+            if not turn.is_unnoticed:
+                node.finish()
+    except OxideError as error:
+        raise UnfinishedError(failure(error), _unfinished(news, olds, turn)) from None
+    return _recorded(news, had, turn)
+
+
+def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
+    """False if only the record changes, or the server has got back labels, a name or a firewall."""
+    if had.pending or news.wanted.is_unfinished or (news.lacks and news.lacks.subnet_id):
+        return True
+    if needs_new_type(had, news) or (upgrade_text(had, news) and not news.held):
+        return True
+    if not had.machine_configuration:
+        return bool(news.wanted.config)
+    recorded = Observed(
+        name=had.node_name,
+        is_control_plane=had.is_control_plane,
+        config=unpack(had.machine_configuration),
+    )
+    return bool(config_changes(recorded, news.wanted))
+
+
+def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
+    wanted = news.wanted
+    if had is None:
+        # A run that has failed may have created the server before the extensions changed.
+        return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
+    attempted = replace(wanted, config=unpack(had.machine_configuration))
+    return replace(
+        wanted,
+        needs_schematic=had.schematic_id != news.schematic_id or bool(had.boots_other),
+        is_held=bool(news.held),
+        has_changed=bool(had.pending) and digest(attempted) != digest(wanted),
+        is_unfinished=wanted.is_unfinished or bool(had.pending),
+    )
+
+
+def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> History:
+    config = unpack(olds.machine_configuration) if olds else ""
+    if had is None:
+        # A repair can change the type of a server before its first turn.
+        is_untouched = olds is None and not (news.wanted.is_unfinished or news.last_repair_id)
+        is_as_created = is_untouched and news.made_as in (news.server_type, *news.fallback_types)
+        return History(
+            config=config,
+            has_old_taints=olds is not None,
+            created_as=news.made_as if is_as_created else "",
+        )
+    return History(
+        config=config,
+        talos_version=had.talos_version if had.pending else "",
+        boots_other=bool(had.pending and had.boots_other),
+        has_old_taints=bool(had.pending) or news.wanted.is_unfinished,
+        expects_type=needs_new_type(had, news),
+        expects_talos=bool(upgrade_text(had, news)),
+    )
+
+
+def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> NodeProps:
+    """Return the record of a node after its turn: what it runs, which a setting may have held."""
+    before = had or news
+    found, is_held = before, True
+    if turn is not None:
+        observed, is_held = turn.observed, turn.wanted.is_held
+        found = replace(
+            before,
+            server_type=observed.server_type or before.server_type,
+            talos_version=observed.talos_version or before.talos_version,
+        )
+        _warn_of_changes_by_hand(news, found)
+    config = news.wanted.config
+    return replace(
+        news,
+        server_type=found.server_type,
+        talos_version=found.talos_version,
+        schematic_id=before.schematic_id if is_held else news.schematic_id,
+        machine_configuration=pack(config) if config else before.machine_configuration,
+        pending=False,
+        repair_id=news.last_repair_id,
+    )
+
+
+def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
+    """A restart that the preview has not announced waits for the next run."""
+    differences = []
+    if needs_new_type(found, news):
+        differences.append(f"has the server type {found.server_type}, not {news.server_type}")
+    if found.talos_version != news.talos_version and not news.held:
+        differences.append(f"runs Talos {found.talos_version}, not {news.talos_version}")
+    if differences:
+        fix = "Change the setting, or run `pulumi up` again to change the node"
+        log_warning(news.urn, f"{news.node_name} {', and '.join(differences)}. {fix}")
+
+
+def _unfinished(news: NodeProps, olds: NodeProps | None, turn: Turn | None) -> NodeProps:
+    """Return the record of a node whose turn has failed or is skipped."""
+    had = olds if olds and olds.server_id == news.server_id else news
+    # Until the node has the new taints, the old config tells which of its taints are Oxide's.
+    config = olds.machine_configuration if olds else ""
+    if news.wanted.config and (not config or (turn and turn.has_taints)):
+        config = pack(news.wanted.config)
+    upgrade = turn.upgrade if turn else None
+    return replace(
+        news,
+        server_type=had.server_type,
+        talos_version=had.talos_version,
+        schematic_id=had.schematic_id,
+        machine_configuration=config,
+        boots_other=upgrade.boots_other if upgrade else had.boots_other,
+        pending=True,
+    )
