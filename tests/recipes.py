@@ -1,7 +1,9 @@
-"""Code of docs/recipes.md, for the tests of what it says."""
+"""The code in the manual's recipes, for the tests that check it."""
 
 import re
+from collections.abc import Iterator
 from pathlib import Path
+from textwrap import dedent
 from typing import Any
 
 import pytest
@@ -9,26 +11,41 @@ import yaml
 
 from tests.unit.stack_values import raw
 
-_TEXT = (Path(__file__).parents[1] / "docs" / "recipes.md").read_text()
+PAGES = tuple(
+    Path(__file__).parents[1] / "docs" / f"{name}.md"
+    for name in ("recipes", "access", "networking", "ingress", "storage", "monitoring", "ci")
+)
+"""Pages whose commands need external services. The first one defines the Python helpers."""
+
+
+def code(text: str, language: str) -> list[str]:
+    """Return the fenced code blocks of one language, also those inside numbered steps."""
+    return [dedent(block) for block in re.findall(rf"```{language}\n(.*?) *```", text, re.DOTALL)]
 
 
 def blocks(language: str) -> list[Any]:
-    """All code of this language; as parameters of a test they have the names of their recipes."""
+    """Return all code of one language as test parameters, each named after its recipe."""
     return [
-        pytest.param(block, id=recipe.partition("\n")[0])
-        for recipe in re.split(r"^##+ ", _TEXT, flags=re.MULTILINE)
-        for block in re.findall(rf"```{language}\n(.*?)```", recipe, re.DOTALL)
+        pytest.param(block, id=heading)
+        for heading, text in _recipes()
+        for block in code(text, language)
     ]
 
 
 def commands(recipe: str) -> str:
-    """The indented command lines of one recipe, as a shell script."""
-    text = _TEXT.partition(f"## {recipe}\n")[2].partition("\n## ")[0]
-    prose = re.sub(r"```.*?```", "", text, flags=re.DOTALL)
-    return "\n".join(re.findall(r"^    (.*)", prose, re.MULTILINE))
+    """Return the indented command lines of one recipe as a shell script."""
+    prose = re.sub(r"```.*?```", "", dict(_recipes())[recipe], flags=re.DOTALL)
+    return "\n".join(re.findall(r"^ {4,}(\S.*)", prose, re.MULTILINE))
 
 
 def settings_of(block: str) -> dict[str, str]:
-    """Settings of a stack as Pulumi hands them over; none if the YAML is something else."""
+    """Return a stack's settings as Pulumi passes them, or none for other YAML."""
     stack = next(yaml.safe_load_all(block)).get("config", {})
-    return raw({key.removeprefix("oxide:"): value for key, value in stack.items()})
+    return raw({key.partition(":")[2]: value for key, value in stack.items()})
+
+
+def _recipes() -> Iterator[tuple[str, str]]:
+    for page in PAGES:
+        for section in re.split(r"^##+ ", page.read_text(), flags=re.MULTILINE):
+            heading, _, text = section.partition("\n")
+            yield heading, text

@@ -4,6 +4,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from tests.recipes import PAGES as RECIPES
+
 ROOT = Path(__file__).parents[2]
 
 _INLINE = re.compile(r"`((?:talosctl|kubectl|pulumi|helm|hcloud|bin/oxide|make|git) [^`]+)`")
@@ -21,7 +23,7 @@ SETTING = re.compile(r"pulumi config (set|rm) [^&]+")
 """What only the next preview judges."""
 
 NOT_RUN = {
-    r"pulumi (stack init|up$|config set --secret hcloud:token)": "the fixture `life` types it",
+    r"pulumi (stack init|up( --suppress-outputs)?$|config set --secret hcloud:token)": "the fixture `life` types it",
     r"git (clone|pull|-C oxide pull)": "the repository's address is not in it",
     r"oxide/bin/new |cd prod ": "test_new_project.py::test_a_second_call_replaces_oxide_alone",
     r"devcontainer ": "it needs Docker",
@@ -30,6 +32,7 @@ NOT_RUN = {
     r'pulumi install|chmod |eval "\$\(\.venv/bin/oxide ': "test_own_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
     r'(LAB_NODES=real )?make |eval "\$\(make ': "it makes and ends the lab that tests run in",
     r"\.venv/bin/python -m lab rehearse": "test_rehearsal.py::test_the_rehearsal_names_the_pod_at_which_the_upgrade_ends",
+    r"pulumi stack change-secrets-provider": "the fixture `life` runs it with another provider",
     r"pulumi login": "the lab has its own login",
     r"pulumi package add": "test_languages.py::test_the_program_in_typescript_compiles, with the SDK that it makes",
     r"(age-keygen|aws|hcloud) ": "the lab lacks these tools",
@@ -73,21 +76,20 @@ NOT_RUN = {
 def documented() -> dict[str, str]:
     """Every command without its comment, and the file and line where it stands first. Recipes need services of others."""
     found: dict[str, str] = {}
-    documents = sorted(set((ROOT / "docs").glob("*.md")) - {ROOT / "docs" / "recipes.md"})
+    documents = sorted(set((ROOT / "docs").glob("*.md")) - set(RECIPES))
     for file in (ROOT / "README.md", *documents):
         for number, command in _commands(file.read_text()):
             # What follows most settings is a command of its own.
-            found.setdefault(
-                command.removesuffix(" && pulumi up"), f"{file.relative_to(ROOT)}:{number}"
-            )
+            first = re.sub(r" && pulumi up( --suppress-outputs)?$", "", command)
+            found.setdefault(first, f"{file.relative_to(ROOT)}:{number}")
     return found
 
 
 def _commands(text: str) -> Iterator[tuple[int, str]]:
     fence = None
     for number, line in enumerate(text.splitlines(), 1):
-        if line.startswith("```"):
-            fence = line[3:] if fence is None else None
+        if line.lstrip().startswith("```"):
+            fence = line.lstrip()[3:] if fence is None else None
         elif fence and line.startswith("#!"):
             fence = "the text of a script, which nobody types"
         elif fence in ("bash", "sh", "shell") or (fence is None and line.startswith("    ")):

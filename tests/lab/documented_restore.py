@@ -9,25 +9,19 @@ BACKUPS = Path(__file__).parents[2] / "docs" / "backups.md"
 SNAPSHOT = "./etcd.db"
 
 
-def documented(heading: str) -> list[list[list[str]]]:
-    """Blocks of commands below a heading, each split into its words."""
+def documented(heading: str) -> list[list[str]]:
+    """Return the commands below a heading, each split into its words."""
     (section,) = (
         text.partition("\n")[2]
         for text in BACKUPS.read_text().replace("\n### ", "\n## ").split("\n## ")
         if text.partition("\n")[0] == heading
     )
-    blocks: list[list[list[str]]] = [[]]
-    for line in section.splitlines():
-        if line.startswith("    "):
-            blocks[-1].append(shlex.split(line))
-        elif line.strip() and blocks[-1]:
-            blocks.append([])
-    return [block for block in blocks if block]
+    return [shlex.split(line) for line in section.splitlines() if line.startswith("    ")]
 
 
 def restoring(heading: str) -> list[list[str]]:
     """The commands of one way to restore; what comes before the last one restores, the last one cleans up."""
-    (commands,) = documented(heading)
+    commands = documented(heading)
     assert commands[0] == ["pulumi", "config", "set", "--path", "backup.restoreFrom", SNAPSHOT]
     assert commands[-2:] == [
         ["pulumi", "up"],
@@ -47,5 +41,5 @@ def perform(stack: Stack, command: list[str]) -> str:
 
 def take_snapshot(stack: Stack) -> None:
     """Save etcd to SNAPSHOT in the project."""
-    (((*command, file),),) = documented("Snapshots")
+    ((*command, file),) = documented("Taking a snapshot")
     perform(stack, [*command, str(stack.project / file)])

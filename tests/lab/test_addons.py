@@ -5,7 +5,6 @@ The tests of the cluster with all of them build on each other.
 """
 
 import base64
-import re
 from collections.abc import Callable
 
 import pytest
@@ -124,7 +123,7 @@ def test_nodes_that_registered_without_a_cloud_controller_are_initialised_later(
 def test_the_first_app_is_made_as_printed(addons: Stack) -> None:
     page = (ROOT / "docs" / "first-app.md").read_text()
     addons.set("cilium.gatewayApiManifest", str(gateway_manifest(addons.project)))
-    (addons.project / "app.yaml").write_text(_printed(page, "yaml")[0])
+    (addons.project / "app.yaml").write_text(recipes.code(page, "yaml")[0])
     # What the lab cannot have from the internet.
     for official, local in {
         "oci://quay.io/jetstack/charts/cert-manager": "./lab/charts/cert-manager",
@@ -133,7 +132,7 @@ def test_the_first_app_is_made_as_printed(addons: Stack) -> None:
         assert official in page
         page = page.replace(official, local)
 
-    for commands in _printed(page, "bash"):
+    for commands in recipes.code(page, "bash"):
         done = typed(addons.lab, addons.project, commands)
         assert done.returncode == 0, done.stdout
 
@@ -147,16 +146,31 @@ def test_the_first_app_is_made_as_printed(addons: Stack) -> None:
         ),
     )
     assert typed(addons.lab, addons.project, "kubectl delete -f app.yaml").returncode == 0
-    (addons.project / "claim.yaml").write_text(_printed(page, "yaml")[1])
-    addons.kubectl("apply", "--dry-run=server", "-f", str(addons.project / "claim.yaml"))
     assert addons.ok("preview").changes == {}
+
+
+@pytest.mark.parametrize("kind", ["PersistentVolumeClaim", "StorageClass", "Gateway"])
+def test_the_api_server_accepts_the_objects_of_the_recipes(addons: Stack, kind: str) -> None:
+    printed = [
+        document
+        for block in recipes.blocks("yaml")
+        for document in yaml.safe_load_all(block.values[0])
+        if document.get("kind") == kind
+    ]
+    (file := addons.project / "recipes.yaml").write_text(yaml.safe_dump_all(printed))
+
+    accepted = addons.kubectl("apply", "--dry-run=server", "-o", "name", "-f", str(file))
+    assert len(accepted.split()) == len(printed) > 0
 
 
 @pytest.mark.parametrize(
     ("recipe", "kubectl"),
     [
-        ("Login with OIDC", "kubectl --as oidc:dev@example.com --as-group oidc:developers -n apps"),
-        ("Deploying apps from CI", "kubectl --kubeconfig ci.yaml"),
+        (
+            "Logging in with OIDC",
+            "kubectl --as oidc:dev@example.com --as-group oidc:developers -n apps",
+        ),
+        ("Creating a kubeconfig for CI", "kubectl --kubeconfig ci.yaml"),
     ],
     ids=["oidc", "ci"],
 )
@@ -183,11 +197,6 @@ def test_a_recipe_grants_access_to_one_namespace_only(
     eventually("the namespace accepts a pod", lambda: "pod/probe created" in said(pod))
     on_host = """--overrides='{"spec": {"hostNetwork": true}}'"""
     assert "violates PodSecurity" in said(f"{pod} {on_host}")
-
-
-def _printed(page: str, language: str) -> list[str]:
-    """Code of a page in its order."""
-    return re.findall(rf"```{language}\n(.*?)```", page, re.DOTALL)
 
 
 def test_a_destroy_clears_load_balancers_and_keeps_volumes_and_what_is_protected(

@@ -84,7 +84,7 @@ def test_a_fresh_clone_creates_a_cluster_as_documented(
 ) -> None:
     name = f"{toolchain}-{source}"
     project = _fresh_clone(lab, tmp_path, name, toolchain, sources[source])
-    install, init, *others = _commands("The life of the cluster")
+    install, init, *others = _commands("Creating, scaling and destroying the cluster")
     done = typed(lab, project, install)
     assert done.returncode == 0, done.stdout
     if toolchain == "pip":

@@ -235,8 +235,7 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
 
 def test_what_watches_the_cluster_starts_anew_with_the_documented_commands(restore: Stack) -> None:
     before = _seen(restore)
-    (commands,) = documented("After a restore")
-    for command in commands:
+    for command in documented("After a restore"):
         perform(restore, command)
 
     restore.kubectl("-n", "kube-system", "rollout", "status", "daemonset/cilium", "--timeout=180s")

@@ -137,7 +137,7 @@ def _with_each_value_broken(
 
 def test_one_value_that_cannot_be_read_is_one_problem() -> None:
     """Checks that need it stay silent, and all others go on."""
-    stack = {key.removeprefix("oxide:"): value for key, value in EXAMPLE["config"].items()}
+    stack = {key.removeprefix("prod:"): value for key, value in EXAMPLE["config"].items()}
     assert error_of(raw(stack)) is None
     for path, broken in _with_each_value_broken(stack, stack):
         error = error_of(raw(broken))

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from oxide_components.cluster.identity import IdentityProps
 from oxide_components.errors import ConfigError
@@ -24,8 +23,8 @@ from oxide_components.settings.schema.charts import Chart
 from oxide_components.settings.schema.declaration import SECRET, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Addons, Settings
 from scripts import settings_reference
-
-from .stack_values import raw
+from tests.recipes import code
+from tests.recipes import settings_of as settings_of_example
 
 ROOT = Path(__file__).parents[2]
 TEXT = (ROOT / "docs" / "configuration.md").read_text()
@@ -103,11 +102,16 @@ def test_the_documented_version_tables_are_those_of_the_program() -> None:
 
 
 @pytest.mark.parametrize(
-    "block", re.findall(r"```yaml\n(.*?)```", TEXT + (ROOT / "README.md").read_text(), re.DOTALL)
+    "block",
+    [
+        pytest.param(block, id=page.name)
+        for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))
+        for block in code(page.read_text(), "yaml")
+        if block.startswith("config:")
+    ],
 )
-def test_the_examples_are_valid_stacks(block: str) -> None:
-    values = yaml.safe_load(block)["config"]
-    ClusterConfig.parse(raw({re.sub("^(oxide|prod):", "", key): values[key] for key in values}))
+def test_the_examples_are_valid_in_a_project_of_bin_new(block: str) -> None:
+    ClusterConfig.parse(settings_of_example(block))
 
 
 def test_the_pod_range_for_large_clusters_has_room_for_a_hundred_nodes() -> None:

@@ -1,4 +1,4 @@
-"""docs/recipes.md: Oxide accepts the settings, Pulumi runs the programs, manifests are whole. tests/lab shows the patches to Talos."""
+"""The manual's recipes have valid settings, programs and manifests. tests/lab checks patches."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -46,5 +46,5 @@ def test_the_programs_are_one_program_whose_charts_go_with_the_cluster() -> None
         if not chart.name.startswith("prod-")
     ]
 
-    assert len(charts) == 7
+    assert len(charts) == 9
     assert {chart.deleted_with for chart in charts} == {"prod"}
