@@ -1,1 +1,4 @@
-"""The command `oxide`: what an operator runs beside `pulumi`. What keeps it from its work is an OxideError, which `__main__` shows."""
+"""The `oxide` command line, which operators use together with `pulumi`.
+
+Commands report failures by raising OxideError, which `__main__` prints.
+"""

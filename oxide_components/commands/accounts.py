@@ -1,4 +1,4 @@
-"""The Hetzner accounts of the clusters in a stack, as its state and its settings define them."""
+"""Determine which Hetzner token and endpoint each resource in a stack uses."""
 
 import json
 import shlex
@@ -25,17 +25,16 @@ _SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1
 
 
 class Accounts:
-    """
-    The account of each resource in a state that was exported with plain secrets.
+    """Finds the Hetzner account of each resource in a state exported with `--show-secrets`.
 
-    An explicit hcloud provider has the token that the last run recorded. A default provider has
-    the token in the stack's settings, which can be newer than the recorded one.
+    An explicit hcloud provider uses the token that the last run recorded. The default provider uses
+    the token in the stack's config, which can be newer.
     """
 
     def __init__(
         self, pulumi: PulumiCli, deployment: Mapping[str, Any], of_stack: Account | None = None
     ) -> None:
-        """`of_stack` is the result of `stack_account`, if the caller has it already."""
+        """Pass the result of `stack_account` as `of_stack` to avoid reading the config again."""
         self._pulumi, self._resources, self._of_stack = pulumi, resources_of(deployment), of_stack
         self._providers = {
             one["urn"]: one for one in self._resources if one["type"] in (_HCLOUD, _OXIDE)
@@ -43,12 +42,12 @@ class Accounts:
 
     @cached_property
     def of_stack(self) -> Account:
-        """The account in the stack's settings."""
+        """The Hetzner account from the stack's config."""
         return self._of_stack or stack_account(self._pulumi)
 
     @cached_property
     def of_clusters(self) -> list[Account]:
-        """The accounts that Oxide's components use. Providers with equal tokens count once."""
+        """The Hetzner accounts that Oxide's components use, one per distinct token."""
         return list(dict.fromkeys(self.by_provider))
 
     @cached_property
@@ -58,32 +57,32 @@ class Accounts:
         return list({one.provider: one for one in map(self.of, own)}.values()) or [self.of_stack]
 
     def of(self, resource: Resource) -> Account:
-        """Return the account of a resource of hcloud or Oxide."""
+        """Return the Hetzner account of an hcloud or Oxide resource."""
         urn, _, _id = (resource.get("provider") or "").rpartition("::")
         return self._of_provider(self._providers.get(urn))
 
     def resources_in(self, account: Account, resources: Iterable[Resource]) -> list[Resource]:
-        """Select the resources of hcloud and Oxide that use an account."""
+        """Return the hcloud and Oxide resources that use the given account."""
         return [one for one in _at_hetzner(resources) if self.of(one) == account]
 
     def view(
         self, account: Account, deployment: Mapping[str, Any], client: Client | None = None
     ) -> View:
-        """Compare the resources of a state that use an account with its Hetzner project."""
+        """Return a comparison of an account's resources in the state with its Hetzner project."""
         resources = self.resources_in(account, resources_of(deployment))
         own = [one for one in resources if self.of(one).provider == account.provider]
         client = client or api.client(account)
-        # If a provider has the token of a different cluster, that cluster's objects prove nothing.
+        # Check this provider's resources alone first: with another cluster's token, that cluster's
+        # objects would hide the mistake.
         if len(own) < len(resources) and (view := View(own, client)).is_elsewhere:
             return view
         return View(resources, client)
 
     def renew_tokens(self) -> bool:
-        """
-        Write the current token into the providers that Oxide uses. Return whether any has changed.
+        """Write the current token into the providers in the state. Return whether any changed.
 
-        A refresh uses the recorded token. If that belongs to a different project, the refresh finds
-        nothing and removes the whole cluster from the state.
+        A refresh uses the token in the state. If that belongs to a different project, the refresh
+        finds nothing and removes the whole cluster from the state.
         """
         renewed = False
         for provider in self._providers.values():
@@ -107,7 +106,7 @@ class Accounts:
 
 
 def stack_account(pulumi: PulumiCli) -> Account:
-    """Return the account in the stack's settings."""
+    """Return the Hetzner account from the stack's config or the environment."""
     settings = json.loads(pulumi.read("config", "--show-secrets", "--json"))
     token, endpoint = (
         settings.get(f"hcloud:{key}", {}).get("value") or "" for key in ("token", "endpoint")
@@ -116,13 +115,13 @@ def stack_account(pulumi: PulumiCli) -> Account:
 
 
 def token_source(account: Account) -> str:
-    """Name the token of an account for a message."""
+    """Describe where an account's token is set, for use in a message."""
     name = account.provider_name
     return f"the token of the provider {name}" if name else "hcloud:token"
 
 
 def token_fix(account: Account) -> str:
-    """Describe how to give an account the token of the cluster's project."""
+    """Return the advice that follows "set" in a message about a token of the wrong project."""
     if not account.provider:
         return "the token of the cluster's project (`pulumi config set --secret hcloud:token`)"
     record = f"pulumi up --target {shlex.quote(account.provider)}"
@@ -130,7 +129,7 @@ def token_fix(account: Account) -> str:
 
 
 def _at_hetzner(resources: Iterable[Resource]) -> list[Resource]:
-    """Select the resources whose provider has a token. Components have no provider."""
+    """Return the hcloud and Oxide resources that have a provider, which excludes components."""
     types = ("hcloud:", f"{PACKAGE}:index:")
     return [one for one in resources if one["type"].startswith(types) and one.get("custom", True)]
 

@@ -1,4 +1,4 @@
-"""Clients of Talos and Kubernetes whose requests all end by one deadline."""
+"""Talos and Kubernetes clients whose requests share one overall deadline."""
 
 import time
 from collections.abc import Sequence
@@ -9,7 +9,7 @@ from oxide_components.talos.talosctl import NoAnswerError, Talosctl
 
 
 class TimedTalosctl(Talosctl):
-    """For one look at a cluster: it also answers a repeated call from memory."""
+    """A talosctl client with an overall deadline. It caches the output of repeated commands."""
 
     def __init__(self, talosconfig: str, seconds: float) -> None:
         super().__init__(talosconfig)
@@ -26,7 +26,7 @@ class TimedTalosctl(Talosctl):
 
 
 class TimedApi(KubernetesApi):
-    """With `servers`, it uses only those of the kubeconfig."""
+    """A Kubernetes client with an overall deadline, optionally limited to some API servers."""
 
     def __init__(self, kubeconfig: str, seconds: float, servers: Sequence[str] = ()) -> None:
         super().__init__(kubeconfig)

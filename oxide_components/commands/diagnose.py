@@ -1,4 +1,4 @@
-"""`oxide diagnose`: what is wrong with a cluster, and what to do next."""
+"""`oxide diagnose`: list a cluster's problems, each with the next step to fix it."""
 
 import json
 from collections import defaultdict
@@ -16,7 +16,7 @@ from .terminal import spans, wrapped
 
 
 def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
-    """Print the findings with their fixes. Returns 0 if the cluster is known to be healthy."""
+    """Print the findings with their fixes. Return 0 if the cluster is known to be healthy."""
     survey = Survey(recorded_cluster(pulumi), PATIENT)
     found = findings(survey)
     if as_json:
@@ -27,7 +27,7 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
 
 
 def _lines(survey: Survey, found: Sequence[Finding]) -> Iterator[str]:
-    # Commands and error messages stay in one line, for copying and searching.
+    # Do not wrap these lines, so that commands and errors can be copied and searched for.
     for text, step in grouped(found):
         yield f"{text}\n  -> {step}"
     if verdict(list(found)) == "healthy":
@@ -44,7 +44,7 @@ def _lines(survey: Survey, found: Sequence[Finding]) -> Iterator[str]:
 
 
 def grouped(found: Sequence[Finding]) -> Iterator[tuple[str, str]]:
-    """Yield the text and the next step of each finding. Equal findings of many nodes are one."""
+    """Yield the text and next step of each finding, merging identical ones across nodes."""
     subjects = defaultdict[tuple[str, str, Severity], list[str]](list)
     for one in found:
         subjects[one.problem, one.next_step, one.severity].append(one.subject)

@@ -1,4 +1,4 @@
-"""One result of `oxide status` and `oxide diagnose`."""
+"""The `Finding` type: one problem or warning that `oxide status` and `oxide diagnose` report."""
 
 from dataclasses import dataclass
 from enum import StrEnum
@@ -9,15 +9,15 @@ class Severity(StrEnum):
     UNKNOWN = "unknown"
     """Something could not be checked. The cluster does not count as healthy."""
     WARNING = "warning"
-    """Worth knowing. The cluster is healthy nevertheless."""
+    """Worth attention, but the cluster still counts as healthy."""
 
 
 @dataclass(frozen=True)
 class Finding:
-    """What is wrong, and what to do about it."""
+    """A problem in the cluster, and the next step to fix it."""
 
     subject: str
-    """The node, object or part of the cluster."""
+    """The affected node, object or part of the cluster."""
     problem: str
     next_step: str
     severity: Severity = Severity.PROBLEM

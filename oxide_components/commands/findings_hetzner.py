@@ -28,7 +28,7 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
     if survey.servers.is_elsewhere:
         yield Finding(
             "Hetzner",
-            f"{token_source(account)} is of a project that has nothing of this cluster",
+            f"{token_source(account)} belongs to a project that has none of this cluster's objects",
             f"set {token_fix(account)}. Do not run `pulumi refresh` before that: it would remove "
             "the cluster from the state",
         )
@@ -36,19 +36,20 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
     yield from _missing([one for one in survey.nodes if one.recorded])
     for report in survey.nodes:
         yield from _unexpected(survey, report) if report.server else ()
-    # Only the next new server would notice.
+    # Check the images: a missing one goes unnoticed until the next server is created.
     for architecture, status in survey.servers.images.items():
         if status != "available":
             id_ = survey.cluster.join["images"][architecture]
             yield Finding(
                 f"Talos image for {architecture}",
                 f"snapshot {id_} is {status}, and no new server can boot without it",
-                "run `pulumi up --refresh`; if talos.image names it, create that snapshot again",
+                "run `pulumi up --refresh`; if talos.image refers to it, create that snapshot "
+                "again",
             )
 
 
 def kind_of(survey: Survey, report: NodeReport) -> str:
-    """Tell whose node it is: declared, autoscaled, removed, unrecorded or external."""
+    """Classify a node as declared, autoscaled, removed, unrecorded or external."""
     node = report.observed.node
     labels = report.server.labels if report.server else node.labels if node else {}
     if report.recorded:
@@ -57,7 +58,7 @@ def kind_of(survey: Survey, report: NodeReport) -> str:
         return "autoscaled"
     if report.name in survey.cluster.server_ids:
         return "removed"
-    # Another stack may have further pools.
+    # A node in an unknown pool may belong to another stack.
     pools = {one.pool for one in survey.cluster.nodes}
     return "unrecorded" if labels.get(LABEL_POOL) in pools else "external"
 
@@ -89,19 +90,19 @@ def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
         yield Finding(name, problem, "run `pulumi up`, which deletes it")
     elif kind == "unrecorded" or (own and survey.cluster.server_ids.get(name) != str(server.id)):
         step = "run `oxide recover`, which imports it without changing it"
-        yield Finding(name, "the stack's state does not know its server", step)
+        yield Finding(name, "its server is not in the stack's state", step)
     elif own and server.status == "off":
         yield Finding(name, "its server is off", f"start it: `hcloud server poweron {server.name}`")
     elif own and server.status != "running":
         yield Finding(name, f"its server is {server.status}", "wait, then check again")
     elif own and own.public_address not in ("", own.private_address, address):
-        # The addresses of control planes are resources of their own.
+        # A control plane's primary IP is a separate resource, which `oxide recover` imports.
         step = f"run `{'oxide recover' if own.is_control_plane else 'pulumi up --refresh'}`"
-        yield Finding(name, f"has {address} at Hetzner in place of {own.public_address}", step)
+        yield Finding(name, f"has {address} at Hetzner instead of {own.public_address}", step)
 
 
 def stock_findings(survey: Survey) -> Iterator[Finding]:
-    """Warn of types that cannot be ordered, and of fall-back types that are no longer needed."""
+    """Warn about sold-out server types, and about fallback types that are no longer needed."""
     if (catalogue := survey.catalogue) is None:
         return
     pools = defaultdict[tuple[tuple[str, ...], str], list[str]](list)
@@ -135,12 +136,13 @@ def _sold_out(catalogue: Catalogue, types: Sequence[str], location: str, pools: 
     elif usable:
         best = min(usable, key=lambda one: catalogue.prices.get((one, location), inf))
         problem += (
-            f" and has no stand-in; the cheapest is {_priced(catalogue, best, first, location)}"
+            " and has no available fallback type; the cheapest alternative is "
+            f"{_priced(catalogue, best, first, location)}"
         )
         step = f"before you need a new server, add {best} to fallbackServerTypes"
     else:
-        problem += ", like all types that could stand in"
-        step = "keep the existing servers: `oxide replace NODE` orders no new one"
+        problem += ", like all possible fallback types"
+        step = "keep the existing servers: `oxide replace NODE` needs no new one"
     return Finding(f"server type {first}", problem, step, Severity.WARNING)
 
 
@@ -153,8 +155,8 @@ def _cheaper(
     if catalogue.prices.get((better, location), inf) < catalogue.prices.get((has, location), 0):
         yield Finding(
             report.name,
-            f"runs on the fall-back type {has}, and {_priced(catalogue, better, has, location)} "
-            "is available again",
+            f"runs on the fallback type {has}, and {_priced(catalogue, better, has, location)} is "
+            "available again",
             f"to switch back, run `oxide replace {report.name} --new-server`",
             Severity.WARNING,
         )

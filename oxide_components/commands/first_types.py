@@ -1,4 +1,4 @@
-"""The last step of `bin/new`: offer other server types if the stack's own cannot be ordered."""
+"""The last step of `bin/new`: offer other server types if the configured ones are unavailable."""
 
 import json
 import os
@@ -21,11 +21,14 @@ from oxide_components.settings.schema.unread import UnreadError
 from .stack import PulumiCli, PulumiError
 
 _SHOWN = 6
-"""Number of types in the table."""
+"""Maximum number of server types to show in the table."""
 
 
 def offer_types(pulumi: PulumiCli, *, may_ask: bool) -> None:
-    """Check the stock for the selected stack. Change a setting only after the user's answer."""
+    """Check that the stack's server types are available, and offer alternatives if not.
+
+    A setting is changed only after the user has chosen one.
+    """
     settings, catalogue = _look(pulumi, may_ask=may_ask)
     if catalogue is None or settings.location not in catalogue.locations:
         return
@@ -41,7 +44,7 @@ def offer_types(pulumi: PulumiCli, *, may_ask: bool) -> None:
                 pulumi.read("config", "set", "--path", path, value)
                 print(f"Set {path} to {value}.")
             if len(_unavailable(settings, catalogue)) > 1:
-                # The answer may also help the nodes of the other type.
+                # Check again: the new setting may also fix the other unavailable type.
                 offer_types(pulumi, may_ask=True)
             return
 
@@ -70,7 +73,7 @@ def _config(pulumi: PulumiCli, *, may_ask: bool) -> dict[str, str]:
 
 
 def _unavailable(settings: Settings, catalogue: Catalogue) -> dict[str, list[Group]]:
-    """The control planes and the default pool by their type, if none of theirs can be ordered."""
+    """Return the control planes and default pool whose types are all unavailable, by type."""
     found: dict[str, list[Group]] = {}
     for group in groups(settings):
         pool = group.pool
@@ -85,7 +88,7 @@ def _unavailable(settings: Settings, catalogue: Catalogue) -> dict[str, list[Gro
 def _offer(
     wanted: str, users: Sequence[Group], catalogue: Catalogue, fallback_path: str
 ) -> dict[str, list[tuple[str, str]]]:
-    """Print what can be ordered instead. Return the settings to change for each answer."""
+    """Print the available alternatives. Return the settings to change for each possible answer."""
     location = users[0].pool.location
     has_control_planes = any(one.pool.name == CONTROL_PLANE_POOL for one in users)
     types = sorted(
@@ -99,7 +102,7 @@ def _offer(
     )
     is_offered = catalogue.is_offered(wanted, location)
     stand_ins = [x for x in alternatives(wanted, types) if catalogue.can_stand_in(x, wanted)]
-    # The cheapest type of the same size comes first, because it is the example without a terminal.
+    # Put the cheapest type of the same size first: non-interactive runs use it as the example.
     shown = list(dict.fromkeys([*stand_ins[:1], *types]))[:_SHOWN]
     state = "is listed as sold out" if is_offered else "is not sold"
     print(f"\n{wanted} {state} in {location}. ", end="")
@@ -138,7 +141,7 @@ def _ask(wanted: str, choices: Container[str]) -> str:
 
 
 def main(arguments: Sequence[str]) -> None:
-    """The project is complete without this step, so a failure is only reported."""
+    """Run the availability check. Errors are only printed, because the step is optional."""
     try:
         offer_types(PulumiCli(None), may_ask="--ask" in arguments)
     except (*ERRORS, OxideError, UnreadError) as error:

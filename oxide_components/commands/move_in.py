@@ -1,4 +1,4 @@
-"""`oxide move-in`: what a new stack needs to continue a Talos cluster of another tool, and what will differ."""
+"""`oxide move-in`: prepare the migration of an existing Talos cluster into a new Oxide stack."""
 
 import json
 import os
@@ -32,21 +32,21 @@ from oxide_components.talos.talosctl import Talosctl, TalosError, ask, write_pri
 SECRETS: Final = Path("secrets.yaml")
 
 _NETWORKS: Final = {
-    "cilium": ("Cilium", "Cilium as Oxide sets it up; cilium.values changes it"),
+    "cilium": ("Cilium", "Cilium with Oxide's defaults; override them with cilium.values"),
     "kube-flannel": ("Flannel", "Cilium; Flannel is removed"),
     "": ("another one", "Cilium; remove the other one yourself"),
 }
-"""DaemonSets of networks: their name, and what becomes of them."""
+"""Maps the DaemonSet of each known CNI to its name and to what replaces it."""
 
 _KEPT: Final = "the same"
 _AT_HETZNER: Final = "the same, in the same Hetzner project"
 
 
 def move_in(file: str, node: str | None) -> str:
-    """
-    Save the machine secrets and a snapshot of etcd in this directory, in files that only their owner can read.
+    """Save the old cluster's machine secrets and an etcd snapshot in the current directory.
 
-    Returns lines for a shell: what will differ, as comments, and the commands that give the new stack its settings.
+    Both files get mode 0600. Return a shell script: comments that list what will differ, then the
+    commands that configure the new stack.
     """
     talosconfig, machine, endpoints = _read(file)
     with Talosctl(talosconfig) as talosctl:
@@ -77,9 +77,10 @@ def move_in(file: str, node: str | None) -> str:
         f"# Saved {SECRETS} and {snapshot}, which hold all keys and Secrets of the cluster {name}.",
         *("#   " + "  ".join(map(str.ljust, row, widths)).rstrip() for row in rows),
         *(f"# Solve this first: {problem}" for problem in problems(settings)),
-        "# Run these commands in the project of the new stack. Then switch all old servers off and run `pulumi up`.",
+        "# Run these commands in the project of the new stack. Then power off all old servers "
+        "and run `pulumi up`.",
     ]
-    # A line break in a name from the old cluster would end its comment.
+    # Remove line breaks: one in a name from the old cluster would end the shell comment.
     lines = [" ".join(line.splitlines()) for line in lines]
     for key, value in {**settings, **backup}.items():
         lines.append(f"pulumi config set --path --plaintext {shlex.join([key, value])}")
@@ -87,7 +88,10 @@ def move_in(file: str, node: str | None) -> str:
 
 
 def _read(file: str) -> tuple[str, str, list[str]]:
-    """A talosconfig, the machine config if the file is one, and the addresses of control planes that it names."""
+    """Read a talosconfig or a machine config file.
+
+    Return a talosconfig, the machine config (or an empty string) and the file's endpoints.
+    """
     try:
         text = Path(whole_path(file)).read_text("utf-8-sig", "replace")
         documents = [one for one in go_yaml.load_all(text) if isinstance(one, Mapping)]
@@ -96,10 +100,10 @@ def _read(file: str) -> tuple[str, str, list[str]]:
     except go_yaml.LimitError as error:
         raise OxideError(f"{file} {error}") from None
     except go_yaml.YAMLError:
-        # Its message would quote the text.
+        # Omit the parser's message, which would quote secrets.
         documents = []
     for one in documents:
-        # A kubeconfig has a list there.
+        # In a talosconfig `contexts` is a mapping. In a kubeconfig it is a list.
         if isinstance(contexts := one.get("contexts"), Mapping):
             found = value_at(contexts.get(str(one.get("context"))), "endpoints")
             endpoints = map(str, found if isinstance(found, list) else ())
@@ -112,18 +116,18 @@ def _read(file: str) -> tuple[str, str, list[str]]:
 
 
 def _secrets_of(talosctl: Talosctl, machine: str) -> str:
-    """The machine secrets in a machine config, as Talos itself extracts them."""
+    """Extract the machine secrets from a control plane's config with `talosctl gen secrets`."""
     with talosctl.file(machine) as config:
         options = (f"--from-controlplane-config={config}", "--output-file=-")
         secrets = talosctl.generate("secrets", *options)
     with talosctl.file(secrets) as file:
         if problem := secrets_problem(str(file)):
-            raise OxideError(f"the machine config {problem[0]}; take that of a control plane")
+            raise OxideError(f"the machine config {problem[0]}; use the config of a control plane")
     return secrets
 
 
 def _answering(talosctl: Talosctl, addresses: Sequence[str]) -> Endpoint:
-    reasons = [] if addresses else ["the file names none"]
+    reasons = [] if addresses else ["the file lists no endpoints"]
     for one in addresses:
         endpoint = Endpoint(name=one, private_address=one, public_address=one)
         try:
@@ -133,7 +137,7 @@ def _answering(talosctl: Talosctl, addresses: Sequence[str]) -> Endpoint:
         else:
             return endpoint
     reason = "; ".join(reasons)
-    raise OxideError(f"no control plane answers: {reason}. Name the address of one with --node")
+    raise OxideError(f"no control plane answers: {reason}. Pass the address of one with --node")
 
 
 def _keep_secrets(secrets: str) -> None:
@@ -143,21 +147,23 @@ def _keep_secrets(secrets: str) -> None:
         write_private(SECRETS, secrets)
     except FileExistsError:
         fix = "move it, or run this command in another directory"
-        raise OxideError(f"{SECRETS} is there already and has other secrets; {fix}") from None
+        raise OxideError(
+            f"{SECRETS} already exists and contains different secrets; {fix}"
+        ) from None
 
 
 def _keep_snapshot(talosctl: Talosctl, endpoint: Endpoint, name: str) -> str:
     file = f"{name}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
     with scratch_directory(".") as passing:
         if reasons := take(talosctl, [endpoint], passing / file):
-            raise OxideError(f"no snapshot of etcd: {reasons}")
-        # Unlike a renamed file, a link never replaces another one.
+            raise OxideError(f"taking an etcd snapshot failed: {reasons}")
+        # Link instead of rename, so that an existing file is never overwritten.
         os.link(passing / file, file)
     return file
 
 
 class Difference(NamedTuple):
-    """A row for people, and the settings with which the new cluster keeps what it can."""
+    """One row of the old/new comparison, with the settings that preserve the old behaviour."""
 
     subject: str
     old: str
@@ -168,14 +174,18 @@ class Difference(NamedTuple):
 def differences(
     api: KubernetesApi, node: KubeNode, machine: Sequence[Any], server: str
 ) -> Iterator[Difference]:
-    """What Oxide changes of a cluster. `node` and `machine` are those of a control plane, `server` is the API as the nodes know it."""
+    """Yield the differences between the old cluster and the one that Oxide will create.
+
+    `node` and `machine` are a control plane's Node object and config. `server` is the old cluster's
+    API endpoint.
+    """
     for subject, key, setting in (
-        ("pod range", "podSubnets", "podCidr"),
-        ("service range", "serviceSubnets", "serviceCidr"),
+        ("pod CIDR", "podSubnets", "podCidr"),
+        ("service CIDR", "serviceSubnets", "serviceCidr"),
     ):
         ranges = [str(one) for one in _first(machine, key) or []]
         settings = {setting: next((one for one in ranges if ":" not in one), "")}
-        kept = _KEPT if len(ranges) == 1 else "IPv4 alone"
+        kept = _KEPT if len(ranges) == 1 else "IPv4 only"
         yield Difference(subject, ", ".join(ranges), kept, settings)
     running = {
         one["metadata"]["name"]
@@ -184,7 +194,7 @@ def differences(
     }
     yield Difference("network", *next(_NETWORKS[one] for one in _NETWORKS if one in {*running, ""}))
     if "kube-proxy" in running:
-        yield Difference("kube-proxy", "runs", "removed; Cilium takes its place")
+        yield Difference("kube-proxy", "runs", "removed; Cilium replaces it")
     services = api.items("/api/v1/services")
     balancers = sum(one["spec"].get("type") == "LoadBalancer" for one in services)
     if balancers or "hcloud-cloud-controller-manager" in running:
@@ -194,7 +204,7 @@ def differences(
         yield Difference("metrics-server", "runs", _KEPT, {"addons.metricsServer": "true"})
     yield from _volumes([one["spec"] for one in api.items("/api/v1/persistentvolumes")])
     yield _address(server)
-    yield Difference("nodes", "their names", "new names: look for them in nodeSelectors")
+    yield Difference("nodes", "their names", "new names: check your nodeSelectors")
     talos, version = node.talos_version or "", parse_talos(node.talos_version or "")
     wanted = talos if version and version.series in TALOS_ETCD else DEFAULT_TALOS_VERSION
     yield Difference("Talos", talos, wanted, {"talosVersion": wanted})
@@ -216,7 +226,7 @@ def _volumes(specs: Sequence[Mapping[str, Any]]) -> Iterator[Difference]:
         old = " ".join([f"{count} at Hetzner", *sorted(locations)])
         yield Difference("volumes", old, f"{_AT_HETZNER} and location", settings)
     for kind, count in kinds.items():
-        yield Difference("volumes", f"{count} of {kind}", "lost where the old servers have them")
+        yield Difference("volumes", f"{count} of {kind}", "lost if stored on the old servers")
 
 
 def _address(server: str) -> Difference:
@@ -225,13 +235,13 @@ def _address(server: str) -> Difference:
         ip_address(host)
     except ValueError:
         if not host.endswith(".internal"):
-            new = f"{_KEPT} name: let it lead to the new control planes"
+            new = f"{_KEPT} name: point it at the new control planes"
             return Difference("API", server, new, {"apiHostname": host})
     return Difference("API", server, "new addresses and credentials: `oxide access`")
 
 
 def problems(settings: Mapping[str, str]) -> Sequence[str]:
-    """What Oxide would refuse of these settings in the preview, with the fix."""
+    """Return the validation errors that these settings would cause in a preview."""
     addons = {key.removeprefix("addons."): True for key in settings if key.startswith("addons.")}
     plain = {key: value for key, value in settings.items() if "." not in key}
     try:
@@ -242,7 +252,7 @@ def problems(settings: Mapping[str, str]) -> Sequence[str]:
 
 
 def _first(value: object, key: str) -> Any:
-    """The first value of this name, however deep inside: its place depends on the version of Talos."""
+    """Return the first value under `key` at any depth, as its path depends on the Talos version."""
     if isinstance(value, Mapping):
         if key in value:
             return value[key]

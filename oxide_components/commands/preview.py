@@ -1,4 +1,4 @@
-"""What `pulumi preview --json` tells, typed: the steps of the resources, and the messages beside them."""
+"""Run `pulumi preview --json`, and parse its steps and diagnostics."""
 
 import json
 import os
@@ -17,50 +17,53 @@ from .stack import PulumiCli, PulumiError
 _P = TypeVar("_P")
 
 _FRAME: Final = re.compile(r"^(error: )?(\S+ resource '\S+' has a problem: )?")
-"""What Pulumi puts before a reason."""
+"""Matches the prefix that Pulumi adds to an error message."""
 
 
 @dataclass(frozen=True)
 class Step:
-    """One resource, as it is and as it will be."""
+    """The planned operation on one resource, with its old and new properties."""
 
     op: str
-    """What Pulumi does with it, such as `same`, `update` or `create-replacement`."""
+    """Pulumi's operation, such as `same`, `update` or `create-replacement`."""
     kind: str
     dependencies: Sequence[str]
     recorded: Mapping[str, Any]
     """Properties in the state; empty for a new resource."""
     wanted: Mapping[str, Any]
-    """Properties in the program; empty for a resource that goes."""
+    """Inputs from the program. Empty for a resource that is being deleted."""
 
     def both(self, kind: type[_P]) -> tuple[_P | None, _P | None]:
-        """What is recorded and what is wanted, as the properties of a life cycle. What is wanted may not be `is_known` yet."""
+        """Return the old and new properties as instances of `kind`, or None where there are none.
+
+        The new properties can contain unknown values.
+        """
         old, new = (load(kind, one) if one else None for one in (self.recorded, self.wanted))
         return old, new
 
 
 @dataclass(frozen=True)
 class Preview:
-    """A whole preview."""
+    """The parsed result of `pulumi preview --json`."""
 
     steps: Mapping[str, Step]
-    """By URN, dependencies first; without components and providers."""
+    """The steps by URN, in dependency order, without components and providers."""
     refusals: Sequence[str]
-    """Why the run is refused. Then the steps are incomplete."""
+    """The preview's errors. If there are any, `steps` is incomplete."""
     said: Sequence[tuple[str, str]]
-    """Other messages for people: URN, which may be empty, and text."""
+    """The other diagnostics, as (URN, text). The URN may be empty."""
     warnings: Collection[str]
-    """Texts of those that warn."""
+    """The texts of the diagnostics that are warnings."""
     facts: Mapping[str, Mapping[str, Any]]
-    """What no property tells, by URN: see `fact_text`."""
+    """Extra plan data that resources logged, by URN. See `fact_text`."""
 
     def of(self, kind: str) -> list[Step]:
-        """Steps of the resources of one type."""
+        """Return the steps of all resources with the given type token."""
         return [step for step in self.steps.values() if step.kind == kind]
 
 
 def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
-    """The preview of the next `pulumi up`, also where that is refused. PulumiError if it fails for another reason."""
+    """Run a preview and return it, even if it has errors. Raise PulumiError if it cannot run."""
     os.environ[FACTS] = "true"
     try:
         return read(pulumi.read("preview", "--json", "--show-sames", *["--refresh"] * refresh))
@@ -71,10 +74,10 @@ def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
 
 
 def read(text: str) -> Preview:
-    """What Pulumi has printed."""
+    """Parse the output of `pulumi preview --json`."""
     digest = json.loads(text)
     steps, refusals, said, warnings, facts = {}, [], [], set(), {}
-    # What goes comes first, so that its successor takes its place.
+    # Sort deletions first, so that a replacement with the same URN overwrites them.
     for one in sorted(digest.get("steps") or (), key=lambda one: "newState" in one):
         old, new = one.get("oldState") or {}, one.get("newState") or {}
         state = new or old
@@ -97,10 +100,13 @@ def read(text: str) -> Preview:
 
 
 def _moves_current(step: Step) -> bool:
-    """Whether a firewall changes only in the address of `current`, which is not drift."""
+    """Return whether a firewall update only changes the IP for `adminCidrs: current`.
+
+    That is not counted as a change.
+    """
 
     def fixed(firewall: Mapping[str, Any]) -> object:
-        # The provider records empty values that the program leaves out, and has its own order.
+        # Normalize the rules: the provider adds empty values and uses its own order.
         rules = (
             {key: sorted(one) if isinstance(one, list) else one for key, one in rule.items() if one}
             for rule in firewall.get("rules") or ()

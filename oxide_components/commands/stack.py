@@ -1,4 +1,4 @@
-"""A stack as the commands reach it: through the command line of Pulumi. Whatever that refuses is a `PulumiError`."""
+"""Access a stack through the `pulumi` CLI. A failed command raises `PulumiError`."""
 
 import json
 import re
@@ -14,7 +14,7 @@ from oxide_components.kubernetes.api import KubernetesApi
 
 
 class PulumiError(OxideError):
-    """A command of pulumi that has failed, with its last line; `output` is what it had printed."""
+    """A `pulumi` command failed. The message has its last error line, and `output` its stdout."""
 
     def __init__(self, reason: str, output: str) -> None:
         super().__init__(reason)
@@ -22,7 +22,10 @@ class PulumiError(OxideError):
 
 
 class PulumiCli:
-    """The pulumi command on one stack: the selected one, unless it is named. `cluster` picks one where the stack has several."""
+    """Runs `pulumi` commands on the named stack, or on the selected stack if none is named.
+
+    `cluster` selects one cluster in a stack that has several.
+    """
 
     def __init__(self, stack: str | None, cluster: str | None = None) -> None:
         executable = shutil.which("pulumi")
@@ -34,7 +37,8 @@ class PulumiCli:
 
     def show(self, *args: str) -> int:
         """Run `up`, `preview` or `refresh` in the user's terminal and return its exit code."""
-        # Pulumi gets Ctrl-C too, and ends by itself. `run` would kill it and leave the stack locked.
+        # Ignore Ctrl-C here. Pulumi receives it too and exits cleanly, while `subprocess.run` would
+        # kill it and leave the stack locked.
         before = signal.signal(signal.SIGINT, lambda *_: None)
         # Pulumi prints the outputs after the errors, and `nodes` alone can fill the screen.
         command = [self._executable, *args, "--suppress-outputs", *self._stack]
@@ -44,7 +48,7 @@ class PulumiCli:
             signal.signal(signal.SIGINT, before)
 
     def read(self, *args: str, text: str = "") -> str:
-        """Run a command on the stack without prompts, with `text` as its input. Return its output."""
+        """Run a non-interactive `pulumi` command with `text` as stdin, and return its stdout."""
         return self._output(args, self._stack, text)
 
     def backend(self) -> str:
@@ -67,21 +71,21 @@ class PulumiCli:
         return done.stdout
 
     def write(self, text: str, *args: str) -> None:
-        """Feed a command through its standard input."""
+        """Run a `pulumi` command with `text` as stdin, and discard its output."""
         self.read(*args, text=text)
 
     def outputs(self, *needed: str) -> dict[str, Any]:
-        """Outputs of the cluster in plain text: see `outputs_of`."""
+        """Return the cluster's stack outputs with secrets in plain text. See `outputs_of`."""
         found = json.loads(self.read("stack", "output", "--json", "--show-secrets"))
         return outputs_of(found, self.cluster, needed)
 
     def stack_name(self) -> str:
-        """Name of the stack with its organization and project."""
+        """Return the fully qualified stack name: `organization/project/stack`."""
         return self.read("stack", "--show-name", "--fully-qualify-stack-names").strip()
 
 
 def for_stack(advice: str, stack: str | None) -> str:
-    """Advice whose commands act on this stack when they are pasted, whichever is selected."""
+    """Add `--stack` to the commands in a message, so that they act on this stack when pasted."""
     commands = r"(`pulumi config set|`pulumi up|`oxide recover|`oxide replace|`oxide diagnose|\$\(bin/oxide access)"
     return re.sub(commands, rf"\1 --stack {stack}", advice) if stack else advice
 
@@ -89,7 +93,10 @@ def for_stack(advice: str, stack: str | None) -> str:
 def outputs_of(
     exported: Mapping[str, Any], cluster: str | None, needed: Sequence[str]
 ) -> dict[str, Any]:
-    """Outputs of one cluster, exported one by one or together under a name. `cluster` is that name or its own; default: the only one."""
+    """Return one cluster's outputs, whether exported at the top level or under a name.
+
+    `cluster` is the export's name or the cluster's name. If None, the stack must have only one.
+    """
     missing = [name for name in needed if name not in exported]
     alone = [] if missing else [exported]
     named = {
@@ -108,42 +115,46 @@ def outputs_of(
         return dict(found[0])
     if named:
         raise OxideError(
-            f"the stack has {'no cluster ' + cluster if cluster else 'several clusters'}; name one: "
-            + ", ".join(f"--cluster {name}" for name in sorted(named))
+            f"the stack has {'no cluster ' + cluster if cluster else 'several clusters'}; select "
+            "one: " + ", ".join(f"--cluster {name}" for name in sorted(named))
         )
     if alone:
         raise OxideError(
-            f"no output of the stack tells of a cluster {cluster}; in the program, export each cluster under its name: "
-            f'`pulumi.export("{cluster}", {cluster}.outputs)`'
+            f"the stack has no output for a cluster {cluster}; in the program, export each "
+            f'cluster under its name: `pulumi.export("{cluster}", {cluster}.outputs)`'
         )
     raise OxideError(
-        f"the stack has no output {missing[0]}; run `pulumi up`, or export what `cluster.outputs` has"
+        f"the stack has no output {missing[0]}; run `pulumi up`, or export the entries of "
+        "`cluster.outputs` in the program"
     )
 
 
 def exported(pulumi: PulumiCli, *options: str) -> dict[str, Any]:
-    """The stack's state."""
+    """Return the stack's state, as `pulumi stack export` prints it."""
     deployment: dict[str, Any] = json.loads(pulumi.read("stack", "export", *options))
     return deployment
 
 
 def resources_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Resources of an exported state; a stack that has never been up has none."""
+    """Return the resources of an exported state. Empty if the stack was never updated."""
     return deployment.get("deployment", {}).get("resources") or []
 
 
 def identities_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return the identity resource of each cluster in an exported state."""
+    """Return the `ClusterIdentity` resource of each cluster in an exported state."""
     return [one for one in resources_of(deployment) if one["type"] == "oxide:index:ClusterIdentity"]
 
 
 def apis_of(
     deployment: Mapping[str, Any], timeout: float = 10
 ) -> Iterator[tuple[str, KubernetesApi]]:
-    """Names of the clusters whose API has served, and that API, out of a state with plain secrets."""
+    """Yield the name and an API client of each bootstrapped cluster in an exported state.
+
+    The state must have been exported with `--show-secrets`.
+    """
     for resource in resources_of(deployment):
         if resource["type"] == "oxide:index:ApiGate":
-            # An earlier release may have recorded it in another way.
+            # Skip a cluster whose kubeconfig an older release stored in a different format.
             with suppress(OxideError, OSError, KeyError, TypeError, ValueError):
                 kubeconfig = json.loads(resource["inputs"]["kubeconfig"]["plaintext"])
                 yield resource["inputs"]["cluster_name"], KubernetesApi(kubeconfig, timeout)

@@ -1,4 +1,4 @@
-"""`oxide status`: what runs in a cluster now, and how that differs from the last `pulumi up`."""
+"""`oxide status`: show a cluster's current state, and its drift since the last `pulumi up`."""
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -27,7 +27,7 @@ _NOT_APPLICABLE: Final = "-"
 
 
 def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
-    """Print the status. Returns 0 if the cluster is known to be healthy."""
+    """Print the status. Return 0 if the cluster is known to be healthy."""
     cluster = recorded_cluster(pulumi)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     found = findings(survey)
@@ -37,7 +37,7 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
 
 
 def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
-    """The status as `--json` prints it. None is unknown."""
+    """Return the status in the form that `--json` prints. None means unknown."""
     cluster, components = survey.cluster, survey.components
     configs = credentials_of(cluster)
     ends = {name: client_expiry(config) for name, config in configs.items()}
@@ -64,7 +64,7 @@ def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
     seen, own, server, node = report.observed, report.recorded, report.server, report.observed.node
     prices = survey.catalogue.prices if survey.catalogue else {}
     is_compared = report.steps is not None and seen.is_registered is not None
-    # Talos is not asked about the nodes that the stack does not declare.
+    # For nodes that the stack does not declare, use the kubelet's report: Talos is not queried.
     reported = node.talos_version if node and not own else None
     return {
         "name": report.name,
@@ -96,7 +96,10 @@ def _cost(catalogue: Catalogue | None) -> dict[str, Any] | None:
 
 
 def _support(survey: Survey) -> dict[str, Any]:
-    """The oldest minor version counts, whether it runs or is desired."""
+    """Return the oldest running Kubernetes minor version and the date when its support ends.
+
+    If no node is known, use the desired version.
+    """
     running = [one.observed.node.kubelet_version[1:] for one in survey.nodes if one.observed.node]
     texts = running or [survey.cluster.identity.get("kubernetes_version", "")]
     minor = min((version.series for text in texts if (version := parse(text))), default=None)

@@ -1,4 +1,4 @@
-"""One look at a whole cluster, which `status`, `diagnose` and `plan --refresh` share."""
+"""Collect a cluster's current state, for `oxide status`, `diagnose` and `plan --refresh`."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -33,14 +33,14 @@ from .survey_workloads import Backups, Component, backups_of, components_of
 _T = TypeVar("_T")
 
 PATIENT: Final = 10.0
-"""Seconds that a thorough look waits for a first answer."""
+"""Seconds that `oxide diagnose` and `oxide plan --refresh` wait for a first response."""
 
 _AFTER_ANSWER: Final = 10.0
-"""Seconds that a part of the cluster gets in addition, once it has answered."""
+"""Extra seconds for further requests to a part of the cluster that has already responded."""
 
 
 class Topic(StrEnum):
-    """What a survey checks, in addition to the stack's state."""
+    """The parts of a cluster that a survey checks, in addition to the stack's state."""
 
     SERVERS = "servers"
     PRICES = "prices and stock"
@@ -55,16 +55,15 @@ class Topic(StrEnum):
 
 
 def brief_timeout(nodes: int) -> float:
-    """Return the seconds for a first answer with which `oxide status` stays quick."""
+    """Return the timeout in seconds for `oxide status`, which grows with the node count."""
     return 2.0 + 0.03 * nodes
 
 
 class Survey:
-    """
-    What Hetzner, Kubernetes, Talos and etcd report of a cluster now. It changes nothing.
+    """A read-only snapshot of a cluster, collected from Hetzner, Kubernetes, Talos and etcd.
 
-    Everything is asked at the same time. What has not answered after `timeout` seconds is unknown:
-    its attribute is None, and `unknown` has the reason.
+    All sources are queried in parallel. If one does not respond within `timeout` seconds, its
+    attribute is None and `unknown` has the reason.
     """
 
     def __init__(self, cluster: RecordedCluster, timeout: float) -> None:
@@ -74,7 +73,7 @@ class Survey:
         self.catalogue: Catalogue | None = None
         self.hetzner_error: Exception | None = None
         self.api_errors: dict[str, str | None] = {}
-        """Why each address of the Kubernetes API does not serve. None for one that does."""
+        """The error of each Kubernetes API endpoint, or None for one that is ready."""
         self.components: list[Component] | None = None
         self.budgets: list[dict[str, Any]] | None = None
         self.backups: Backups | None = None
@@ -83,7 +82,7 @@ class Survey:
         self.topics = [one for one in Topic if one != Topic.CONDITIONS or self._conditions]
         self.may_have_etcd_data = True
         self.refused_address: str | None = None
-        """The IP address of this machine, if nothing answers and `adminCidrs` lacks it."""
+        """This machine's IP address, if the cluster is unreachable and `adminCidrs` lacks it."""
         self.nodes: list[NodeReport] = []
         self._probes: list[Future[str]] = []
         self._calls: list[Future[Any]] = []
@@ -94,7 +93,7 @@ class Survey:
 
     @property
     def is_reachable(self) -> bool:
-        """Whether a control plane answers directly. A load balancer may admit everyone."""
+        """Whether a control plane responds directly. A load balancer may be open to all IPs."""
         own = {one.public_address for one in self.cluster.control_planes}
         serving = (server for server, error in list(self.api_errors.items()) if not error)
         return any(urlsplit(server).hostname in own for server in serving) or any(
@@ -113,7 +112,7 @@ class Survey:
             TimedTalosctl(talosconfig, self._left()) as patient,
         ):
             kubernetes = self._submit(self._ask_kubernetes)
-            # These tell which nodes are worth waiting for.
+            # Wait briefly for Hetzner and Kubernetes, to learn which nodes are worth querying.
             hints: list[Future[Any]] = [servers, kubernetes]
             wait(hints, self._timeout / 3)
             self._list_nodes(*(_if_done(one) for one in hints))
@@ -161,12 +160,12 @@ class Survey:
         if servers and not servers.is_elsewhere:
             self._submit(lambda: ask_prices(servers))
         else:
-            self.unknown.setdefault(Topic.SERVERS, "the token is of a different project")
+            self.unknown.setdefault(Topic.SERVERS, "the token belongs to a different project")
             self.unknown[Topic.PRICES] = "the servers are unknown"
         return servers
 
     def _ask_kubernetes(self) -> tuple[KubernetesApi, list[KubeNode]] | None:
-        """Return the nodes, and start all other requests, through the first server that serves."""
+        """List the nodes through the first ready API server, and start all other requests."""
         kubeconfig = self.cluster.outputs["kubeconfig"]
         quick = TimedApi(kubeconfig, self._timeout)
 
@@ -208,7 +207,7 @@ class Survey:
     def _list_nodes(
         self, servers: Servers | None, kubernetes: tuple[KubernetesApi, list[KubeNode]] | None
     ) -> None:
-        """Have a report for each node that the state, Hetzner or Kubernetes knows."""
+        """Create or update a report for each node in the state, at Hetzner or in Kubernetes."""
         recorded = {one.name: one for one in self.cluster.nodes}
         at_hetzner = servers.by_node if servers and not servers.is_elsewhere else None
         objects = {one.name: one for one in kubernetes[1]} if kubernetes else None
@@ -218,7 +217,7 @@ class Survey:
             seen = Observed(name=name, is_control_plane=bool(own and own.is_control_plane))
             report = reports.setdefault(name, NodeReport(observed=seen, recorded=own))
             report.server = at_hetzner.get(name) if at_hetzner else None
-            # A node that the stack does not declare may run elsewhere.
+            # An undeclared node without a server is not marked as gone: it may run outside Hetzner.
             if report.server or (own and at_hetzner is not None):
                 report.observed = report.observed.with_server(report.server)
             if report.is_stopped and seen.is_control_plane:
@@ -232,7 +231,7 @@ class Survey:
             self.refused_address = stranger_address(admitted)
 
         if admitted := self.cluster.outputs.get("adminCidrs") or []:
-            # The command does not wait for a slow service.
+            # Use a daemon thread, so that a slow IP lookup service cannot delay the command.
             (thread := Thread(target=look_up, daemon=True)).start()
             thread.join(self._timeout / 3)
 

@@ -1,4 +1,4 @@
-"""What a cluster has at Hetzner, what that costs, and which server types can be ordered."""
+"""Query Hetzner for a cluster's servers, their prices and the available server types."""
 
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -18,20 +18,20 @@ from .recorded_cluster import RecordedCluster
 
 @dataclass(frozen=True, kw_only=True)
 class Servers:
-    """The servers of a cluster, and the images for new ones."""
+    """A cluster's servers, images and firewalls at Hetzner."""
 
     is_elsewhere: bool
-    """Whether the token belongs to a project that has nothing of the cluster."""
+    """Whether the token belongs to a project that has none of the cluster's objects."""
     by_node: Mapping[str, Any]
     images: Mapping[str, str]
     """The status of each Talos image by its architecture."""
     load_balancers: Sequence[Any]
-    """All of the project."""
+    """All load balancers in the project."""
     firewalls: Sequence[Any]
 
 
 def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
-    """Raises the errors of Hetzner's client."""
+    """Fetch the cluster's servers and related objects. Raises the hcloud client's errors."""
     view = cluster.accounts.view(cluster.account, cluster.deployment, client)
     ids = cluster.join.get("images") or {}
     with ThreadPoolExecutor() as threads:
@@ -49,7 +49,7 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
         by_node={
             name: one
             for name, one in servers.result().items()
-            # The view has all clusters of the stack.
+            # Filter by cluster, because the view covers all clusters of the stack.
             if name in cluster.server_ids or one.labels.get(LABEL_CLUSTER) == cluster.name
         },
         images={key: one.status if one else "gone" for key, one in zip(ids, images, strict=True)},
@@ -59,7 +59,7 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
 
 
 def prices_of(cluster: RecordedCluster, client: Client, servers: Servers) -> Catalogue:
-    """Return the server types with their stock, and the billing. Raises the client's errors."""
+    """Fetch server types, availability and billing data. Raises the hcloud client's errors."""
     subnet = IPv4Network(cluster.identity.get("worker_subnet_cidr") or "0.0.0.0/0")
     with ThreadPoolExecutor() as threads:
         types = threads.submit(client.server_types.get_all)

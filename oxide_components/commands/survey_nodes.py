@@ -1,4 +1,4 @@
-"""Observes all nodes of a cluster at once, with few calls and within a time limit."""
+"""Query all nodes of a cluster in parallel, with few talosctl calls and a time limit."""
 
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -27,18 +27,18 @@ _PROCESSES: Final = 16
 
 @dataclass(kw_only=True)
 class NodeReport:
-    """One node or server of the cluster."""
+    """The survey's results for one node or server."""
 
     observed: Observed
     recorded: RecordedNode | None = None
-    """None for autoscaled and removed nodes, and for those of other stacks."""
+    """The node in the state. None for autoscaled and removed nodes, and those of other stacks."""
     server: Any | None = None
     unhealthy: str | None = None
-    """Why it fails the health check of a rolling update."""
+    """Why the node fails the health check that rolling updates use, if it does."""
     is_healthy: bool | None = None
     etcd_reason: str = ""
     given_up: dict[str, str] = field(default_factory=dict)
-    """The last event of each service that Talos does not start again."""
+    """The last event of each service that Talos has stopped retrying, by service name."""
 
     @property
     def name(self) -> str:
@@ -46,7 +46,7 @@ class NodeReport:
 
     @property
     def address(self) -> str:
-        """Its private IP address; empty if that is unknown."""
+        """The node's private IP address. Empty if unknown."""
         node = self.observed.node
         recorded = self.recorded.private_address if self.recorded else ""
         return recorded or (node.internal_address if node else "")
@@ -61,7 +61,7 @@ class NodeReport:
 
     @cached_property
     def steps(self) -> list[Step] | None:
-        """What `pulumi up --refresh` would do to it. None if that is unknown."""
+        """The steps that `pulumi up --refresh` would run on this node. None if unknown."""
         wanted = self.recorded and self.recorded.wanted
         if not wanted or self.observed.config is None:
             return None
@@ -70,7 +70,7 @@ class NodeReport:
 
     @cached_property
     def drift(self) -> dict[str, str]:
-        """The known differences behind these steps, by what differs."""
+        """A description of each known difference from the desired state, by kind of drift."""
         seen, wanted, found = self.observed, self.recorded and self.recorded.wanted, {}
         if not (self.recorded and wanted):
             return {}
@@ -84,7 +84,7 @@ class NodeReport:
             found["config"] = f"a different machine config ({summary(keys)})"
         if self.steps and not found:
             found["unfinished"] = "an unfinished change"
-        # Kubernetes has an upgrade of its own, which is not among the steps.
+        # Compare the Kubernetes version separately, because its upgrade is not one of the steps.
         version, kubelet = self.recorded.kubernetes_version, seen.node and seen.node.kubelet_version
         if version and kubelet and kubelet != f"v{version}":
             found["Kubernetes"] = f"Kubernetes {kubelet} instead of v{version}"
@@ -93,18 +93,23 @@ class NodeReport:
 
 @dataclass(frozen=True, kw_only=True)
 class NodeSurvey:
-    """Adds to the reports what Talos and etcd say. The three clients differ in their deadlines."""
+    """Adds data from Talos and etcd to node reports, using three clients with different
+    deadlines.
+    """
 
     quick: Talosctl
     """For the first call to a node, which may be down or behind a closed firewall."""
     retry: Talosctl
-    """For the first call to a Ready node whose group has not answered."""
+    """For retrying a Ready node on its own, after the call for its group has failed."""
     patient: Talosctl
-    """For a node that has answered."""
+    """For further calls to a node that has already responded."""
     control_planes: Sequence[Endpoint]
 
     def ask_talos(self, reports: Sequence[NodeReport], *, is_reachable: bool) -> None:
-        """`is_reachable` tells that the firewall is known to admit this machine."""
+        """Query Talos on all running nodes, and update their reports.
+
+        Set `is_reachable` if the firewall is known to allow this machine.
+        """
         asked = [one for one in reports if one.address and not one.is_stopped]
         ready = [one for one in asked if one.is_ready and one.recorded and is_reachable]
         groups = [ready[start : start + _GROUP] for start in range(0, len(ready), _GROUP)]
@@ -119,7 +124,8 @@ class NodeSurvey:
         try:
             self._read(group, self.quick)
         except TalosError:
-            # A node that has just died is still Ready. Or this machine is slow.
+            # Retry one by one: a node that has just died still looks Ready, or this machine is
+            # slow.
             _each(lambda one: self._ask_alone(one, self.retry), group)
 
     def _ask_alone(self, report: NodeReport, first: Talosctl) -> None:
@@ -161,11 +167,14 @@ class NodeSurvey:
 
 
 def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collection[str]) -> None:
-    """Apply the health check of a rolling update. `skipped` are those whose API does not serve."""
+    """Run the rolling update's health check on each node, and update its report.
+
+    `skipped` names the control planes whose API server is not ready.
+    """
 
     def check(report: NodeReport) -> None:
         seen = report.observed
-        # A silent control plane would only time out again.
+        # Skip an unreachable control plane, which would only time out again.
         if (
             seen.is_control_plane
             and report.is_ready

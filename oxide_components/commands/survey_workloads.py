@@ -1,4 +1,4 @@
-"""The workloads of Cilium and the add-ons, and the scheduled backups."""
+"""Query the workloads of Cilium and the add-ons, and the status of scheduled backups."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -16,28 +16,28 @@ RELEASE: Final = "Helm release"
 
 @dataclass(frozen=True, kw_only=True)
 class Component:
-    """A workload of Cilium or an add-on, or another of their objects that is missing."""
+    """The status of a workload of Cilium or an add-on, or a missing object of their releases."""
 
     kind: str
     name: str
     namespace: str = NAMESPACE
     release: str = ""
-    """Empty for an object that is a resource of the stack."""
+    """The Helm release. Empty for an object that Pulumi manages directly."""
     exists: bool = False
     ready: int = 0
     desired: int = 0
     version: str = ""
-    """The tag of its first container's image."""
+    """The image tag of the workload's first container."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Backups:
-    """The CronJob that backs etcd up."""
+    """The status of the etcd backup CronJob."""
 
     last_success: str | None
     is_suspended: bool
     failure: str
-    """Why the last job has failed. Empty if it has not."""
+    """The error of the last backup job. Empty if it did not fail."""
 
 
 def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Component]:
@@ -77,7 +77,7 @@ def _component(
 
 
 def backups_of(api: KubernetesApi) -> Backups | None:
-    """Return None if the cluster has no schedule."""
+    """Return the status of the etcd backup CronJob, or None if there is no such CronJob."""
     batch = f"/apis/batch/v1/namespaces/{NAMESPACE}"
     label = f"?labelSelector=app.kubernetes.io%2Fname%3D{ETCD_BACKUP}"
     schedules = api.items(f"{batch}/cronjobs{label}")
@@ -92,12 +92,12 @@ def backups_of(api: KubernetesApi) -> Backups | None:
 
 
 def _failure(jobs: Sequence[Mapping[str, Any]], pods: Sequence[Mapping[str, Any]]) -> str:
-    """Why the last job failed, in one line; empty if it did not."""
+    """Return the last job's error in one line, or an empty string if it did not fail."""
     last = max(jobs, key=lambda job: str(job["metadata"]["creationTimestamp"]), default=None)
     if last is None or last["status"].get("succeeded"):
         return ""
     reasons = [condition.get("message", "") for condition in last["status"].get("conditions", ())]
-    # One that was ended after its deadline has no pod any more.
+    # Check the conditions too: a job that exceeded its deadline has no pod left.
     if not last["status"].get("failed") and not reasons:
         return ""
     for pod in pods:

@@ -1,4 +1,4 @@
-"""Tables and paragraphs that fit the terminal."""
+"""Format tables and paragraphs to fit the terminal's width."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
@@ -7,7 +7,7 @@ from textwrap import fill, wrap
 from typing import Final
 
 _WIDTH: Final = 120
-"""Used if the output is not a terminal."""
+"""The width to use if the output is not a terminal."""
 _NARROWEST: Final = 60
 
 
@@ -16,13 +16,13 @@ def _terminal_width() -> int:
 
 
 def wrapped(text: str, indent: int = 2) -> str:
-    """Break a line at its spaces."""
+    """Wrap text to the terminal's width, indenting the continuation lines."""
     width = max(_terminal_width(), _NARROWEST)
     return fill(text, width, subsequent_indent=" " * indent, break_on_hyphens=False)
 
 
 def columns(rows: Sequence[Sequence[str]], width: int | None = None) -> Iterator[str]:
-    """Lay out a table. The widest columns shrink, and their cells continue in the next line."""
+    """Yield the lines of a table. If it is too wide, the cells of the widest columns wrap."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     while sum(widths) + 2 * (len(widths) - 1) > max(width or _terminal_width(), _NARROWEST):
         widths[widths.index(max(widths))] -= 1
@@ -33,7 +33,7 @@ def columns(rows: Sequence[Sequence[str]], width: int | None = None) -> Iterator
 
 
 def spans(names: Iterable[str]) -> list[str]:
-    """Names of nodes, those with adjacent numbers as one: prod-worker-1..20."""
+    """Collapse consecutive node names into ranges, such as `prod-worker-1..20`."""
     found: list[list[str]] = []
     for name in names:
         stem, _, number = name.rpartition("-")

@@ -1,4 +1,4 @@
-"""Node objects of Kubernetes: what they tell of a node, and nothing of their JSON."""
+"""Typed accessors for Kubernetes Node and Pod objects."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -9,7 +9,7 @@ from typing import Any, Final
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 
 CORDONED: Final = "oxide/cordoned"
-"""Annotation of a node that Oxide has cordoned. A node that is cordoned without it stays so, whatever is done to it."""
+"""Annotation on a node that Oxide has cordoned. Oxide never uncordons a node without it."""
 
 CHANGING: Final = "oxide/change"
 """Annotation of a node whose change has started and has not finished."""
@@ -18,18 +18,18 @@ TAINTS: Final = "oxide/taints"
 """Annotation with the taints that Oxide last set on a node, as `key:effect` with commas between."""
 
 BY_OXIDE: Final = "oxide"
-"""Value of the label on a node that Oxide has taken out of the load balancers. With any other value the label is a person's."""
+"""Oxide's value for the exclude-from-load-balancers label. Any other value is a user's."""
 
 NETWORK_NOT_READY: Final = "node.cilium.io/agent-not-ready"
-"""Taint that Cilium's operator keeps on a node where Cilium's agent does not run, also where the kubelet is Ready already."""
+"""Taint that Cilium's operator sets while a node's Cilium agent is down, even if it is Ready."""
 
 _SYSTEM_NAME = re.compile(r"^Talos \((v[^)]+)\)$")
-"""How Talos names itself in Node objects."""
+"""Extracts the Talos version from a Node's `osImage`."""
 
 
 @dataclass
 class KubeNode:
-    """One Node object, as it was when it was read. Texts that it does not have are empty."""
+    """A snapshot of one Node object. Missing string fields are empty."""
 
     raw: Mapping[str, Any]
 
@@ -38,9 +38,9 @@ class KubeNode:
         self.name: str = metadata.get("name", "")
         self.labels: Mapping[str, str] = metadata.get("labels") or {}
         self.version: str = metadata.get("resourceVersion", "")
-        """What is different after every change of the object."""
+        """The object's `resourceVersion`."""
         self.is_marked = CORDONED in (metadata.get("annotations") or {})
-        """Whether it carries Oxide's mark. `kubectl uncordon` leaves that behind."""
+        """Whether it has the `oxide/cordoned` annotation, which `kubectl uncordon` leaves."""
 
         self.change: str = (metadata.get("annotations") or {}).get(CHANGING, "")
         self.own_taints: str = (metadata.get("annotations") or {}).get(TAINTS, "")
@@ -49,39 +49,39 @@ class KubeNode:
         self.is_cordoned = bool(self._spec.get("unschedulable"))
         self.taints: Sequence[Mapping[str, Any]] = self._spec.get("taints") or ()
         self.provider_id: str = self._spec.get("providerID") or ""
-        """What the cloud controller calls its server, once it knows the node."""
+        """The server's ID, such as `hcloud://123`, once the cloud controller has set it."""
 
         self._status = self.raw.get("status") or {}
         self.internal_address = next(iter(self.addresses("InternalIP")), "")
         self.is_ready: bool = ready_condition(self.raw).get("status") == "True"
         self.reported_at: str | None = ready_condition(self.raw).get("lastHeartbeatTime")
-        """When its kubelet has last reported its state: as soon as it is up, then every few minutes."""
+        """Time of the kubelet's last status report: sent at startup, then every few minutes."""
 
         reported = self._status.get("nodeInfo") or {}
         self.boot_id: str = reported.get("bootID", "")
         self.kubelet_version: str = reported.get("kubeletVersion", "")
         system = _SYSTEM_NAME.search(reported.get("osImage", ""))
         self.talos_version = system[1] if system else None
-        """As its kubelet has reported it, such as v1.13.9."""
+        """The Talos version that the kubelet reports, such as v1.13.9."""
 
     @property
     def is_left_out(self) -> bool:
-        """Whether Oxide has kept something away from it, pods or the requests of load balancers."""
+        """Whether the node still has Oxide's cordon annotation or load balancer exclusion."""
         return self.is_marked or self.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE
 
     @property
     def is_taken_out(self) -> bool:
-        """Whether Oxide has cordoned it, and it still is."""
+        """Whether the node is currently cordoned by Oxide."""
         return self.is_marked and self.is_cordoned
 
     def addresses(self, *kinds: str) -> list[str]:
-        """Those of these kinds, such as InternalIP."""
+        """Return the node's addresses of the given types, such as InternalIP."""
         found = self._status.get("addresses") or ()
         return [str(one["address"]) for one in found if one["type"] in kinds]
 
     @property
     def not_ready_for(self) -> float:
-        """Seconds since it stopped being Ready; none for one that looks Ready or tells no time."""
+        """Seconds since the node stopped being Ready. 0 if it is Ready or the time is unknown."""
         since = ready_condition(self.raw).get("lastTransitionTime")
         if self.is_ready or not since:
             return 0.0
@@ -89,19 +89,19 @@ class KubeNode:
 
     @property
     def awaits_cni(self) -> bool:
-        """Whether its kubelet reports, and is not Ready only because no CNI plugin runs yet."""
+        """Whether the node is NotReady because no CNI plugin is running yet."""
         return "NetworkPluginNotReady" in ready_condition(self.raw).get("message", "")
 
     @property
     def no_network_reason(self) -> str | None:
-        """None where its pods have a network, else why they have none, in one line."""
+        """The reason why the node's pods have no network, or None if they have one."""
         if any(taint.get("key") == NETWORK_NOT_READY for taint in self.taints):
             return f"its Cilium agent is not up (taint {NETWORK_NOT_READY})"
         return None
 
 
 def not_ready_reason(node: KubeNode | None) -> str | None:
-    """None for a Ready node, else why it is not, in one line."""
+    """Return a one-line reason why the node is not Ready, or None if it is."""
     if node is None:
         return "has not joined the cluster"
     if not (ready := ready_condition(node.raw)):
@@ -110,13 +110,13 @@ def not_ready_reason(node: KubeNode | None) -> str | None:
 
 
 def ready_condition(thing: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The Ready condition of a Node object or a pod; empty where there is none."""
+    """Return the Ready condition of a Node or Pod, or an empty mapping if it has none."""
     conditions = (thing.get("status") or {}).get("conditions") or ()
     return next((one for one in conditions if one.get("type") == "Ready"), {})
 
 
 def claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:
-    """Namespace and name of each claim of a pod that outlives it."""
+    """Return the namespace and name of each PVC that a pod uses, except ephemeral ones."""
     return {
         (pod["metadata"]["namespace"], volume["persistentVolumeClaim"]["claimName"])
         for volume in pod.get("spec", {}).get("volumes") or ()

@@ -1,4 +1,4 @@
-"""The API gate: resources that follow it can count on a Kubernetes API that serves."""
+"""The `ApiGate` resource: anything that depends on it can rely on a ready Kubernetes API."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -24,10 +24,10 @@ from oxide_components.talos.talosctl import Talosctl
 from .waiting import wait_for
 
 API_TIMEOUT = 900.0
-"""Seconds that the Kubernetes API may take to serve after the bootstrap: control planes pull its images first."""
+"""Seconds to wait for the Kubernetes API after the bootstrap, including its image pulls."""
 
 ELECTION_TIMEOUT = 10.0
-"""Seconds that an update waits for any control plane, in case etcd is electing a leader."""
+"""Seconds that an update waits for a ready control plane, in case etcd is electing a leader."""
 
 _DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
 
@@ -38,30 +38,32 @@ _CANNOT_REFRESH = (
 )
 
 _CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
-"""DaemonSets that other tools or Talos itself run."""
+"""DaemonSets that Cilium replaces. A snapshot of another cluster can contain them."""
 
 
 @record
 class ApiGateProps(Properties):
-    """A cluster's API, and what may not be switched off behind it."""
+    """Credentials of a cluster's Kubernetes API, and the add-ons that must not be disabled in
+    use.
+    """
 
     cluster_name: str
     kubeconfig: Secret = ""
     nodes: Sequence[str] = ()
-    """Names of all nodes that the cluster is meant to have. Others that a snapshot brings along are deleted."""
+    """Names of all desired nodes. After a restore, all other Node objects are deleted."""
     restore_from: str | None = None
-    """Snapshot of etcd that a new cluster starts from."""
+    """The etcd snapshot from which the cluster is restored, if any."""
     addons: Sequence[str] = ()
-    """Add-ons that must not be switched off while something needs them."""
+    """Enabled add-ons. Disabling one is rejected while objects in the cluster depend on it."""
     control_plane: Endpoint | None = None
-    """The node that serves the kubeconfig's current context. Talos knows why its API is down."""
+    """The control plane of the kubeconfig's current context. Queried if its API does not start."""
     talosconfig: Secret = ""
     can_fail_over: bool = False
     """Whether the cluster has several control planes."""
     serving: str | None = None
     """URL of the control plane that the Kubernetes provider uses. Empty if none was ready."""
     was_down: bool = False
-    """Whether a refresh found that control plane down."""
+    """Whether a refresh found the control plane in `serving` down."""
 
     @property
     def id(self) -> str:
@@ -69,46 +71,47 @@ class ApiGateProps(Properties):
 
 
 class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
-    """
-    Waits for the API of a new or restored cluster, and selects a control plane for the provider.
+    """Waits for the API of a new or restored cluster, and selects a control plane for Pulumi.
 
-    The Kubernetes provider has one address, and a refresh uses the recorded one. So that a refresh
-    works without that control plane, the provider gets `skipUpdateUnreachable`. That option also
-    skips changes, so it is set only in runs in which this gate has found the address ready.
+    The Kubernetes provider has a single endpoint, and a refresh uses the one in the state. The
+    provider gets `skipUpdateUnreachable`, so that a refresh works while that endpoint is down. That
+    option also skips updates, so it is set only in runs in which this resource has found the
+    endpoint ready.
     """
 
     def check(self, olds: ApiGateProps | None, news: ApiGateProps) -> Iterable[str]:
-        """Refuse to switch an add-on off that something in the cluster lives on, in the preview already."""
+        """Reject disabling an add-on that objects in the cluster still depend on."""
         if olds is None:
             return []
         _announce_renewal(olds, news)
-        # Unknown in a preview that changes the control planes; the old one still gets there.
+        # If a preview changes the control planes, the new kubeconfig is unknown. Use the old one.
         kubeconfig = news.kubeconfig if is_known(news.kubeconfig) else olds.kubeconfig
         return switch_off_refusals(olds.addons, news.addons, kubeconfig) if kubeconfig else []
 
     def diff(self, olds: ApiGateProps, news: ApiGateProps) -> bool:
-        """Other add-ons are recorded; a snapshot to start from may have brought the API down and up again."""
+        """Return True if add-ons change, a restore is requested, or a new endpoint is needed."""
         return _needs_api(olds, news) or _needs_selection(olds, news)
 
     def create(self, props: ApiGateProps) -> ApiGateProps:
-        """
-        Wait for the API.
+        """Wait for the API. After a restore, delete the old cluster's leftover objects.
 
-        A snapshot of another cluster brings its nodes along, for which Cilium would wait in vain, and programs that work against Oxide's.
+        A snapshot of another cluster contains Node objects that Cilium would wait for forever, and
+        DaemonSets that conflict with Oxide's add-ons.
         """
         api = KubernetesApi(props.kubeconfig)
-        # The providers of the user's program connect to the first control plane next.
+        # Wait for the first control plane: the providers in the user's program connect to it.
         _wait_for_any(api, api.servers[:1], props)
         if props.restore_from:
             for node in api.list_nodes():
                 if node.name not in props.nodes:
                     api.delete_node(node.name)
             for one in api.items(ATTACHMENTS):
-                # Kubernetes waits for minutes before it takes a volume from a silent node.
+                # Otherwise Kubernetes waits minutes before it detaches a volume from a lost node.
                 if one["spec"]["nodeName"] not in props.nodes:
                     api.call("DELETE", f"{ATTACHMENTS}/{one['metadata']['name']}")
-            # The old cluster's manifests are not in the new machine configs. If its inventory
-            # stayed, a manual `talosctl upgrade-k8s` would delete their objects, such as Cilium.
+            # Delete Talos' manifest inventory. The old cluster's manifests are not in the new
+            # machine configs, so a manual `talosctl upgrade-k8s` would prune their objects, such as
+            # Cilium.
             api.call("DELETE", INVENTORY)
             for name in _CILIUM_REPLACES:
                 api.call("DELETE", f"{_DAEMON_SETS}/{name}")
@@ -126,12 +129,12 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         return _selected(olds, news, 0) if is_known(news.kubeconfig) else news
 
     def read(self, props: ApiGateProps) -> ApiGateProps:
-        """Explain why other resources fail to refresh, or are going to."""
+        """Warn about expiring credentials or an unready API, which make other refreshes fail."""
         if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
             log_warning(props.urn, f"the stack's {notice}; {RENEWAL}")
         if has_expired(props.kubeconfig):
             return props
-        # A refresh has to work with damaged credentials, too.
+        # A refresh must succeed even with invalid credentials.
         with suppress(OxideError, OSError):
             api = KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT)
             if why := api.not_ready_reason(server := props.serving or api.servers[0]):
@@ -146,7 +149,10 @@ def _needs_api(olds: ApiGateProps, news: ApiGateProps) -> bool:
 
 
 def _needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
-    """Whether the provider needs a new address. If the old one is ready, that takes one request."""
+    """Return whether the Kubernetes provider needs a different control plane.
+
+    This costs one request if the current one is ready.
+    """
     if not news.run.has_program:
         return False
     if olds.can_fail_over != news.can_fail_over:
@@ -161,13 +167,14 @@ def _needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
 
 
 def _selected(olds: ApiGateProps, news: ApiGateProps, patience: float) -> ApiGateProps:
-    """Select a control plane that is ready, preferably the same as before."""
+    """Select a ready control plane for the Kubernetes provider, preferring the current one."""
     if not news.can_fail_over:
         return news
     api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
     servers = sorted(api.servers, key=lambda one: one != olds.serving)
     if olds.was_down and olds.can_fail_over and olds.serving in servers:
-        # In `up --refresh`, a provider that found it down stays so until its inputs change.
+        # Force a change: in `up --refresh`, the provider treats the cluster as unreachable until
+        # its inputs change.
         servers.remove(olds.serving)
     serving = ""
 
@@ -194,7 +201,10 @@ def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProp
 
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
-    """The providers renew credentials before the notice begins, so unchanged ones are not read."""
+    """Warn that this update renews expiring credentials.
+
+    Only changed credentials are parsed, because renewal starts before the warning period.
+    """
     old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
     if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):
         fix = 'Afterwards, run `eval "$(bin/oxide access)"`'
@@ -210,7 +220,7 @@ def _obstacle(props: ApiGateProps) -> str:
 
 
 class ApiGate(Resource[ApiGateProps], life_cycle=ApiGateLifeCycle):
-    """Exists once the Kubernetes API has served."""
+    """Completes once the Kubernetes API is ready."""
 
     serving: pulumi.Output[str | None]
     """URL of a control plane that was ready in this run; empty if none was."""

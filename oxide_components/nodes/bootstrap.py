@@ -1,4 +1,7 @@
-"""The guarded bootstrap: founds etcd on the first control plane, empty once in a cluster's life, later from a snapshot only."""
+"""Bootstrap etcd on the first control plane, with checks that prevent a second cluster.
+
+An empty etcd is bootstrapped only once. Any later bootstrap restores a snapshot.
+"""
 
 import re
 import time
@@ -27,48 +30,48 @@ from .bootstrap_refusals import BootstrapProps
 from .waiting import revive_kubelet, wait_for
 
 BOOT_TIMEOUT = 900.0
-"""Seconds until every planned control plane must answer: Hetzner's slow days and Talos' first boot together."""
+"""Seconds to wait for all control planes to respond, including server start and first boot."""
 
 POWER_PATIENCE = 60.0
-"""Seconds of silence after which Hetzner is asked whether a control plane runs at all."""
+"""Seconds to wait for a control plane before checking at Hetzner that its server is running."""
 
 ETCD_TIMEOUT = 600.0
-"""Seconds that etcd may take to start once it is bootstrapped: it pulls its image first."""
+"""Seconds to wait for etcd to start after the bootstrap, including its image pull."""
 
 RESTORE_TIMEOUT = 600.0
-"""Seconds that the upload of a snapshot may take."""
+"""Timeout in seconds for uploading a snapshot to a control plane."""
 
 _ALREADY = re.compile(r"AlreadyExists|already bootstrapped|etcd data directory is not empty")
 
 _MAYBE_LOCKED_OUT = (
-    ". If they run, the firewall may not let this machine in: set adminCidrs to ranges with its public IPv4 address "
-    "(docs/troubleshooting.md, 'Locked out')"
+    ". If they are running, the firewall may be blocking this machine: add its public IPv4 "
+    "address to adminCidrs (docs/troubleshooting.md, 'Locked out')"
 )
-"""Servers that are down and a firewall that drops everything look the same from here."""
+"""Hint for a timeout: a firewall that drops all traffic looks the same as servers that are down."""
 
 _MAYBE_NOT_BOOTED = (
     ". If a server's console at Hetzner shows that Talos has not booted, set a different "
     "controlPlaneServerType and run `pulumi up` again"
 )
 
-_NO_LONGER = "backup.restoreFrom has served: `pulumi config rm --path backup.restoreFrom`"
+_NO_LONGER = "backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
 
 _NOT_YET = re.compile(r"FailedPrecondition|Unavailable")
-"""Answers of a node that still boots: its clock is not in sync, or its container runtime is not up."""
+"""Errors from a node that is still booting: its clock is not synced, or containerd is not up."""
 
 
 class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
-    """
-    Looks for etcd's data on every planned control plane before the one call that founds a cluster.
+    """Checks every control plane for etcd data, and bootstraps only if none has any.
 
-    Data anywhere is success without a call; a control plane that does not answer is a refusal. So a replaced first
-    control plane can never found a second cluster beside the existing one, not even while that one restarts.
+    If one has data, it succeeds without a bootstrap. Otherwise, if one is unreachable, it fails. A
+    replaced first control plane can therefore never start a second cluster, even while the existing
+    one is restarting.
     """
 
     reads_inputs = True
 
     def filled(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
-        """Select a new contact if Hetzner shows that the server of the old one is off or gone."""
+        """Select a different control plane as `contact` if the current one is off or deleted."""
         if olds is None or not olds.control_planes:
             return news
         running = {name for name, one in (olds.seen() or {}).items() if one.status != "off"}
@@ -79,50 +82,53 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         return replace(news, contact=usable[0])
 
     def check(self, olds: BootstrapProps | None, news: BootstrapProps) -> Iterable[str]:
-        """Refuse, in the preview already, to make control planes anew that etcd cannot do without."""
+        """Reject recreating control planes if etcd would lose its data or its quorum."""
         refusal = refusals.refused(olds, news)
         return [refusal] if refusal else []
 
     def diff(self, olds: BootstrapProps, news: BootstrapProps) -> bool:
-        """
-        A snapshot to start from makes every run look for etcd's data; nothing else founds a cluster again.
+        """Return True if a restore is requested, `contact` changes, or a server needs attaching.
 
-        A new control plane outside of the network is attached here, because the load balancer takes no other. The engine also asks right
-        before it replaces a server: that is refused if etcd would lose its data or its quorum.
+        Only `restore_from` can trigger another bootstrap. Control planes are attached to the
+        private network here, because the load balancer accepts only attached servers. Pulumi also
+        calls this method just before it replaces a server, and it raises if etcd would lose its
+        data or its quorum.
         """
         if refusal := refusals.replacement_refusal(olds, news):
             raise OxideError(refusal)
         if news.restore_from:
             log_info(
                 news.urn,
-                f"backup.restoreFrom: if no control plane holds data of etcd, it starts from {news.restore_from}; otherwise nothing happens",
+                f"backup.restoreFrom: etcd will be restored from {news.restore_from}, unless a "
+                "control plane already has etcd data",
             )
         is_outside = is_known(news.outside) and bool(news.outside) and news.outside != olds.outside
         return bool(news.restore_from) or is_outside or olds.contact != news.contact
 
     def create(self, props: BootstrapProps) -> BootstrapProps:
-        """Bootstrap the cluster unless it is."""
+        """Bootstrap etcd, unless a control plane already has data."""
         _bootstrap(props, is_new=True)
         return props
 
     def update(self, _olds: BootstrapProps, news: BootstrapProps) -> BootstrapProps:
-        """Bootstrap the cluster from the snapshot where its data is gone. Without one, control planes are attached."""
+        """Restore the snapshot if etcd has no data. Without a snapshot, only attach servers."""
         if not news.restore_from:
             _attach(news)
         elif holder := _bootstrap(news):
             log_warning(
                 news.urn,
-                f"nothing was restored by this run, because {holder} holds data of etcd; {_NO_LONGER}",
+                f"nothing was restored by this run, because {holder} already has etcd data; "
+                f"{_NO_LONGER}",
             )
         else:
             log_info(news.urn, f"etcd was restored from {news.restore_from}; {_NO_LONGER}")
         return news
 
     def read(self, props: BootstrapProps) -> BootstrapProps:
-        """
-        Say why the Kubernetes API is silent where its servers are gone: a refresh of its objects fails without the reason.
+        """Warn if etcd has lost its quorum, and raise if the token belongs to another project.
 
-        The token of another project is refused: the preview of the refresh ends here, before the state loses all.
+        The warning explains why refreshing Kubernetes objects fails. The error stops the refresh in
+        its preview, before it removes every Hetzner resource from the state.
         """
         if (seen := props.seen()) is None:
             return props
@@ -141,14 +147,14 @@ class Bootstrap(
     life_cycle=BootstrapLifeCycle,
     asked_by=("control_planes", "server_of"),
 ):
-    """The one bootstrap of a cluster."""
+    """The etcd bootstrap of a cluster, or its restore from a snapshot."""
 
     contact: pulumi.Output[str | None]
-    """Name of the control plane that renews the kubeconfig. Missing if that is the first."""
+    """Name of the control plane that issues the kubeconfig. None means the first one."""
 
 
 def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
-    """Found etcd unless a control plane holds data; return its name."""
+    """Bootstrap etcd and return None, or return the name of a control plane that has data."""
     nodes, urn, snapshot = props.control_planes, props.urn, props.restore_from
     first = nodes[0]
     with props.locked() as talosctl:
@@ -163,18 +169,18 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
                 ETCD_TIMEOUT,
                 lambda: _bootstrap_refusal(talosctl, first, snapshot),
             )
-        # Data that has lost its quorum stands in the way of a snapshot.
+        # Name the node with data: if that etcd has no quorum, it is what blocks the restore.
         where = f"etcd with its data on {holder}" if snapshot and holder else "etcd"
         machine = TalosNode(talosctl, first.name, first.private_address, [first])
         wait_for(
             where,
             urn,
             ETCD_TIMEOUT,
-            # Those without data wait for the first one.
+            # After a bootstrap, check only the first control plane. The others wait to join it.
             lambda: _no_member_reason(talosctl, nodes if holder else [first]),
             lambda: None if holder else _bootstrap_again(talosctl, machine, props),
         )
-        # It starts the API server for which all the rest of the run waits.
+        # Wait for the kubelet, which starts the API server that the rest of the run needs.
         wait_for(
             first.name,
             urn,
@@ -183,7 +189,7 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
             lambda: revive_kubelet(machine, urn),
         )
         if snapshot and holder is None:
-            # No other resource waits for control planes that have kept their servers.
+            # Wait here: no other resource waits for control planes whose servers were kept.
             wait_until(
                 "the control planes to join etcd",
                 urn,
@@ -194,13 +200,13 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
 
 
 def _attach(props: BootstrapProps) -> None:
-    """Bring control planes into their network that are outside: their creation has failed half-way, and nobody else resumes it."""
+    """Attach control planes to the private network if their creation failed before that step."""
     try:
         servers = {
             str(one.id): one for one in Project.of(props.run, props.cluster_name).all("server")
         }
     except HetznerError:
-        # All of them may be in it, and then nothing is to be asked.
+        # Continue: usually all servers are attached already.
         return
     for node in props.control_planes:
         if (server := servers.get(node.server_id)) is not None:
@@ -209,7 +215,10 @@ def _attach(props: BootstrapProps) -> None:
 
 
 def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) -> str | None:
-    """A control plane whose disk holds an etcd member; only where there is none, every one has to tell."""
+    """Return the name of a control plane that has etcd data.
+
+    Return None only after every control plane has confirmed that it has no data.
+    """
     holds: dict[str, bool] = {}
     looked_at: set[str] = set()
     has_data = etcd.keeps_data if props.restore_from else etcd.holds_data
@@ -253,9 +262,9 @@ def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
     cannot do that, because they need a kubeconfig from a control plane.
     """
     project = Project.of(props.run, props.cluster_name)
-    # Servers without public addresses start last, so that a killed run may have left one off.
+    # Servers without public IPs are created powered off, so a killed run can leave one off.
     if project.power(name, on=True):
-        log_warning(props.urn, f"{name} was off and is started")
+        log_warning(props.urn, f"{name} was powered off; starting it")
     elif not project.with_server({name}):
         log_warning(props.urn, f"{name} has no server: `pulumi up --refresh` creates a new one")
     wanted = props.run.cluster(props.cluster_name).wanted.get(name)
@@ -267,7 +276,7 @@ def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
 
 
 def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:
-    """Bootstrap; None when it is done, the reason when the node asks to wait."""
+    """Call `talosctl bootstrap`. Return None on success, or the error if it should be retried."""
     recover = [f"--recover-from={snapshot}"] if snapshot else []
     if snapshot and is_copied(snapshot):
         recover.append("--recover-skip-hash-check")
@@ -275,7 +284,7 @@ def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None)
         ask(talosctl, node, "bootstrap", *recover, timeout=RESTORE_TIMEOUT if snapshot else 60)
     except TalosError as error:
         said = str(error) + error.output
-        # A lost answer to an earlier call looks like this.
+        # An earlier call succeeded, but its response was lost.
         if _ALREADY.search(said):
             return None
         if _NOT_YET.search(said):
@@ -285,18 +294,18 @@ def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None)
 
 
 def _bootstrap_again(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:
-    """
-    Repeat the bootstrap of a cluster without any data where Talos has given etcd up.
+    """Repeat the bootstrap if Talos has stopped retrying etcd and no control plane has data.
 
-    It is the same control plane that gets it, and Talos refuses it beside data: there is never a second etcd.
+    This cannot create a second cluster: it targets the same control plane, and Talos rejects a
+    bootstrap if data exists.
     """
     nodes, snapshot = props.control_planes, props.restore_from
     service = machine.service("etcd")
-    # A snapshot that etcd cannot read is no better the second time.
+    # Do not retry with a snapshot that etcd could not read.
     if not service.is_given_up or "snapshot" in service.event:
         return
     if not any(etcd.holds_data(talosctl, node) for node in nodes):
-        log_warning(props.urn, f"{machine.name}: etcd is bootstrapped again: {service.event}")
+        log_warning(props.urn, f"{machine.name}: bootstrapping etcd again: {service.event}")
         _bootstrap_refusal(talosctl, nodes[0], snapshot)
 
 
@@ -304,7 +313,7 @@ def _no_kubelet_reason(machine: TalosNode) -> str | None:
     try:
         kubelet = machine.service("kubelet")
     except TalosError:
-        # The gate of the API says what is wrong.
+        # Continue. `ApiGate` reports the problem if it persists.
         return None
     return None if kubelet.is_running else f"its kubelet does not run ({kubelet})"
 

@@ -1,4 +1,7 @@
-"""When a run may not continue with the control planes that it finds: known in a preview, and before the engine deletes a server."""
+"""Checks that stop a run before it loses etcd's data or quorum by recreating control planes.
+
+They run in the preview, and again just before Pulumi deletes a server.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
@@ -21,40 +24,45 @@ from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 from .old_cluster import running_refusal
 
 ANSWER_TIMEOUT = 5.0
-"""Seconds that Hetzner may take to answer, or a control plane that it does not show. Silence tells nothing."""
+"""Timeout in seconds for requests to Hetzner, and to control planes that Hetzner does not list. A
+timeout counts as unknown, not as deleted.
+"""
 
 QUORUM_PATIENCE = 30.0
-"""Seconds that the other members of etcd may take to be healthy before one is replaced: an election is no failure."""
+"""Seconds to wait for the other etcd members to be healthy before replacing a control plane. This
+allows for a leader election.
+"""
 
 _ALL_LOST = (
-    "No control plane keeps its server, and etcd's data was on them. Name a snapshot of etcd in backup.restoreFrom, and this run "
-    "brings the cluster back (docs/backups.md, 'All control planes are lost'). Only where there is none, in no bucket and on no "
-    "machine, the cluster's objects are lost, and a new cluster has to take its place."
+    "All control plane servers would be new, and etcd's data was on the old ones. Set "
+    "backup.restoreFrom to an etcd snapshot, and `pulumi up` restores the cluster "
+    "(docs/backups.md, 'All control planes are lost'). If there is no snapshot in any bucket or "
+    "on any machine, the cluster's objects are lost and you have to create a new cluster."
 )
 _SILENT = (
-    "The stack's state has no server of a control plane any more, and Hetzner does not tell whether they live. Nothing was changed: "
-    "run `pulumi up` again when Hetzner answers."
+    "The stack's state has no control plane servers, and Hetzner cannot be reached to check "
+    "whether they still exist. Nothing was changed: run `pulumi up` again when Hetzner answers."
 )
 
 Seen = Mapping[str, BoundServer]
-"""The cluster's servers by the names of their nodes."""
+"""The cluster's Hetzner servers, by node name."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class BootstrapNode(Endpoint):
-    """One planned control plane."""
+    """A desired control plane, with its addresses and its server."""
 
     server_id: str = ""
-    """Id of the server that carries the name: etcd's data is on its disk and goes with it."""
+    """ID of the node's server. Deleting that server deletes its copy of etcd's data."""
 
     def is_among(self, seen: Seen) -> bool:
-        """Whether this very server exists."""
+        """Return whether Hetzner lists a server with this node's name and this server ID."""
         return self.name in seen and str(seen[self.name].id) == self.server_id
 
 
 @dataclass(frozen=True, kw_only=True)
 class Way:
-    """Addresses of a control plane."""
+    """The private and public IP addresses of a control plane."""
 
     private_address: str
     public_address: str
@@ -62,26 +70,28 @@ class Way:
 
 @record
 class BootstrapProps(ClusterAccess):
-    """The control planes on which a cluster is founded."""
+    """The control planes to bootstrap, and the snapshot to restore, if any."""
 
     control_planes: Sequence[BootstrapNode] = ()
     server_of: Mapping[str, str] = flattened()
-    """Id of each control plane's server, so that the engine's questions tell whose server it is about to replace."""
+    """Server ID of each control plane. Each is a separate property, so that `diff` can tell which
+    server Pulumi is about to replace.
+    """
     way_to: Mapping[str, Way] = flattened()
-    """Addresses of each control plane, which do not depend on its server."""
+    """IP addresses of each control plane. These stay known while a server is being replaced."""
     subnet_id: str = ""
     """Subnet of the control planes."""
     outside: Sequence[str] = ()
-    """Names of control planes that the state shows outside of it, after a creation that has failed half-way."""
+    """Control planes that are not attached to the subnet, because their creation failed midway."""
     restore_from: str | None = None
-    """Snapshot of etcd for a cluster without data."""
+    """The etcd snapshot to restore if no control plane has data."""
     moved_from: Sequence[str] | None = None
-    """Addresses of the control planes that the snapshot comes from."""
+    """Control plane addresses of the cluster from which the snapshot was taken."""
     contact: str | None = None
-    """Name of the control plane that renews the kubeconfig, if that is not the first."""
+    """Name of the control plane that issues the kubeconfig. None means the first one."""
 
     def seen(self) -> Seen | None:
-        """What Hetzner shows of the cluster's servers; None if it does not tell."""
+        """Return the cluster's servers by node name, or None if Hetzner is unreachable."""
         return self._seen
 
     @cached_property
@@ -97,11 +107,15 @@ class BootstrapProps(ClusterAccess):
         return None
 
     def has_leftovers(self) -> bool:
-        """Whether the project has something of the cluster that outlives its servers; so it is while Hetzner does not tell."""
+        """Return whether the project still has the cluster's primary IPs or placement groups.
+
+        Also return True if Hetzner is unreachable.
+        """
         public = {node.public_address for node in self.control_planes if node.is_public}
         with suppress(OxideError):
             project = Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT)
-            # Nobody else can have these addresses. Without any, placement groups with the cluster's label have to do.
+            # Primary IPs are unique to this cluster. Without them, fall back to labelled placement
+            # groups.
             if public:
                 return any(one.ip in public for one in project.all("primary IP"))
             return bool(project.all("placement group", f"{LABEL_CLUSTER}={self.cluster_name}"))
@@ -109,7 +123,7 @@ class BootstrapProps(ClusterAccess):
 
 
 def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
-    """Why control planes may not be made, or not made anew, as far as a preview can tell; None where the run may continue."""
+    """Return an error message if creating or recreating the control planes is unsafe, else None."""
     if olds is None and news.restore_from and news.moved_from:
         own = [value for one in news.control_planes for value in vars(one).values()]
         return running_refusal(news.run, news.cluster_name, news.moved_from, own)
@@ -121,18 +135,19 @@ def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
 
 
 def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """
-    Why the run may not continue with what Hetzner shows of the recorded control planes.
+    """Compare the control planes in the state with Hetzner, and return an error message or None.
 
-    An empty answer proves no loss: the token may be another project's, and a refresh with it has emptied the state.
+    Missing servers do not prove a loss: the token may belong to another project, and a refresh with
+    it may have emptied the state.
     """
     existing = {node.name for node in olds.control_planes if node.is_among(seen)}
     unknown = {node.name for node in news.control_planes if not is_known(node.server_id)}
-    # Those that the engine replaces are unknown, too, and it has asked for each of them before.
+    # Exclude servers that Pulumi is replacing: their IDs are unknown too, but were checked in
+    # `diff`.
     if forgotten := sorted(existing & unknown - news.run.cluster(news.cluster_name).replacing):
         return (
-            f"The stack's state has lost servers that live at Hetzner: {', '.join(forgotten)}. Nothing was changed: `oxide recover` "
-            "takes over all that live"
+            "These servers exist at Hetzner but are missing from the stack's state: "
+            f"{', '.join(forgotten)}. Nothing was changed: `oxide recover` imports them again"
         )
     if existing or news.restore_from:
         return _address_refusal(olds, news, seen)
@@ -140,15 +155,19 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str
         return answering
     if not olds.has_leftovers():
         return (
-            f"This token's project has neither the cluster's servers nor its addresses or groups. If it is another project, "
-            f"{_set_token(olds)}; nothing was changed. If all of that was deleted, a snapshot of etcd in backup.restoreFrom brings the cluster "
-            "back (docs/backups.md, 'All control planes are lost')"
+            "This token's project has none of the cluster's servers, primary IPs or placement "
+            f"groups. If it is the wrong project, {_set_token(olds)}; nothing was changed. If "
+            "they were all deleted, set backup.restoreFrom to an etcd snapshot to restore the "
+            "cluster (docs/backups.md, 'All control planes are lost')"
         )
     return _ALL_LOST if _all_new(olds, news) else None
 
 
 def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """Why a control plane may not get a further address, where somebody has given its server a different one at Hetzner."""
+    """Return an error message if a control plane's public IP was changed outside Oxide.
+
+    It is an error only if this run would create an unused primary IP. Otherwise log a warning.
+    """
     wanted = {node.name: node for node in news.control_planes}
     for old in olds.control_planes:
         new = wanted.get(old.name)
@@ -157,28 +176,38 @@ def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> 
         address = public_address(seen[old.name])
         if old.public_address in (address, old.private_address) or new.public_address == address:
             continue
-        problem = f"{old.name} has {address or 'no public address'} at Hetzner in place of {old.public_address}"
-        fix = "`oxide recover` takes that address over"
+        problem = (
+            f"{old.name} has {address or 'no public address'} at Hetzner instead of "
+            f"{old.public_address}"
+        )
+        fix = "`oxide recover` imports that IP address"
         if not address:
             fix = (
-                f"shut server {old.server_id} down, give it one (`hcloud primary-ip assign`, or `create --assignee-id {old.server_id}`), start it, "
-                "then run `oxide recover`"
+                f"shut down server {old.server_id}, assign it a primary IP (`hcloud primary-ip "
+                f"assign`, or `create --assignee-id {old.server_id}`), start it, then run `oxide "
+                "recover`"
             )
         if new.public_address != old.public_address:
-            return f"{problem}, and this run would pay for one that no server has. Nothing was changed: {fix}"
+            return (
+                f"{problem}, and this run would create an unused, billed primary IP. Nothing was "
+                f"changed: {fix}"
+            )
         log_warning(news.urn, f"{problem}: {fix}")
     return None
 
 
 def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
-    """Why the token must be that of another project: Hetzner shows none of the control planes, and one answers."""
+    """Return an error message if the token belongs to a different Hetzner project, else None.
+
+    That is the case if Hetzner lists none of the control planes although one of them responds.
+    """
     nodes = recorded.control_planes
     for node in nodes:
         found = seen.get(node.name)
-        # It may be on a newer server with the same address.
+        # The node may run on a newer server with the same IP address.
         if found and (node.is_among(seen) or public_address(found) in ("", node.public_address)):
             return None
-    # Only these answer to the cluster's own credentials.
+    # A response proves that it is this cluster: no other accepts these credentials.
     with Talosctl(str(recorded.talosconfig)) as talosctl:
         for node in nodes:
             with suppress(TalosError):
@@ -191,29 +220,29 @@ def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
 
 
 def _set_token(props: BootstrapProps) -> str:
-    return f"set that of the cluster's project ({props.run.account.token_setting})"
+    return f"use the token of the cluster's project ({props.run.account.token_setting})"
 
 
 def _all_new(olds: BootstrapProps, news: BootstrapProps) -> bool:
-    """Whether no server of the last run is left; an id that is unknown in the preview is that of a server to be made."""
+    """Return whether all control plane servers are new. An unknown ID means a new server."""
     before = {node.server_id for node in olds.control_planes} - {""}
     return bool(before) and before.isdisjoint(node.server_id for node in news.control_planes)
 
 
 def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """Why some servers that somebody has deleted are not created anew; None if the others are a majority of etcd."""
+    """Return an error message if so many servers were deleted that new ones cannot join etcd."""
     if _all_new(olds, news):
         return None
     before, nodes = {node.name: node for node in olds.control_planes}, news.control_planes
     gone = [
         old.name
         for node in nodes
-        # Of those that are to be replaced, the engine asks one by one before it deletes any.
+        # Count only deleted servers. `replacement_refusal` checks those that Pulumi replaces.
         if (old := before.get(node.name))
         and old.server_id != node.server_id
         and not old.is_among(seen)
     ]
-    # Without a preview, their successors are there already, and may have joined.
+    # With `--skip-preview`, the new servers already exist and may have joined etcd.
     made = [node for node in nodes if all(map(is_known, vars(node).values()))]
     return lost_quorum(gone, len(before), made, olds.talosconfig)
 
@@ -221,56 +250,58 @@ def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) ->
 def lost_quorum(
     gone: Sequence[str], members: int, left: Sequence[Endpoint], talosconfig: str
 ) -> str | None:
-    """Why etcd has lost its quorum with the servers of these control planes; None where those that are left are enough."""
+    """Return an error message if etcd has lost its quorum with the `gone` servers, else None."""
     if not gone or etcd.Quorum(members=members, voting=members - len(gone)).holds:
         return None
-    # Some may never have joined.
+    # Query etcd before concluding that: some of the deleted nodes may never have joined.
     with Talosctl(str(talosconfig)) as talosctl:
         if not _missing_quorum(talosctl, left):
             return None
     return (
-        f"the servers of {', '.join(gone)} are gone, and etcd has lost its quorum with them: new ones could not join. If a control "
-        "plane is left, save its data. Then go the way of docs/backups.md, 'All control planes are lost'"
+        f"the servers of {', '.join(gone)} are gone, and etcd has lost its quorum, so new servers "
+        "cannot join. If a control plane is left, back up its etcd data. Then follow "
+        "docs/backups.md, 'All control planes are lost'"
     )
 
 
 def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | None:
-    """
-    Why a server may not be replaced that the engine is about to delete; None where it may, or where there is none.
+    """Return an error message if Pulumi is about to replace a control plane that etcd needs.
 
-    Before it deletes a server that has to go first, the engine asks each dependent for its diff, with every property that
-    depends on that server unknown as a whole. In all other diffs the list of control planes is known.
+    Before a delete-before-replace, Pulumi calls `diff` on each dependent resource, with every
+    property that depends on the server unknown. Only in that call is `control_planes` unknown.
     """
     if is_known(news.control_planes):
         return None
     replaced = {name for name, id_ in news.server_of.items() if not is_known(id_)}
-    # The engine asks also for one that it has deleted in a run that was cut off, and only creates again.
+    # Ignore servers that an interrupted run has already deleted. Pulumi only recreates those.
     if replaced and (seen := olds.seen()) is not None:
         replaced &= seen.keys()
     if not replaced:
         return None
     if replaced == news.server_of.keys():
         return (
-            f"{', '.join(sorted(replaced))} is the only control plane, and etcd's data would go with its server, which was not "
-            "touched. Take a snapshot, then go the way of docs/backups.md, 'All control planes are lost'."
+            f"{', '.join(sorted(replaced))} is the only control plane, and replacing its server "
+            "would delete etcd's data. The server was not touched. Take a snapshot, then follow "
+            "docs/backups.md, 'All control planes are lost'."
         )
     begun = news.run.cluster(news.cluster_name).replacing
     if begun - replaced:
         return (
-            f"{', '.join(sorted(begun | replaced))} would be replaced in one run, and etcd would lose its quorum. The server of "
-            f"{', '.join(sorted(replaced))} was not touched. Replace one control plane, and the next when that run has ended; "
-            "if one is gone already, `pulumi up` makes it anew."
+            f"{', '.join(sorted(begun | replaced))} would be replaced in one run, and etcd would "
+            f"lose its quorum. The server of {', '.join(sorted(replaced))} was not touched. "
+            "Replace one control plane per run. If one is already deleted, `pulumi up` recreates "
+            "it."
         )
     begun |= replaced
     return _quorum_refusal(news, replaced)
 
 
 def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | None:
-    """Why etcd could not do without the control planes that are about to go; None where it can."""
+    """Return an error message if etcd has no quorum without the `replaced` control planes."""
     others = [
         Endpoint(name=name, **vars(way))
         for name, way in sorted(news.way_to.items())
-        # One that is new has no address yet, and no vote.
+        # Skip new control planes: they have no address yet, and do not vote.
         if name not in replaced and is_known(way) and all(map(is_known, vars(way).values()))
     ]
     names = ", ".join(sorted(replaced))
@@ -285,15 +316,16 @@ def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | No
             wait_until(f"etcd without {names}", news.urn, QUORUM_PATIENCE, reason)
         except OxideError:
             return (
-                f"{names} cannot be replaced, etcd would lose its quorum: {'; '.join(found)}. Its server was not touched. Repair "
-                "the other control planes first (`hcloud server reset`, docs/troubleshooting.md). If etcd has lost its quorum "
-                "already, a snapshot brings the cluster back: docs/backups.md, 'All control planes are lost'."
+                f"{names} cannot be replaced, etcd would lose its quorum: {'; '.join(found)}. Its "
+                "server was not touched. Repair the other control planes first (`hcloud server "
+                "reset`, docs/troubleshooting.md). If etcd has already lost its quorum, restore "
+                "a snapshot: docs/backups.md, 'All control planes are lost'."
             )
     return None
 
 
 def _missing_quorum(talosctl: Talosctl, nodes: Sequence[Endpoint]) -> list[str]:
-    """Why these control planes are no majority of etcd; empty where they are."""
+    """Return the reasons why these control planes are not an etcd quorum. Empty if they are."""
     unhealthy, healthy = [], []
     try:
         for node in nodes:

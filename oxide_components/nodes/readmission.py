@@ -1,4 +1,4 @@
-"""Nodes that were about to be removed, or have been, and that the settings ask for again."""
+"""Add back nodes that were partly or fully removed, after the user has reverted a scale-down."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -21,7 +21,7 @@ from .rebuild import rebuild
 from .waiting import wait_for
 
 RETURN_TIMEOUT = 900.0
-"""Seconds that a rebuilt node may take to boot and be healthy."""
+"""Seconds to wait for a rebuilt node to boot and become healthy."""
 
 
 def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
@@ -34,11 +34,11 @@ def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
         reachable, silence = answering(talosctl, cluster.control_planes)
         if not reachable:
             raise OxideError(
-                f"{', '.join(names)} cannot be taken back, no control plane answers: {silence}"
+                f"{', '.join(names)} cannot be added back, no control plane answers: {silence}"
             )
         others = [one for one in cluster.control_planes if one.name not in names]
         if not etcd.may_hold_data(talosctl, list(dict.fromkeys([*reachable, *others]))):
-            # The removal has only powered them off, because there was no cluster to leave.
+            # The cluster was never bootstrapped, so the removal only powered the servers off.
             for name in names:
                 Project.of(cluster.run, cluster.cluster_name).power(name, on=True)
             return
@@ -55,7 +55,8 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
     address = me.private_address if me else _worker_address(node)
     machine = TalosNode(talosctl, name, address, reachable)
     has_left_etcd = me and Membership(talosctl, me, reachable, node.urn).member() is None
-    # No removal wipes a node with local volumes, so such a node is down for a different reason.
+    # Never rebuild a node with local volumes. Removals do not wipe those, so it is down for another
+    # reason.
     if (has_left_etcd or _was_shut_down(node, machine)) and not placement(node.api, [name]).erased:
         _renew(node, talosctl, machine)
     elif node.project.power(name, on=True) or not node.api.node(name) or machine.silent_reason():
@@ -95,10 +96,10 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
     name, cluster = node.name, node.cluster
     wanted = cluster.run.cluster(cluster.cluster_name).wanted.get(name)
     if wanted is None or not wanted.config:
-        raise OxideError(f"{name} needs a new system; run `pulumi up` without --target")
-    log_info(node.urn, f"{name} had left the cluster: its server is rebuilt")
+        raise OxideError(f"{name} has to be rebuilt; run `pulumi up` without --target")
+    log_info(node.urn, f"{name} was already removed from the cluster: rebuilding its server")
     rebuild(node, talosctl, image_id=wanted.image_id, config=wanted.config)
-    # Its turn in this run checks the rest: the image may have an older Talos.
+    # Have its `Node` resource check it later in this run: the image may have an older Talos.
     _give_turn(node)
     health = Health(talosctl, node.api, cluster.control_planes)
     wait_for(
@@ -111,7 +112,7 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
 
 
 def _worker_address(node: ClusterNode) -> str:
-    """Return its address in the control planes' network. A server can be in several networks."""
+    """Return a worker's IP in the control planes' network. A server can be in several networks."""
     addresses = {one.private_address for one in node.cluster.control_planes}
     servers = node.project.by_node()
     links = [link for server in servers.values() for link in server.private_net]

@@ -1,7 +1,7 @@
-"""
-How removed nodes leave a running cluster, so that neither pods nor the quorum are lost.
+"""Remove nodes from a running cluster without losing pods or etcd's quorum.
 
-`let_leave` first looks at all that could stop it, then has one `RemovedNode` after another `leave`. What an earlier run did is found done.
+`let_leave` runs all checks first, then calls `RemovedNode.leave` for one node at a time. Steps that
+an earlier run completed are skipped.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -34,18 +34,21 @@ from .health import Health
 from .reaching import NEVER_UP, answering, working_api
 
 DEAD_AFTER = 20.0
-"""Seconds without an answer after which a node counts as dead."""
+"""Seconds without a response after which a node counts as dead."""
 
 RESET_TIMEOUT = 180.0
-"""Seconds that a node may take to wipe its disk and power off."""
+"""Seconds to wait for a node to wipe its disk and power off."""
 
 
 class ProtectedError(UntouchedError):
-    """Hetzner would not delete the servers, or does not tell. After every other UntouchedError, a pool is deleted all the same."""
+    """Deletion protection is enabled at Hetzner, or could not be checked.
+
+    Unlike an unreachable cluster, this always stops the deletion of a pool.
+    """
 
 
 def leaving_order(nodes: Iterable[PlannedNode]) -> list[PlannedNode]:
-    """Workers before control planes, the highest index of a pool first."""
+    """Sort nodes for removal: workers before control planes, highest index in a pool first."""
     return sorted(nodes, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.pool, -node.index))
 
 
@@ -56,12 +59,11 @@ def let_leave(
     recorded: Sequence[Endpoint],
     staying: Sequence[PlannedNode] = (),
 ) -> None:
-    """
-    Let nodes leave; the error names each that did not, and why.
+    """Remove nodes from the cluster. Raise an error that lists each node that failed, and why.
 
     Args:
         recorded: The control planes of the last run.
-        staying: Nodes that should exist already, and remain.
+        staying: Existing nodes that remain.
     """
     if not (names := [node.name for node in removed]):
         return
@@ -80,10 +82,13 @@ def let_leave(
         with _cordoned(nodes, cluster.urn):
             failures = _leave_in_turn(nodes, change)
     if failures:
-        head = f"{len(failures)} of {len(removed)} nodes did not leave; no server was deleted:"
+        head = (
+            f"{len(failures)} of {len(removed)} nodes could not be removed; no server was deleted:"
+        )
         fix = (
-            "Remove what blocks and run `pulumi up` again, which resumes here. To keep the nodes instead, set the old "
-            "number back: those that have left are rebuilt and join again."
+            "Fix the cause and run `pulumi up` again to resume. To keep the nodes instead, "
+            "restore the previous node count: nodes that were already removed are rebuilt and "
+            "join again."
         )
         raise OxideError("\n  ".join([head, *failures, fix]))
     departures.allow_deletion(cluster.run, names)
@@ -96,15 +101,18 @@ def _ready_to_leave(
     recorded: Sequence[Endpoint],
     change: Change,
 ) -> list["RemovedNode"]:
-    """The nodes in their order, if the control planes that stay answer, keep a quorum, and their pods can move."""
+    """Run the checks for a removal, and return the nodes in removal order.
+
+    Raise unless the remaining control planes respond and keep quorum, and all pods can move.
+    """
     removed, project = leaving_order(removed), Project.of(cluster.run, cluster.cluster_name)
     names = [node.name for node in removed]
-    # A control plane that is yet to be created can carry nothing.
+    # Ignore control planes that have not been created yet.
     known = {node.name for node in recorded}
     staying = [node for node in cluster.control_planes if node.name in known]
     reachable, why_silent = answering(talosctl, staying)
     if _has_no_cluster(talosctl, project, recorded, staying, reachable):
-        # Nodes that are off cannot join it later either.
+        # There is no cluster yet. Power the nodes off, so that they cannot join it later.
         for name in names:
             stop_if_interrupted(f"powering off {name}")
             project.power(name, on=False)
@@ -113,12 +121,13 @@ def _ready_to_leave(
         _refuse_without_server(project, removed, staying, recorded)
     if not reachable:
         raise UntouchedError(
-            f"{', '.join(names)} cannot leave, no control plane that stays answers: {why_silent}. Nothing was touched. Check that "
-            f"your address is in adminCidrs and that the control planes run, then run `pulumi up` again. {NEVER_UP}"
+            f"{', '.join(names)} cannot be removed, no remaining control plane answers: "
+            f"{why_silent}. Nothing was touched. Check that your IP address is in adminCidrs and "
+            f"that the control planes are running, then run `pulumi up` again. {NEVER_UP}"
         )
     api = working_api(talosctl, reachable, cluster.cluster_name, names)
     if control_planes := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]:
-        # etcd can spare a member only if every one that stays is there.
+        # Check unreachable ones too: removing an etcd member needs all remaining ones healthy.
         reachable += [node for node in staying if node not in reachable]
         _refuse_unhealthy(talosctl, api, control_planes, reachable)
     refuse_left_behind(api, names, change, cluster.urn)
@@ -132,16 +141,16 @@ def _has_no_cluster(
     staying: Sequence[Endpoint],
     reachable: Sequence[Endpoint],
 ) -> bool:
-    """Whether each recorded control plane either has no server or says that it has no etcd data."""
+    """Return whether etcd was never bootstrapped: each control plane has no server or no data."""
     if etcd.may_hold_data(talosctl, reachable):
         return False
     there = project.with_server({node.name for node in recorded})
     if any(node.name in there and node not in reachable for node in staying):
         return False
-    # The token of another project sees no server either.
+    # Finding no servers proves nothing if the token may belong to another project.
     if not there and not any(project.owns(one) for _, one in project.namesakes()):
         return False
-    # Removed ones may hold all of etcd's data, while those that stay are new and empty.
+    # Also check the removed control planes: they may hold the only copy of etcd's data.
     return not etcd.may_hold_data(talosctl, [node for node in recorded if node.name in there])
 
 
@@ -166,7 +175,7 @@ def _refuse_without_server(
 def _refuse_unhealthy(
     talosctl: Talosctl, api: KubernetesApi, removed: Sequence[str], staying: Sequence[Endpoint]
 ) -> None:
-    """Keep the removed control planes if the cluster needs them, because others are unhealthy."""
+    """Raise UntouchedError if the remaining control planes are not healthy."""
     health, names = Health(talosctl, api, staying), [node.name for node in staying]
     problem = ""
 
@@ -175,7 +184,7 @@ def _refuse_unhealthy(
         problem = ""
         if reason := health.etcd_reason(*names):
             problem = f"etcd would lose its quorum: {reason.removeprefix('etcd: ')}"
-        # If none of the removed ones is Ready, as before Cilium is installed, nothing is lost.
+        # Require Ready nodes only if a removed one is Ready. Before Cilium is installed, none is.
         elif any(node.is_ready for node in api.list_nodes() if node.name in removed):
             reasons = [f"{name} {why}" for name in names if (why := health.unhealthy_reason(name))]
             problem = "; ".join(reasons)
@@ -187,14 +196,15 @@ def _refuse_unhealthy(
         problem = str(error)
     if problem:
         raise UntouchedError(
-            f"{', '.join(removed)} cannot leave, {problem}. Nothing was touched. Repair or replace "
-            "that control plane first (docs/troubleshooting.md), then run `pulumi up` again"
+            f"{', '.join(removed)} cannot be removed, {problem}. Nothing was touched. Repair or "
+            "replace the unhealthy control plane first (docs/troubleshooting.md), then run "
+            "`pulumi up` again"
         )
 
 
 @contextmanager
 def _cordoned(nodes: Sequence["RemovedNode"], urn: str | None) -> Iterator[None]:
-    """Cordon all at once, so that no pod moves from one to the next. An exception uncordons them."""
+    """Cordon all nodes at once, so that no pod is evicted twice. Uncordon them on an exception."""
 
     def put_back() -> None:
         for node in nodes:
@@ -207,13 +217,16 @@ def _cordoned(nodes: Sequence["RemovedNode"], urn: str | None) -> Iterator[None]
 
 
 def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
-    """Let every node leave that can, and return why the others did not. After a control plane that did not, no other is tried."""
+    """Remove the nodes one at a time, and return an error message for each that failed.
+
+    After one control plane fails, the other control planes are skipped.
+    """
     failures: list[str] = []
     stop = ""
 
     def leave(node: RemovedNode) -> bool:
         if why := stop or ("the run was interrupted" if is_interrupted() else ""):
-            # An API that is silent now must not take the place of the reason.
+            # Ignore an unreachable API here, so that it does not hide the original error.
             with suppress(ApiUnavailableError):
                 node.put_back()
             failures.append(f"{node.name}: not tried, because {why}")
@@ -229,15 +242,15 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
     for node in nodes:
         if not node.is_control_plane:
             leave(node)
-    # Unhealthy members go first: etcd counts their missing votes until then.
+    # Remove unhealthy members first: until then, they raise the quorum without voting.
     for node in sorted((one for one in nodes if one.is_control_plane), key=RemovedNode.votes):
         if not leave(node):
-            stop = stop or f"{node.name} did not leave"
+            stop = stop or f"{node.name} could not be removed"
     return failures
 
 
 class RemovedNode(ClusterNode):
-    """A node that leaves. All calls go through the control planes that are `staying`."""
+    """A node that is being removed. All calls go through the `staying` control planes."""
 
     def __init__(
         self,
@@ -254,13 +267,16 @@ class RemovedNode(ClusterNode):
             Membership(talosctl, planned, staying, self.urn) if self.is_control_plane else None
         )
         self._address = planned.private_address
-        """That of a worker is not planned: its Node object tells it."""
+        """The private IP. Empty for a worker until it is read from the Node object."""
 
     def leave(self, change: Change) -> None:
-        """Drain the node, take a control plane out of the load balancer and of etcd, wipe the disk, delete the Node object."""
+        """Drain the node, wipe its disk, power it off and delete its Node object.
+
+        A control plane is also removed from the API load balancer and from etcd.
+        """
         node = self.api.node(self.name)
         if node is None and not (self._etcd and (self._etcd.member() or self.answers())):
-            # A node that is about to join would do so after it was removed.
+            # Power it off: a node that has not joined yet could otherwise join after its removal.
             power_off(self.project, self.name, self._etcd)
             log_progress(self.urn, f"{self.name} is already removed")
         else:
@@ -273,13 +289,13 @@ class RemovedNode(ClusterNode):
     def _take_down(self, change: Change, *, is_registered: bool) -> None:
         reported = self.api.last_report(self.name) if self._address else None
         lives = bool(self._address) and self._lives()
-        # If the kubelet has reported while the Talos API was silent, the node has pods to move, too.
+        # Drain also if only the Talos API is unreachable and the kubelet still renews its lease.
         has_pods = is_registered and (
             lives or self.api.last_report(self.name) not in (None, reported)
         )
-        # Other nodes may have failed since the first check, and a PVC may have been created.
+        # Check again: other nodes may have failed since the first check, or a PVC may be new.
         found = wait_for_removal(self.api, [self.name], change, self.urn)
-        # A PDB that keeps a pod ends the removal with an error.
+        # This raises if a PDB blocks an eviction until the timeout.
         is_drained = has_pods and self.drain(found)
         if self._etcd:
             self.set_balancer_target(on=False)
@@ -289,13 +305,17 @@ class RemovedNode(ClusterNode):
             log_warning(
                 self.urn, f"{self.name} does not answer: it is removed from {what} without a reset"
             )
-        # Graceful, a control plane would try to leave etcd once more and not power off when it cannot.
+        # Never reset a control plane gracefully: it would try to leave etcd again, and stay on when
+        # that fails.
         if lives and self._reset(graceful=is_drained and not self.is_control_plane):
             self._wait_off()
         power_off(self.project, self.name, self._etcd)
 
     def _lives(self) -> bool:
-        """Whether the node itself answers: Hetzner gives the address of a worker that is gone to the next server."""
+        """Return whether this node responds at its IP address.
+
+        For a worker, compare the boot ID: Hetzner reassigns the IP addresses of deleted servers.
+        """
         log_progress(self.urn, f"waiting for {self.name} to respond")
         if not comes_true(self.answers, DEAD_AFTER):
             return False
@@ -310,21 +330,23 @@ class RemovedNode(ClusterNode):
                 return True
         except silence as silent:
             raise OxideError(
-                f"it answered, and then no more for {DEAD_AFTER:.0f} s ({silent}); run `pulumi up` again"
+                f"it answered once, then was unreachable for {DEAD_AFTER:.0f} s ({silent}); run "
+                "`pulumi up` again"
             ) from None
-        text = f"another machine has the address of {self.name} by now: {self._address}"
+        text = f"the IP address of {self.name} now belongs to another server: {self._address}"
         log_warning(self.urn, text)
         return False
 
     def _reset(self, *, graceful: bool) -> bool:
-        """Ask the node to wipe its disk and power off, and return whether it has accepted."""
+        """Run `talosctl reset` to wipe and power off the node. Return whether it was accepted."""
         stop_if_interrupted("wiping its disk")
         log_progress(self.urn, f"wiping the disk of {self.name}")
         try:
-            # Through several control planes if it has to be: a reset may begin twice.
+            # Retrying through other control planes is safe, because a reset can be repeated.
             self._machine().ask(
                 "reset",
-                # Talos' own drain would wait for what ours has given up.
+                # A graceful reset drains again, and would wait for the pods that Oxide left
+                # running.
                 f"--graceful={str(graceful).lower()}",
                 "--reboot=false",
                 "--system-labels-to-wipe=STATE",
@@ -333,16 +355,17 @@ class RemovedNode(ClusterNode):
                 timeout=60,
             )
         except TalosError as error:
-            # The disk goes with the server; the cluster itself needs nothing more from this node.
+            # Only warn: the disk is deleted with the server, and the cluster no longer needs the
+            # node.
             log_warning(self.urn, f"{self.name} is not wiped: {error}")
             return False
         return True
 
     def _wait_off(self) -> None:
-        """
-        Wait until Hetzner shows the server as off, or the reset has failed.
+        """Wait until Hetzner reports the server as off, or the reset has failed.
 
-        A silent Talos API proves nothing: Talos stops it before the wipe, and reboots if that fails.
+        An unreachable Talos API is no proof: Talos stops it before the wipe, and reboots if the
+        wipe fails.
         """
         has_rejoined = False
 
@@ -368,18 +391,20 @@ class RemovedNode(ClusterNode):
         return bool(own) and all(one.status == one.STATUS_OFF for one in own)
 
     def left_cordoned(self) -> str:
-        """What to add to the reason why it did not leave."""
+        """Return a suffix for the error message if the node is still cordoned, else an empty
+        string.
+        """
         with suppress(ApiUnavailableError):
             if (node := self.api.node(self.name)) and node.is_cordoned:
                 return "; the node stays cordoned"
         return ""
 
     def votes(self) -> bool:
-        """Whether it has a healthy etcd member."""
+        """Return whether the node has a healthy etcd member."""
         return self._etcd is not None and self._etcd.is_healthy()
 
     def answers(self) -> bool:
-        """Whether a Talos API answers at its address."""
+        """Return whether a Talos API responds at the node's IP address."""
         return self._machine().silent_reason() is None
 
     def _machine(self) -> TalosNode:

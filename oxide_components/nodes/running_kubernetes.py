@@ -1,10 +1,9 @@
-"""
-The Kubernetes version for new servers: the one that the API servers have reached.
+"""Determine the Kubernetes version for new servers: the one that the API servers already run.
 
-Servers are created before the upgrade, so the resource `KubernetesVersion` cannot tell them. An
-output of an earlier resource would be outdated after the upgrade, and correcting it would show
-as a change in the next run. So this resource never changes. It keeps the version in its inputs,
-which the engine records in every run, and the program reads it with a function call.
+Servers are created before the upgrade, so they cannot use an output of `KubernetesVersion`. An
+output of an earlier resource would be stale after the upgrade, and show up as a change in the next
+run. This resource therefore never updates. It keeps the version in its inputs, which Pulumi records
+in every run, and the program reads it with an invoke.
 """
 
 from collections.abc import Iterable
@@ -33,22 +32,22 @@ from oxide_components.talos.talosctl import Talosctl
 
 @record
 class RunningKubernetesProps(ClusterAccess):
-    """The desired Kubernetes version of a cluster, and the one that it was last seen to run."""
+    """The desired Kubernetes version of a cluster, and the last observed one."""
 
     version: str
-    """The desired version, without v."""
+    """The desired Kubernetes version, without the `v` prefix."""
     held: str = ""
-    """The setting that holds the upgrade back. Empty for none."""
+    """Name of the setting that pauses the upgrade. Empty if not paused."""
     running: str = ""
     """The version of the oldest API server. Empty until it is known."""
 
 
 class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
-    """Queries the control planes only until they are seen to run the desired version."""
+    """Queries the control planes' Kubernetes version in each run until it is the desired one."""
 
     def __init__(self) -> None:
         self._checked: dict[str | None, str] = {}
-        """The version for new servers, by the URN of each resource that the engine has checked."""
+        """The Kubernetes version for new servers, by the URN of each checked resource."""
 
     def filled(
         self, olds: RunningKubernetesProps | None, news: RunningKubernetesProps
@@ -77,23 +76,22 @@ class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKube
     ) -> None:
         super().__init__(name, props, opts)
         if pulumi.runtime.is_dry_run() or not props.held:
-            # An unknown argument would make all machine configs unknown.
+            # Omit these arguments: an unknown one would make all machine configs unknown.
             props = replace(props, talosconfig="", control_planes=())
         result = pulumi.runtime.invoke_output(
             self.type_token,
             fact({**dump(props), "urn": self.urn}),
             pulumi.InvokeOutputOptions(parent=self),
         )
-        # Pulumi's mocks answer with nothing by default.
+        # Fall back to the desired version: Pulumi's mocks return nothing by default.
         version = result.apply(lambda answer: (answer or {}).get("version") or props.version)
         self.for_new_servers: pulumi.Output[str] = fact(pulumi.Output.unsecret(version))
 
 
 def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
-    """
-    Return the lowest version in the configs of the control planes that answer.
+    """Return the lowest API server version in the configs of the reachable control planes.
 
-    If the resource `is_new` and no control plane has a server, the cluster is being created.
+    Return the desired version for a new cluster: `is_new` is set and no control plane has a server.
     """
     if not (props.talosconfig and is_known(props.talosconfig)):
         return None

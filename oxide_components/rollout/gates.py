@@ -1,8 +1,7 @@
-"""
-Gates: what the other nodes must fulfil before a node is changed. Gates change nothing.
+"""Gates: read-only safety checks that the other nodes must pass before a node is changed.
 
-They keep a rolling update from taking down more than it may, for fixed and for autoscaled nodes.
-A node that is down already passes all of them but `before_restart_of_down`.
+They prevent a rolling update from taking down too many nodes, in fixed and autoscaled pools. A node
+that is already down skips all gates except `before_restart_of_down`.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -23,17 +22,16 @@ from oxide_components.talos.talosctl import Talosctl, TalosError
 from .inputs import ChangeInputs
 
 GATE_TIMEOUT = 300.0
-"""Seconds that the other nodes may take to be healthy before one is changed."""
+"""Seconds to wait for the other nodes to become healthy before changing a node."""
 
 _IF_DELETED = " (if its Node object was deleted, `pulumi up --refresh` registers it again)"
 
 
 class Gate:
-    """
-    The gates of one cluster. Skipped nodes are known to be broken.
+    """The safety checks of one cluster's rolling update. Skipped nodes are assumed to be broken.
 
-    A gate waits while a check fails or an API does not answer. When time is up, its error names the
-    check. Every other OxideError ends it at once.
+    Each method waits while its check fails or an API is unreachable, and names the check when it
+    times out. Any other OxideError ends the wait immediately.
     """
 
     def __init__(
@@ -43,7 +41,7 @@ class Gate:
         cluster: ChangeInputs,
         meanwhile: Callable[[], object] = lambda: None,
     ) -> None:
-        """`meanwhile` is what the caller does once a minute while a gate waits."""
+        """`meanwhile` is called once a minute while a gate waits."""
         self._talosctl, self._api, self._urn = talosctl, api, cluster.urn
         self._control_planes, self._skipped = cluster.control_planes, cluster.skip_nodes
         self._change = Change(staying=cluster.run.cluster(cluster.cluster_name).staying)
@@ -53,7 +51,7 @@ class Gate:
     def before_control_plane(
         self, name: str, *, goes_down: bool, timeout: float = GATE_TIMEOUT
     ) -> None:
-        """Wait until no other control plane is down. If this one `goes_down`, check the quorum."""
+        """Wait until all other control planes are healthy. With `goes_down`, also check quorum."""
         others = [node for node in self._control_planes if node.name != name]
         relied_on = [node for node in others if node.name not in self._skipped]
 
@@ -65,7 +63,8 @@ class Gate:
                     return f"the Kubernetes API of {node.name}: {why}"
             if why := self._health.etcd_reason(*(node.name for node in relied_on)):
                 return why
-            # The change that has broken a skipped control plane can break this one too.
+            # If a change has broken a skipped control plane, it can break this one too, so check
+            # quorum even without a restart.
             skipped = [self._api.node(node.name) for node in others if node not in relied_on]
             is_at_risk = bool(name) and any(node and node.change for node in skipped)
             return self._quorum_reason(relied_on) if (goes_down or is_at_risk) and others else None
@@ -77,7 +76,10 @@ class Gate:
         wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
 
     def before_restart_of_down(self, name: str) -> None:
-        """Wait until etcd does not depend on a control plane that is down. It may still vote."""
+        """Wait until restarting an unhealthy control plane cannot cost etcd its quorum.
+
+        Its etcd member may still be voting even though the node counts as down.
+        """
         others = [node for node in self._control_planes if node.name != name]
 
         def reason() -> str | None:
@@ -85,16 +87,17 @@ class Gate:
                 return self._quorum_reason(voting)
             (me,) = (node for node in self._control_planes if node.name == name)
             if not self._health.etcd_reason(name):
-                # It may be the only member, as before the others have joined.
+                # It may be the only member, for example before the others have joined.
                 is_alone = len(etcd.members(self._talosctl, me)) == 1
-                return None if is_alone else "no other member of etcd is healthy"
+                return None if is_alone else "no other etcd member is healthy"
             with suppress(TalosError):
                 etcd.answer(self._talosctl, me, "status")
-                # The fault is with the others, and this may be the last member that runs.
+                # This member responds, so the others are at fault. It may be the last one running.
                 return f"{self._health.etcd_reason(*(node.name for node in others))}"
-            # Without a healthy member there is no quorum to lose, unless only Talos is silent.
+            # No member is healthy, so there is no quorum to lose. But if an API server still works,
+            # only the Talos API is unreachable.
             serving = [node.name for node in others if self._health.api_reason(node.name) is None]
-            return f"etcd of {serving[0]} does not report its state" if serving else None
+            return f"etcd on {serving[0]} does not report its status" if serving else None
 
         if others:
             wait_for(f"etcd's quorum without {name}", self._urn, GATE_TIMEOUT, reason)
@@ -107,7 +110,10 @@ class Gate:
         timeout: float = GATE_TIMEOUT,
         expected: Collection[str] = (),
     ) -> None:
-        """Wait until fewer than `most` other workers of the pool are out, or yet to join."""
+        """Wait until fewer than `most` other workers of the pool are unavailable.
+
+        Workers in `expected` that have not joined yet count as unavailable.
+        """
 
         def reason() -> str | None:
             nodes, left_out = self._api.list_nodes(), {name, *self._skipped}
@@ -128,7 +134,7 @@ class Gate:
         wait_for(f"the other workers before {name}", self._urn, timeout, reason, self._meanwhile)
 
     def before_drain(self, name: str, timeout: float = GATE_TIMEOUT) -> Placement:
-        """Wait until no pod of a node that is to restart depends on another node that is out."""
+        """Wait until no pod on the node needs another node that is currently unavailable."""
         found = Placement()
 
         def reason() -> str | None:
@@ -140,7 +146,11 @@ class Gate:
         return found
 
     def _votes(self, name: str) -> bool:
-        """A member whose database is full still votes, and only a restart raises its quota."""
+        """Return whether the control plane's etcd member counts towards quorum.
+
+        A member with a full database (NOSPACE) counts: it still votes, and only a restart can raise
+        its quota.
+        """
         reason = self._health.etcd_reason(name)
         return reason is None or (etcd.is_full(reason) and "leader" not in reason)
 
@@ -149,22 +159,26 @@ class Gate:
         return self._health.cause(machine)
 
     def _quorum_reason(self, relied_on: Sequence[Endpoint]) -> str | None:
-        """Why etcd could not do without one more member; `relied_on` are all healthy."""
+        """Return why the healthy members in `relied_on` are not a quorum, or None if they are."""
         found = etcd.members(self._talosctl, relied_on[0]) if relied_on else []
         quorum = etcd.quorum_of(found, relied_on)
         if relied_on and quorum.holds:
             return None
-        reason = f"etcd needs {quorum.needed} of its {quorum.members} members without this one and has {quorum.voting}"
+        reason = (
+            f"etcd needs {quorum.needed} of its {quorum.members} members for quorum and has "
+            f"{quorum.voting} without this node"
+        )
         voters = {member.name for member in found if not member.learner}
         if missing := sorted(voters & set(self._skipped) - {node.name for node in relied_on}):
-            # Oxide leaves a skipped node alone, so that waiting would change nothing.
+            # Fail immediately: Oxide never repairs a skipped node, so waiting cannot help.
             raise OxideError(
-                f"{reason}: rollout.skipNodes leaves out {', '.join(missing)}; repair or replace that first"
+                f"{reason}: rollout.skipNodes lists {', '.join(missing)}; repair or replace the "
+                "skipped nodes first"
             )
         return reason
 
 
 def _uncordon_hint(out: Sequence[KubeNode]) -> str:
-    """What to do about healthy nodes that a failed run has left cordoned."""
+    """Return advice to uncordon the Ready nodes in `out`, or an empty string if there are none."""
     ready = " ".join(node.name for node in out if node.is_ready)
-    return f"; if no person works on it, `kubectl uncordon {ready}`" if ready else ""
+    return f"; if no maintenance is in progress, run `kubectl uncordon {ready}`" if ready else ""

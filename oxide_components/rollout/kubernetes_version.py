@@ -1,4 +1,4 @@
-"""The Kubernetes version of a cluster: moved by talosctl, component by component, once all nodes are there."""
+"""Upgrade Kubernetes with `talosctl upgrade-k8s`, after all nodes have been updated."""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -30,47 +30,52 @@ from .gates import Gate
 from .inputs import ChangeInputs
 
 UPGRADE_TIMEOUT_PER_NODE = 600
-"""Seconds for one node: talosctl gives each of its components up to five minutes, and its kubelet three."""
+"""Timeout in seconds per node. talosctl allows five minutes per component and three per kubelet."""
 
 
 @record
 class KubernetesVersionProps(ChangeInputs):
-    """The Kubernetes version that a cluster is meant to run."""
+    """The desired Kubernetes version of a cluster, and the progress of its upgrade."""
 
     version: str
-    """Without v."""
+    """Kubernetes version without the `v` prefix."""
     talos_version: str
     cilium_version: str
     held: str = ""
-    """Setting that makes a change wait. Empty for none."""
+    """Name of the setting that pauses the upgrade. Empty if not paused."""
     is_chosen: bool = True
-    """Whether somebody has set the version. One that is only on record moves nothing."""
+    """Whether the user set the version. A version taken from the state starts no upgrade."""
     pending: bool | None = None
-    """Whether the cluster does not run the version yet."""
+    """Whether the upgrade is unfinished."""
     left_out: Sequence[str] | None = None
-    """Names of nodes that were skipped and have an older kubelet."""
+    """Names of skipped nodes that still run an older kubelet."""
     has_failed: bool | None = None
-    """Whether the last step of talosctl has failed: the manifests, which have no version."""
+    """Whether talosctl failed in its last step, updating manifests. No version reveals that."""
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
-    """Runs `talosctl upgrade-k8s` where a node's kubelet or an API server has a different version; it resumes where it was cut off."""
+    """Runs `talosctl upgrade-k8s` if a kubelet or control plane component has a different version.
+
+    An interrupted upgrade resumes in the next run.
+    """
 
     tells_changes = True
 
     def diff(self, olds: KubernetesVersionProps, news: KubernetesVersionProps) -> bool:
-        """Announce a version that has not been reached. Refuses one that the cluster cannot get."""
+        """Report a pending upgrade in the preview. Raise if the upgrade path is not supported."""
         before, after = olds.version, news.version
         if before != after and not news.is_chosen:
             raise OxideError(
-                f"kubernetesVersion is not set: the cluster runs {before}, and the last run wanted {after}. Set the one that is "
-                f"meant: `pulumi config set kubernetesVersion {before}` or {after}"
+                f"kubernetesVersion is not set: the cluster runs {before}, and the last run "
+                f"requested {after}. To stay on {before}, run `pulumi config set "
+                f"kubernetesVersion {before}`. To continue the upgrade, set it to {after}"
             )
-        # Not in the check, which gets what the last run wanted: that may have waited, or failed.
+        # Validate here, not in `check`: that only gets the last run's inputs, and that run may have
+        # been paused or have failed.
         if is_known(after):
             if problem := kubernetes_step_problem(before, after):
                 raise OxideError(f"kubernetesVersion: {problem}")
-            # Talos and Cilium move first, and carry the running Kubernetes meanwhile.
+            # Talos and Cilium are upgraded first, so they must support the running version.
             if problem := order_problem(before, news.talos_version, news.cilium_version):
                 raise OxideError(problem)
         is_unskipped = not set(olds.left_out or ()) <= set(news.skip_nodes)
@@ -102,7 +107,10 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         except OxideError as error:
             if isinstance(error, _ManifestsError):
                 unfinished = replace(unfinished, has_failed=True)
-            reason = f"{error}. Components that have moved stay so. Repair what is named and run `pulumi up` again, which resumes from there"
+            reason = (
+                f"{error}. Components that are already upgraded keep their new version. Fix the "
+                "cause, then run `pulumi up` again to resume"
+            )
             raise UnfinishedError(reason, unfinished) from None
         left_out = [name for name in behind if name in news.skip_nodes]
         if left_out != behind or (news.held and is_due):
@@ -115,8 +123,11 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         return replace(news, pending=False, left_out=left_out)
 
     def read(self, props: KubernetesVersionProps) -> KubernetesVersionProps:
-        """Mark the version as not reached where a node runs a different one, as after it came back with its first config."""
-        # A refresh has to work with a broken cluster, too.
+        """Mark the upgrade as unfinished if a node runs a different version.
+
+        That happens, for example, when a node is reinstalled with its original config.
+        """
+        # A refresh must succeed even if the cluster is down.
         with suppress(Exception):
             api = KubernetesApi(props.kubeconfig, timeout=5)
             behind = _others(api, props, api.list_nodes())
@@ -130,14 +141,14 @@ class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesV
 
 
 class _ManifestsError(OxideError):
-    """`talosctl upgrade-k8s` has failed, possibly after all components had the version."""
+    """`talosctl upgrade-k8s` failed, possibly after it had upgraded all components."""
 
 
 def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
-    """
-    Upgrade, and return what does not run the version afterwards: paused or skipped nodes.
+    """Run the upgrade, and return the nodes and pods that still have a different version.
 
-    If the upgrade `is_due`, talosctl runs even if all components have the version already.
+    These remain if the upgrade is paused or nodes are skipped. With `is_due`, talosctl runs even if
+    all components already have the version.
     """
     version, skipped = props.version, set(props.skip_nodes)
     api = KubernetesApi(props.kubeconfig)
@@ -145,7 +156,8 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     behind = _others(api, props, nodes)
     if props.held or (set(behind) <= skipped and not is_due):
         return behind
-    # An unfinished upgrade can be reverted until the last of them has moved. talosctl then refuses, and names no fix.
+    # Validate the step from the oldest running component. An unfinished upgrade can be reverted
+    # only until the last one is upgraded, and talosctl's own error names no fix.
     tags = set().union(*_control_plane(api, nodes).values())
     versions = [found for tag in tags if (found := parse(tag[1:]))]
     oldest = min(versions, key=lambda one: one.numbers, default=None)
@@ -153,8 +165,10 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
         raise OxideError(f"kubernetesVersion: {problem}")
     if dead := [node.name for node in nodes if not node.is_ready and node.name in skipped]:
         raise OxideError(
-            f"{', '.join(dead)} (rollout.skipNodes) is not Ready, and talosctl upgrades no cluster with a node that does not answer: take "
-            f"it out of Kubernetes (`kubectl delete node {' '.join(dead)}`; it registers again when it is back) or scale it away"
+            f"{', '.join(dead)} (rollout.skipNodes) is not Ready, and talosctl cannot upgrade a "
+            "cluster with an unreachable node. Delete the Node object (`kubectl delete node "
+            f"{' '.join(dead)}`; the node registers again when it is back), or remove the node by "
+            "scaling down"
         )
     with props.locked() as talosctl:
         if problem := talosctl_problem(talosctl.client_version(), props.talos_version):
@@ -163,10 +177,12 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
         absent = skipped - {node.name for node in nodes}
         present = [one for one in props.control_planes if one.name not in absent]
         if not present:
-            raise OxideError("rollout.skipNodes lists all control planes; remove a healthy one")
+            raise OxideError(
+                "rollout.skipNodes lists all control planes; remove a healthy one from the list"
+            )
         gate = Gate(talosctl, api, replace(props, skip_nodes=sorted(absent)))
         gate.before_control_plane("", goes_down=False)
-        # There is no way back to an older minor.
+        # Kubernetes cannot be downgraded to an older minor version, so take a snapshot first.
         etcd_snapshot.take_once(talosctl, replace(props, control_planes=present))
         stop_if_interrupted("the Kubernetes upgrade")
         is_behind = False
@@ -176,7 +192,7 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
                 f"--to={version}",
                 # By default, talosctl deletes the objects of removed manifests, even namespaces.
                 "--manifests-no-prune",
-                # Talos' own kubeconfig names an endpoint that only nodes reach.
+                # The kubeconfig from Talos has an endpoint that only nodes can reach.
                 f"--endpoint={server_url(present[0].public_address)}",
                 node=present[0].private_address,
                 endpoint=present[0].public_address,
@@ -184,7 +200,8 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
                 progress=_progress_without_manifests(props.urn),
             )
         except OxideError as error:
-            # If it has not moved all versions, a revert need not depend on talosctl.
+            # Record a manifests failure only if all components were upgraded. Otherwise, reverting
+            # the version would have to run talosctl again.
             with suppress(OxideError):
                 is_behind = not set(_others(api, props, api.list_nodes())) <= skipped
             raise (OxideError if is_behind else _ManifestsError)(str(error)) from None
@@ -195,7 +212,9 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
 
 
 def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
-    """Show talosctl's output up to its last step, which prints manifests with their secrets."""
+    """Return a callback that logs talosctl's output until it prints manifests, which hold
+    secrets.
+    """
     is_hidden = False
 
     def show(line: str) -> None:
@@ -210,23 +229,27 @@ def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
 def _others(
     api: KubernetesApi, props: KubernetesVersionProps, nodes: Sequence[KubeNode]
 ) -> list[str]:
-    """What does not run the version: pods of the control plane, and nodes with their kubelets."""
+    """Return the names of the control plane pods and nodes that do not run the desired version."""
     version = f"v{props.version}"
     kubelets = [
         node.name
         for node in nodes
         if node.kubelet_version != version
-        # These are replaced, and one may have come with the old version a moment ago.
+        # Ignore autoscaled nodes: they are replaced later, and may just have joined with the old
+        # version.
         and NODE_GROUP_LABEL not in node.labels
     ]
     pods = [name for name, tags in _control_plane(api, nodes).items() if tags - {version}]
-    # Skipped nodes that have never joined may do so with an old version, whichever they were created with.
+    # Include skipped nodes that have not joined: they may join later with an old version.
     absent = sorted(set(props.skip_nodes) - {node.name for node in nodes})
     return [*pods, *kubelets, *absent]
 
 
 def _control_plane(api: KubernetesApi, nodes: Sequence[KubeNode]) -> dict[str, set[str]]:
-    """Tags of the images that the static pods of the control plane run, by the pods' names. Others may carry their label, as a second scheduler does."""
+    """Return the image tags of each static control plane pod, by pod name.
+
+    Other pods with the same label, such as a second scheduler, are excluded.
+    """
     label = quote("tier=control-plane")
     static = COMPONENTS.union(f"{one}-{node.name}" for one in COMPONENTS for node in nodes)
     return {

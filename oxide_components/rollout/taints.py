@@ -1,4 +1,7 @@
-"""Taints of existing workers. A kubelet sets them only while it registers, so they are changed through the Kubernetes API."""
+"""Update the taints of existing workers through the Kubernetes API.
+
+A machine config change is not enough, because a kubelet sets taints only when it registers.
+"""
 
 from collections.abc import Iterable, Sequence
 
@@ -10,11 +13,11 @@ from oxide_components.kubernetes.scheduling import Pod, Taint, tolerations_of
 from oxide_components.talos.config_diff import documents_by_name, taints_of
 
 _PATIENCE = 60.0
-"""Seconds that the Node object may keep changing."""
+"""Seconds to keep retrying while concurrent changes to the Node object cause conflicts."""
 
 
 def evicting(config: str) -> list[Taint]:
-    """The NoExecute taints of a config. Kubernetes deletes pods for them, regardless of PDBs."""
+    """Return a config's NoExecute taints. Kubernetes deletes pods for these, ignoring PDBs."""
     found = taints_of(config)
     # Talos sets these on control planes. Each is `value:effect`, or only the effect.
     of_talos = value_at(documents_by_name(config).get("", {}), "machine.nodeTaints")
@@ -25,13 +28,13 @@ def evicting(config: str) -> list[Taint]:
 
 
 def added(wanted: Iterable[Taint], present: Iterable[Taint]) -> list[Taint]:
-    """The wanted taints that are not present with the same value."""
+    """Return the `wanted` taints that are not in `present` with the same key, value and effect."""
     known = {(one.get("key"), one.get("value") or "", one.get("effect")) for one in present}
     return [one for one in wanted if (one["key"], one["value"], one["effect"]) not in known]
 
 
 def survives(pod: Pod, taints: Sequence[Taint]) -> bool:
-    """Whether a pod tolerates NoExecute taints without a time limit."""
+    """Return whether a pod tolerates all these NoExecute taints without a time limit."""
     matching = [tolerations_of(pod, taint) for taint in taints]
     limited = (one for found in matching for one in found if "tolerationSeconds" in one)
     return all(matching) and not any(limited)
@@ -46,10 +49,10 @@ def replace(
     after: str,
     certain: bool = True,
 ) -> None:
-    """
-    Give a node the taints of the config `after` in place of those of the configs `before`; foreign taints stay.
+    """Replace a node's taints from the `before` configs with the taints from the `after` config.
 
-    Where its Node object was an earlier server's, it is not `certain` that it has the taints of one of these.
+    Taints set by others are kept. Pass `certain=False` if the Node object may come from an earlier
+    server: the node is then checked even if the configs have the same taints.
     """
     new = taints_of(after)
     earlier = [taints_of(config) for config in before]
@@ -68,7 +71,8 @@ def replace(
         is_same = not added(wanted, node.taints) and len(kept + wanted) == len(node.taints)
         if is_same and node.own_taints in ("", own):
             return
-        # The list is replaced as a whole, and a change that was made meanwhile may not get lost.
+        # Send the resourceVersion: the patch replaces the whole list, and must not overwrite a
+        # concurrent change.
         metadata = {"resourceVersion": node.version, "annotations": {TAINTS: own or None}}
         stop_if_interrupted(f"changing the taints of {name}")
         api.patch_node(name, {"metadata": metadata, "spec": {"taints": kept + wanted}})

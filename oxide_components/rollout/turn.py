@@ -1,4 +1,4 @@
-"""The turn of one node: observe it, compute its steps, and execute them behind the gates."""
+"""Update one node: observe it, compute the steps, and execute them once the gates pass."""
 
 import time
 from collections.abc import Sequence
@@ -27,35 +27,35 @@ from .steps import Step, config_changes, steps
 from .talos_upgrade import System, TalosUpgrade
 
 REBOOT_AFTER = 120.0
-"""Seconds that a node may stay down with a new config before it is rebooted."""
+"""Seconds to wait for a broken node to recover with its new config before rebooting it."""
 
 SETTLE = 2.0
-"""Seconds that Talos gets to hand a new config to its services."""
+"""Seconds to wait for Talos to pass a new config on to its services."""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
 class History:
-    """What the state knows of a node, and no API reports."""
+    """Information about a node that only the Pulumi state has, and no API reports."""
 
     config: str = ""
-    """Its last config, which tells which taints are Oxide's."""
+    """The last applied config. It identifies the taints that Oxide set."""
     talos_version: str = ""
-    """The version from before an unfinished upgrade. The way back to it is always allowed."""
+    """The Talos version from before an unfinished upgrade. Reverting to it is always allowed."""
     boots_other: bool = False
-    """Whether it may boot another Talos than it runs."""
+    """Whether the node's next boot may start a different Talos than the running one."""
     has_old_taints: bool = False
-    """Whether its Node object is that of an earlier server."""
+    """Whether the Node object may have outdated taints, for example from an earlier server."""
     created_as: str = ""
-    """The type of a server that was just created."""
+    """The server's type if it was just created, otherwise empty."""
     expects_type: bool = True
-    """Whether the preview has announced another type. If not, a type that was set by hand stays."""
+    """Whether the preview showed a server type change. If not, a manually set type is kept."""
     expects_talos: bool = True
-    """The same for Talos."""
+    """Whether the preview showed a Talos change. If not, a manually installed version is kept."""
 
 
 @dataclass(repr=False)
 class Turn:
-    """Brings one node to what is wanted. The caller then waits until it is healthy."""
+    """Updates one node to its desired state. The caller then waits until the node is healthy."""
 
     node: ChangingNode
     planned: WantedNode
@@ -63,20 +63,22 @@ class Turn:
 
     def __post_init__(self) -> None:
         self.observed = Observed(name=self.node.name, is_control_plane=self.node.is_control_plane)
-        """The last observation."""
+        """The node's most recently observed state."""
         self.upgrade: TalosUpgrade | None = None
         self.has_taints = False
-        """Whether the Node object has got the wanted taints."""
+        """Whether the desired taints have been set on the Node object."""
         self.is_unnoticed = False
-        """Whether nothing that runs on the node is affected, so that no wait is needed."""
+        """Whether the change affects no running service, so that no health check is needed."""
         self._server: BoundServer | None = None
         self._was_marked: bool | None = None
-        """Whether the Node object had traces of an earlier run when this turn first saw it."""
+        """Whether the node was still annotated or cordoned by an earlier run when first
+        observed.
+        """
         self._has_restarted = False
 
     @property
     def wanted(self) -> WantedNode:
-        """What is planned, with what the Node object reports of an unfinished change."""
+        """The desired state, adjusted for any unfinished change in the node's annotation."""
         planned, observed, mark = self.planned, self.observed, self.node.mark
         is_unfinished = planned.is_unfinished or bool(self._was_marked)
         keeps_type = not (self.history.expects_type or is_unfinished) and observed.server_type
@@ -95,21 +97,22 @@ class Turn:
 
     @property
     def _never_joined(self) -> bool:
-        """Whether the server has no Node object, or only that of its predecessor."""
+        """Whether the server has no Node object, or only the one left by an earlier server."""
         observed, server = self.observed, self._server
         if observed.lease and server and datetime.fromisoformat(observed.lease) < server.created:
             return not self.node.is_new
         return observed.is_registered is False and not self.node.is_new
 
     def take(self) -> None:
-        """Execute all steps."""
+        """Execute all steps of the node's update."""
         todo = self._wake()
         if self.node.is_new or self.wanted.is_unfinished:
             self.node.clear_stale_member()
         self._execute(todo)
         if Step.DRAIN not in todo:
             return
-        # Talos can fall back to the old system, and the old system can reject the new config.
+        # Observe again after the restart: Talos may have fallen back to the old version, or the old
+        # version may have rejected the staged config.
         self._has_restarted = True
         rest = self._wake()
         if Step.INSTALL in todo and Step.INSTALL in rest:
@@ -119,7 +122,7 @@ class Turn:
             self._execute(rest)
 
     def observe(self) -> Observed:
-        """Query each source once."""
+        """Query Kubernetes, Hetzner and Talos once, and return the node's state."""
         node = self.node
         found = Observed(name=node.name, is_control_plane=node.is_control_plane)
         found = found.with_kubernetes(node.api)
@@ -129,7 +132,7 @@ class Turn:
                 self._was_marked = bool(node.mark or (found.node and found.node.is_left_out))
         self.observed = found
         if self.history.created_as and node.boot_id and not node.went_down:
-            # It has answered, which spares a request to Hetzner for each new node.
+            # The new server has responded, so it is on. This saves a Hetzner request per new node.
             found = replace(found, power=Power.ON, server_type=self.history.created_as)
         else:
             self._server = node.server()
@@ -153,7 +156,7 @@ class Turn:
         return found.with_schematic(node.machine) if self.wanted.needs_schematic else found
 
     def _wake(self) -> list[Step]:
-        """Bring the node up if it does not answer, and return the steps that remain."""
+        """Bring the node back up if it is unreachable, and return the remaining steps."""
         node = self.node
         done: list[Step] = []
         while True:
@@ -171,7 +174,7 @@ class Turn:
             self._execute_at_hetzner(todo[-1])
 
     def _observe_patiently(self) -> Observed:
-        """Observe a node. If it is silent, give it the time to finish a boot."""
+        """Observe the node. If it is unreachable, first give it time to finish booting."""
         node = self.node
         if node.is_new:
             node.await_first_boot()
@@ -183,7 +186,7 @@ class Turn:
         return observed
 
     def _execute_at_hetzner(self, step: Step) -> None:
-        """Execute a step for a node that does not answer, and wait for its boot."""
+        """Execute a step through the Hetzner API for an unreachable node, and wait for its boot."""
         node, server = self.node, self._known_server()
         if step == Step.START:
             server_type.start(node, server)
@@ -208,14 +211,16 @@ class Turn:
         node, wanted = self.node, self.planned
         if reason := placement(node.api, [node.name]).erased_reason():
             raise node.silent_error(f"{node.name} does not answer and is not rebuilt. {reason}")
-        text = "has not answered since its last change, also after a reset; its server is rebuilt"
+        text = (
+            "has been unreachable since its last change, even after a reset; rebuilding its server"
+        )
         log_warning(node.urn, f"{node.name} {text}")
         rebuild(node, node.talosctl, image_id=wanted.image_id, config=wanted.config)
         self.history = replace(self.history, has_old_taints=True, boots_other=False)
         node.wait_booted()
 
     def _execute(self, todo: Sequence[Step]) -> None:
-        """Execute the steps of a node that answers."""
+        """Execute the steps for a node whose Talos API is reachable."""
         node, wanted, live = self.node, self.wanted, self.observed.config or ""
         keys = config_changes(self.observed, wanted)
         has_config = Step.APPLY in todo or Step.STAGE in todo
@@ -236,7 +241,7 @@ class Turn:
         self._restart(todo, config)
 
     def _begin(self, todo: Sequence[Step]) -> None:
-        """Check what can make a later step fail, and undo an installation that is not wanted."""
+        """Run the checks for the later steps, and undo a Talos installation that is not desired."""
         node = self.node
         node.is_down = bool(todo) and node.stays_down(self.observed)
         upgrade = self._upgrade(installs=Step.INSTALL in todo)
@@ -245,7 +250,7 @@ class Turn:
         if todo == [Step.APPLY] and not node.went_down:
             node.wait_for_others(goes_down=False)
         if todo:
-            # The mark of a resumed change keeps what the earlier run has noted.
+            # When resuming a change, keep the details that the earlier run put in the annotation.
             mark = node.mark or Mark(server=node.props.server_id, wanted="")
             node.next_mark = replace(mark, wanted=digest(self.planned))
         if Step.INSTALL in todo:
@@ -259,7 +264,7 @@ class Turn:
             self._set_taints(config)
             is_applied = not applies or self._apply(config, keys)
         if not is_applied:
-            # Talos knows of a key that needs a reboot, and Oxide does not.
+            # Talos requires a reboot for a key that Oxide expected to apply without one.
             self._restart([Step.DRAIN, Step.STAGE, Step.REBOOT], config)
         elif node.is_down and node.next_mark and node.next_mark.may_need_reboot:
             seconds = min(REBOOT_AFTER, node.props.node_timeout)
@@ -267,7 +272,10 @@ class Turn:
                 self._restart([Step.DRAIN, Step.REBOOT], config)
 
     def _refuse_version(self) -> None:
-        """The preview has checked the step from the recorded version, not from the running one."""
+        """Raise if Talos cannot go from the running to the desired version.
+
+        The preview checked only the version in the state, which can differ from the running one.
+        """
         node, running = self.node, self.observed.talos_version or ""
         version = self.planned.talos_version
         came_from = (self.history.talos_version, node.mark and node.mark.replaces_talos)
@@ -277,7 +285,7 @@ class Turn:
             raise OxideError(f"talosVersion: {node.name}: {problem}")
 
     def _restart(self, todo: Sequence[Step], config: str) -> None:
-        """Drain the node once, give it all that takes effect with a boot, and restart it once."""
+        """Drain the node, make all changes that need a reboot, and restart it once."""
         node, upgrade = self.node, self.upgrade if Step.INSTALL in todo else None
         restart = self._type_change().restart if Step.CHANGE_TYPE in todo else node.restart
 
@@ -299,7 +307,9 @@ class Turn:
                 stage_and_restart()
 
     def _apply(self, config: str, keys: Sequence[str]) -> bool:
-        """Apply a config without a reboot. False, and nothing changes, if Talos needs one."""
+        """Apply a config without a reboot. If Talos requires one, change nothing and return
+        False.
+        """
         node = self.node
         node.say(f"applying {summary(keys) or 'its config'}")
         if node.is_down and keys:
@@ -307,7 +317,7 @@ class Turn:
         node.write_mark()
         if config_change.restarts_api_server(keys):
             node.leave_load_balancer()
-        # A node that rejects its config serves as before.
+        # If Talos rejects the config, the node is unchanged and can return to service.
         with node.put_back_on_failure():
             if not node.machine.apply(config):
                 return False
@@ -319,16 +329,24 @@ class Turn:
         return True
 
     def _stage(self, config: str, *, may_be_rejected: bool) -> None:
-        """Until its boot the node shows the old config, so that a later run sees what is left."""
+        """Stage a config for the next boot.
+
+        Until then the node reports its old config, so a later run can see that the change is
+        unfinished.
+        """
         try:
             self.node.machine.apply(config, staged=True)
         except TalosError as error:
-            # The config can have documents that only the new Talos knows. It follows the boot.
+            # The config can contain documents that only the new Talos version accepts. In that case
+            # it is applied after the reboot.
             if is_lost(error) or not may_be_rejected:
                 raise
 
     def _set_taints(self, config: str) -> None:
-        """Before the config changes: afterwards it no longer tells which taints were Oxide's."""
+        """Update a worker's taints.
+
+        Call this before applying the config: the old config identifies the taints that Oxide set.
+        """
         node, live = self.node, self.observed.config or ""
         if not node.is_control_plane:
             had = [live, self.history.config or live]
@@ -338,7 +356,7 @@ class Turn:
         self.has_taints = True
 
     def _has_etcd(self) -> bool:
-        """Whether etcd can take a snapshot and prepare for another version."""
+        """Return whether etcd is healthy enough to take a snapshot and prepare a version change."""
         node = self.node
         names = [one.name for one in node.props.control_planes]
         return not node.is_down or any(not node.health.etcd_reason(name) for name in names)
@@ -354,7 +372,7 @@ class Turn:
         if wanted.is_unfinished or self.observed.is_voting is False:
             self.upgrade.refuse_old_etcd()
         if wanted.is_unfinished and not (installs or wanted.is_held):
-            # The earlier run may have prepared etcd for another version. One attempt is enough.
+            # Undo a downgrade that the earlier run may have enabled in etcd. One attempt is enough.
             with suppress(TalosError):
                 self.upgrade.prepare_etcd_minor()
         return self.upgrade
@@ -374,6 +392,6 @@ class Turn:
         if now == wanted.talos_version:
             image = f" with schematic {wanted.schematic_id[:8]}..."
         return OxideError(
-            f"{node.name} did not boot Talos {wanted.talos_version}{image} and has gone back to "
-            f"{now} by itself (`talosctl -n {node.props.private_address} dmesg` may tell why)"
+            f"{node.name} did not boot Talos {wanted.talos_version}{image} and has rolled back to "
+            f"{now} (check `talosctl -n {node.props.private_address} dmesg` for the cause)"
         )

@@ -1,7 +1,6 @@
-"""
-What talosctl says about etcd, and whether its quorum can spare a member.
+"""Query and change etcd through talosctl: members, health, quorum and downgrades.
 
-A control plane that does not answer is a TalosError.
+Functions raise TalosError if a control plane is unreachable.
 """
 
 import re
@@ -20,40 +19,44 @@ from .talosctl import NoAnswerError, Talosctl, TalosError, ask
 
 _DATA = "/var/lib/etcd"
 _DISK = "/var/lib"
-"""A directory of the same disk (Talos' EPHEMERAL partition), which is never empty once it is mounted."""
+"""A directory on the same partition (EPHEMERAL). It is empty only while that is not mounted."""
 
 _USUAL_TIME = 3.0
-"""Seconds within which etcd answers, unless it does not run or its disk is slow."""
+"""Seconds within which etcd normally responds, unless it is down or its disk is slow."""
 
 _COLUMN = re.compile(r"\s{2,}")
 
-# What etcd writes where its data, or its cluster, is newer than itself: schema.Validate and MustDetectDowngrade.
+# Matches etcd's log lines for data or a cluster that is newer than the binary. They come from
+# `schema.Validate` and `MustDetectDowngrade`.
 _TOO_NEW = re.compile(
     r'version \\*"(\d+)\.(\d+)\.\d+\\*" is not supported|determined-cluster-version": *"(\d+)\.(\d+)'
 )
 _GOING_BACK = "downgrade job in progress"
-"""Part of etcd's answer while it is on its way back to an older minor."""
+"""Part of etcd's error message while a downgrade is enabled."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Member:
-    """One member of etcd."""
+    """One etcd member, as listed by `talosctl etcd members`."""
 
     id: str
-    """Hexadecimal id, as talosctl prints and takes it."""
+    """The member ID in hexadecimal, as talosctl uses it."""
     name: str
-    """Host name; empty for a member that was added and has never started."""
+    """The hostname. Empty for a member that was added but has never started."""
     address: str
-    """Address of its peer URL; empty where none is known."""
+    """The host of the member's peer URL. Empty if unknown."""
     learner: bool = False
-    """Whether it has no vote yet."""
+    """Whether the member is a learner, which does not vote yet."""
 
 
 def holds_data(talosctl: Talosctl, node: Endpoint) -> bool:
-    """Whether a control plane's disk holds an etcd member, running or not. One that has not mounted it cannot tell: TalosError."""
+    """Return whether a control plane has etcd data on its disk, whether or not etcd is running.
+
+    Raises TalosError if the disk is not mounted, because the answer is then unknown.
+    """
     found = _entries(talosctl, node, _DATA)
     if found is None:
-        # The Talos API answers before the disk is mounted, and keeps answering where it cannot be.
+        # Check the mount: the Talos API responds even while the disk is not mounted.
         if not _entries(talosctl, node, _DISK):
             raise TalosError(f"{node.name} has not mounted its disk ({_DISK} is empty)")
         found = _entries(talosctl, node, _DATA)
@@ -61,21 +64,24 @@ def holds_data(talosctl: Talosctl, node: Endpoint) -> bool:
 
 
 def keeps_data(talosctl: Talosctl, node: Endpoint) -> bool:
-    """The same where a reset may be under way, until whose end the disk shows the old data: TalosError then."""
+    """Return whether a control plane has etcd data. Raise TalosError while it is being reset.
+
+    During a reset, the disk still shows data that is about to be erased.
+    """
     if "stage: resetting" in ask(talosctl, node, "get", "machinestatus", "--output=yaml"):
-        raise TalosError("its reset has not ended")
+        raise TalosError("its reset has not finished")
     return holds_data(talosctl, node)
 
 
 def may_hold_data(talosctl: Talosctl, control_planes: Iterable[Endpoint]) -> bool:
-    """Whether etcd may have been founded on these control planes. One that cannot tell counts as a member."""
+    """Return whether any of the control planes has etcd data, or cannot be checked."""
     with suppress(TalosError):
         return any(holds_data(talosctl, node) for node in control_planes)
     return True
 
 
 def _entries(talosctl: Talosctl, node: Endpoint, directory: str) -> list[str] | None:
-    """Names in a directory; None where it does not exist."""
+    """List the file names in a directory on the node. Return None if it does not exist."""
     try:
         listing = ask(talosctl, node, "list", directory)
     except TalosError as error:
@@ -87,11 +93,10 @@ def _entries(talosctl: Talosctl, node: Endpoint, directory: str) -> list[str] | 
 
 
 def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
-    """
-    What a control plane's own etcd answers to a question.
+    """Run `talosctl etcd <what>` on a control plane, and return the output.
 
-    If etcd does not run, Talos does not answer, or reports a missing certificate. The error then
-    has the service's own event, such as "Waiting for time sync".
+    If etcd is not running, Talos only times out or reports a missing certificate. The error then
+    contains the service's last event instead, such as "Waiting for time sync".
     """
     try:
         return ask(talosctl, node, "etcd", what, timeout=_USUAL_TIME)
@@ -108,7 +113,7 @@ def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
 
 
 def members(talosctl: Talosctl, via: Endpoint) -> list[Member]:
-    """The members as one control plane sees them. An empty list would prove nothing: TalosError."""
+    """Return the etcd members that one control plane lists. Raise TalosError if it lists none."""
     rows = _table(answer(talosctl, via, "members"))
     if not rows:
         raise TalosError(f"{via.name} has not listed any etcd member")
@@ -125,8 +130,8 @@ def members(talosctl: Talosctl, via: Endpoint) -> list[Member]:
 
 
 def members_of_any(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> list[Member]:
-    """The members as the first control plane sees them that tells."""
-    error = TalosError("no control plane to ask for the members of etcd")
+    """Return the etcd members according to the first control plane that responds."""
+    error = TalosError("no control plane is available to list the etcd members")
     for via in control_planes:
         try:
             return members(talosctl, via)
@@ -136,7 +141,7 @@ def members_of_any(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> li
 
 
 def member_of(found: Sequence[Member], node: Endpoint | PlannedNode) -> Member | None:
-    """The member that runs on a node, by name or, for one that has never started, by address."""
+    """Return a node's etcd member, matched by name or, if it has never started, by IP address."""
     address = node.private_address
     for member in found:
         if member.name == node.name or (address and member.address == address):
@@ -146,33 +151,33 @@ def member_of(found: Sequence[Member], node: Endpoint | PlannedNode) -> Member |
 
 @dataclass(frozen=True, kw_only=True)
 class Quorum:
-    """Votes of some control planes that are healthy, among all that etcd counts."""
+    """Compares the votes of some healthy control planes with the size of the etcd cluster."""
 
     members: int
-    """Members that have a vote."""
+    """Total number of voting members."""
     voting: int
-    """Votes of these control planes."""
+    """Number of voting members among the healthy control planes."""
 
     @property
     def needed(self) -> int:
-        """Votes without which etcd stands still."""
+        """Number of votes that etcd needs for quorum."""
         return self.members // 2 + 1
 
     @property
     def holds(self) -> bool:
-        """Whether etcd continues with these alone."""
+        """Whether the healthy control planes alone are a quorum."""
         return self.voting >= self.needed
 
 
 def quorum_of(found: Sequence[Member], nodes: Sequence[Endpoint]) -> Quorum:
-    """What the members give these control planes; a learner has no vote yet."""
+    """Count the votes of `nodes` among the `found` members. Learners do not vote."""
     voters = [member for member in found if not member.learner]
     voting = sum(member_of(voters, node) is not None for node in nodes)
     return Quorum(members=len(voters), voting=voting)
 
 
 def remove_member(talosctl: Talosctl, via: Endpoint, member: Member) -> None:
-    """Remove a member that cannot leave by itself. Where etcd refuses, that is a TalosError too."""
+    """Remove an etcd member through another control plane. Raise TalosError if etcd rejects it."""
     stop_if_interrupted(f"removing the etcd member {member.name or member.id}")
     ask(talosctl, via, "etcd", "remove-member", member.id, timeout=60)
 
@@ -180,11 +185,11 @@ def remove_member(talosctl: Talosctl, via: Endpoint, member: Member) -> None:
 def prepare_for_minor(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], minor: Minor
 ) -> str | None:
-    """
-    Have etcd take members of this minor, and say why none may start yet; None once one may.
+    """Prepare etcd to accept members of this minor version. Return why it is not ready, or None.
 
-    A cluster of etcd follows its oldest member to a newer minor by itself, and no older member starts in it any more. The way back
-    has to be asked for while all members are there. Nothing is remembered: whatever another run has begun, etcd tells.
+    etcd raises its cluster version once all members are upgraded, and older members cannot start
+    after that. A downgrade has to be enabled while all members are up. This function keeps no
+    state, so it can resume what another run started.
     """
     silent, states = [], []
     for node in control_planes:
@@ -194,26 +199,27 @@ def prepare_for_minor(
             silent.append(f"{node.name}: {error}")
     servers = [found.series for _, state in states if (found := parse(state.get("PROTOCOL", "")))]
     if not servers:
-        return "; ".join(silent) or "it does not tell its version"
+        return "; ".join(silent) or "it does not report its version"
     via = states[0][0]
     if max(servers) <= minor:
-        # A way back that was given up would keep new members out.
+        # Cancel a leftover downgrade: while it is enabled, etcd rejects newer members.
         _downgrade(talosctl, via, "cancel")
     if min(servers) <= minor:
         return None
     below = f"{minor.major}.{minor.minor - 1}"
     if all(state.get("STORAGE", "").startswith(f"{minor}.") for _, state in states) and (
-        # Otherwise the cluster may be about to follow members that have just become newer.
+        # Confirm that the downgrade is enabled. Otherwise the cluster version may be about to rise
+        # after an upgrade of the members.
         _GOING_BACK in _downgrade(talosctl, via, "validate", below)
     ):
         return None
     stop_if_interrupted("the downgrade of etcd")
     refusal = _downgrade(talosctl, via, "enable", str(minor))
-    return "; ".join([*silent, refusal or f"it goes back to {minor}"])
+    return "; ".join([*silent, refusal or f"it is downgrading to {minor}"])
 
 
 def _downgrade(talosctl: Talosctl, via: Endpoint, *words: str) -> str:
-    """Why etcd refuses; empty where it does not."""
+    """Run `talosctl etcd downgrade`. Return the error message, or an empty string on success."""
     try:
         ask(talosctl, via, "etcd", "downgrade", *words)
     except TalosError as error:
@@ -222,7 +228,10 @@ def _downgrade(talosctl: Talosctl, via: Endpoint, *words: str) -> str:
 
 
 def left_behind_by(talosctl: Talosctl, node: Endpoint) -> Minor | None:
-    """Minor of etcd that a control plane's data belongs to, where its own etcd is older and does not start for that reason."""
+    """Return the etcd minor version that a node's data needs, if its own etcd is too old for it.
+
+    Return None if etcd is running, or fails for a different reason.
+    """
     with suppress(TalosError):
         _state(talosctl, node)
         return None
@@ -234,15 +243,14 @@ def left_behind_by(talosctl: Talosctl, node: Endpoint) -> Minor | None:
 
 
 def _state(talosctl: Talosctl, node: Endpoint) -> dict[str, str]:
-    """What a control plane's own member says of itself; empty for nothing."""
+    """Return the node's row of `talosctl etcd status`, or an empty dict if there is none."""
     return next(iter(_table(answer(talosctl, node, "status"))), {})
 
 
 def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> list[str]:
-    """
-    Why these control planes cannot do without any other member; empty when they can.
+    """Return the etcd problems of these control planes, or an empty list if all are healthy.
 
-    Every one of them must be a healthy voting member, and all must follow the same leader.
+    Each must be a voting member without errors, and all must follow the same leader.
     """
     reasons, leaders = [], set()
     for node in control_planes:
@@ -260,7 +268,7 @@ def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) ->
         elif row.get("LEARNER") == "true":
             reasons.append(f"{node.name}: is a learner and does not vote yet")
         elif row.get("LEADER", "").strip("0") == "":
-            reasons.append(f"{node.name}: knows no leader")
+            reasons.append(f"{node.name}: has no leader")
     if not reasons and len(leaders) > 1:
         reasons.append(f"no common leader: {', '.join(sorted(leaders))}")
     return reasons
@@ -272,13 +280,13 @@ def is_full(reason: str | None) -> bool:
 
 
 def _table(text: str) -> list[dict[str, str]]:
-    """Rows of a table that talosctl printed; cells are cut out by the places of the headings."""
+    """Parse a talosctl table into one dict per row, splitting at the positions of the headings."""
     lines = [line for line in text.splitlines() if line.strip()]
     if not lines:
         return []
     header = lines[0]
     if not header.startswith("NODE"):
-        raise OxideError(f"talosctl printed no table but: {header.strip()}")
+        raise OxideError(f"expected a table from talosctl, got: {header.strip()}")
     titles = _COLUMN.split(header.strip())
     starts = [header.index(title) for title in titles]
     ends = [*starts[1:], None]

@@ -1,10 +1,8 @@
-"""
-Changes of volumes that Talos ignores, or fails over, because the volume is on the node's disk
-already.
+"""Detect volume changes that Talos ignores or fails on, because the volume already exists.
 
-Talos looks a volume up by its label before it reads how to create one
-(internal/app/machined/pkg/controllers/block of siderolabs/talos, the same in 1.13 and 1.14). Of a
-volume that it finds it honours a larger size alone, and only with the next boot.
+Talos looks a volume up by its label before it reads the provisioning settings
+(internal/app/machined/pkg/controllers/block in siderolabs/talos, the same in 1.13 and 1.14). For an
+existing volume it only honours a larger size, and only at the next boot.
 """
 
 import re
@@ -19,11 +17,11 @@ from oxide_components.settings.checks.combined_patches import DIRECTORY_VOLUMES
 from .config_diff import documents_by_name, load_documents, with_versions_of
 
 _SYSTEM: Final = "VolumeConfig"
-"""Kind of the documents about Talos' own volumes."""
+"""The document kind that configures Talos' system volumes."""
 
 _ON_EVERY_NODE: Final = tuple(f"{_SYSTEM}/{name}" for name in SYSTEM_VOLUMES)
 _OTHERS: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
-"""Kinds of the documents that each describe a further volume."""
+"""The document kinds that each define an additional volume."""
 
 _AT_CREATION: Final = (
     ("volumeType", "partition"),
@@ -45,10 +43,7 @@ _PREFIXES: Final = ("", "k", "m", "g", "t", "p")
 
 
 def waits_for_boot(key: str) -> bool:
-    """
-    Whether a changed key, as `changed_keys` names it, is about a volume in use, which Talos leaves
-    alone until the next boot.
-    """
+    """Return whether a changed config key affects a volume in use, and so needs a reboot."""
     return _WITH_THE_NEXT_BOOT.fullmatch(key) is not None
 
 
@@ -95,10 +90,7 @@ def for_running_node(live: str, wanted: str) -> str:
 
 
 def fixed_changes(before: str, after: str) -> Iterator[str]:
-    """
-    What cannot change about the volumes of a node that has run with the first config, and why.
-    Raises as `changed_keys` does.
-    """
+    """Yield a message for each volume change from `before` to `after` that Talos cannot apply."""
     old, new = documents_by_name(before), documents_by_name(after)
     if changed := _encrypted(old, new) ^ _encrypted(new, old):
         volumes = " and ".join(sorted(changed))
@@ -118,8 +110,8 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
 
 
 def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
-    """
-    Volumes that a config encrypts; of the further ones those that the other config has as well.
+    """Return the volumes that `config` encrypts. Additional volumes count only if in `other`
+    too.
     """
     main = value_at(config.get(""), "machine.systemDiskEncryption") or {}
     documents = {
@@ -134,20 +126,25 @@ def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
 def _changes(
     volume: str, old: Mapping[str, Any], new: Mapping[str, Any], *, grows: bool
 ) -> Iterator[str]:
-    """`grows` is whether the volume does so unless its document says otherwise."""
+    """Yield the unsupported changes of one volume. `grows` is the default of
+    `provisioning.grow`.
+    """
     for path, default in _AT_CREATION:
         if (value_at(old, path) or default) != (value_at(new, path) or default):
             yield f"{path} of {volume} cannot change, because Talos reads it when it creates the volume"
     least = value_at(new, _LEAST)
     if least is not None and _is_larger(least, value_at(old, _LEAST) or 0):
-        yield f"{volume} does not grow to a minSize of {least}, which Talos reads when it creates the volume; raise maxSize"
+        yield (
+            f"{volume} cannot grow to a minSize of {least}, because Talos reads minSize only when "
+            "it creates the volume; increase maxSize"
+        )
     before, after = value_at(old, _MOST), value_at(new, _MOST)
     if before == after:
         return
     whole = "the whole disk"
     refusal = f"the size of {volume} cannot change from {before or whole} to {after or whole}"
     if after is not None and (before is None or not _is_larger(after, before)):
-        yield f"{refusal}, because Talos makes no volume smaller"
+        yield f"{refusal}, because Talos cannot shrink a volume"
     elif value_at(new, "provisioning.grow") not in ((True, None) if grows else (True,)):
         yield f"{refusal} without provisioning.grow"
 
@@ -155,14 +152,11 @@ def _changes(
 def _no_room(volume: str, new: Mapping[str, Any], system: Mapping[str, Any]) -> Iterator[str]:
     selector = str(value_at(new, "provisioning.diskSelector.match"))
     if _ON_THE_SYSTEM_DISK.search(selector) and value_at(system, _MOST) is None:
-        yield f"volume {volume} finds no room, because EPHEMERAL has taken the whole disk"
+        yield f"there is no space for volume {volume}, because EPHEMERAL uses the whole disk"
 
 
 def _is_larger(size: object, other: object) -> bool:
-    """
-    Whether a size is known to be larger than another: bytes and shares of a disk cannot be
-    compared.
-    """
+    """Return whether `size` is larger than `other`. False if only one of them is a percentage."""
     (unit, value), (other_unit, other_value) = _parsed(size), _parsed(other)
     return value > other_value and (unit == other_unit or not other_value)
 

@@ -320,7 +320,7 @@ def test_etcd_that_talos_has_given_up_is_bootstrapped_again_on_the_same_node(
     ByText(BootstrapLifeCycle()).create(_props())
 
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"] * 2
-    assert said == [f"demo-cp-1: etcd is bootstrapped again: {NO_IMAGE}"]
+    assert said == [f"demo-cp-1: bootstrapping etcd again: {NO_IMAGE}"]
 
 
 @pytest.mark.parametrize(
@@ -456,7 +456,7 @@ def test_a_cluster_without_data_starts_from_the_snapshot(
 
     assert talos.calls("bootstrap") == [f"10.0.0.11 bootstrap --recover-from=./etcd.db{flags}"]
     assert said == [
-        "etcd was restored from ./etcd.db; backup.restoreFrom has served: `pulumi config rm --path backup.restoreFrom`"
+        "etcd was restored from ./etcd.db; backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
     ]
 
 
@@ -464,7 +464,7 @@ def test_a_restore_waits_for_a_control_plane_that_is_being_wiped(talos: FakeTalo
     wiped = {"10.0.0.12 get machinestatus": "spec:\n    stage: resetting"}
     talos.answer(_answers({**EMPTY, 2: True}) | wiped)
 
-    with pytest.raises(OxideError, match="demo-cp-2: its reset has not ended"):
+    with pytest.raises(OxideError, match="demo-cp-2: its reset has not finished"):
         ByText(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == []
@@ -481,7 +481,7 @@ def test_nothing_is_restored_beside_data_whoever_else_is_silent(
 
     assert talos.calls("bootstrap") == []
     assert "nothing was restored" in said[0]
-    assert f"demo-cp-{member} holds data" in said[0]
+    assert f"demo-cp-{member} already has etcd data" in said[0]
 
 
 @pytest.mark.parametrize("silent", [1, 2, 3])
@@ -523,7 +523,7 @@ def test_new_servers_everywhere_are_refused_without_a_snapshot(
     monkeypatch.setattr(BootstrapProps, "has_leftovers", lambda _: True)
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
-    assert "Name a snapshot of etcd in backup.restoreFrom" in refusal
+    assert "Set backup.restoreFrom to an etcd snapshot" in refusal
     assert _refusals(_props(), _on_servers(*ids, restore_from="./etcd.db")) == []
 
 
@@ -565,7 +565,7 @@ def test_a_server_that_is_to_be_replaced_is_not_taken_for_one_that_the_state_has
     this_run().cluster("demo").replacing = {"demo-cp-3"}
     assert _refusals(_props(), _on_servers("1001", "1002", Unknown())) == []
     (refusal,) = _refusals(_props(), _on_servers("1001", Unknown(), Unknown()))
-    assert "lost servers that live at Hetzner: demo-cp-2. " in refusal
+    assert "exist at Hetzner but are missing from the stack's state: demo-cp-2. " in refusal
 
 
 def test_servers_that_are_about_to_be_replaced_are_not_taken_for_lost_ones(
@@ -602,7 +602,7 @@ def test_a_state_that_has_lost_living_servers_is_no_loss_of_etcd(
     _sees(monkeypatch, ALL)
     (refusal,) = _refusals(_props(), _on_servers(Unknown(), Unknown(), Unknown(), **restoring))
 
-    assert "live at Hetzner: demo-cp-1, demo-cp-2, demo-cp-3. " in refusal
+    assert "missing from the stack's state: demo-cp-1, demo-cp-2, demo-cp-3. " in refusal
     assert "`oxide recover`" in refusal
     assert "destroy" not in refusal
 
@@ -610,12 +610,12 @@ def test_a_state_that_has_lost_living_servers_is_no_loss_of_etcd(
 @pytest.mark.parametrize(
     ("wanted", "shown", "refusal", "warning"),
     [
-        (Unknown(), "198.51.100.9", "has 198.51.100.9 at Hetzner in place of 192.0.2.2", ""),
-        (Unknown(), "", "has no public address at Hetzner in place of 192.0.2.2", ""),
+        (Unknown(), "198.51.100.9", "has 198.51.100.9 at Hetzner instead of 192.0.2.2", ""),
+        (Unknown(), "", "has no public address at Hetzner instead of 192.0.2.2", ""),
         # A run without preview has paid for it already.
-        ("203.0.113.5", "198.51.100.9", "would pay for one that no server has", ""),
+        ("203.0.113.5", "198.51.100.9", "would create an unused, billed primary IP", ""),
         # What is recorded is never refused.
-        ("192.0.2.2", "198.51.100.9", "", "`oxide recover` takes that address over"),
+        ("192.0.2.2", "198.51.100.9", "", "`oxide recover` imports that IP address"),
         ("198.51.100.9", "198.51.100.9", "", ""),
         (Unknown(), "192.0.2.2", "", ""),
     ],
@@ -678,7 +678,7 @@ def test_a_project_without_anything_of_the_cluster_is_suspected_to_be_another(
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
     assert asked == [("demo", {"192.0.2.1", "192.0.2.2", "192.0.2.3"})]
-    assert "another project, set that of the cluster's" in refusal
+    assert "wrong project, use the token of the cluster's" in refusal
     assert "destroy" not in refusal
     # Who has lost everything brings it back into any project.
     assert _refusals(_props(), _on_servers(*ids, restore_from="./etcd.db")) == []
@@ -690,7 +690,7 @@ def test_a_silent_hetzner_proves_no_loss(
     _sees(monkeypatch, None)
     assert _refusals(_props(), _on_servers("1001", "1002", "1003")) == []
     (refusal,) = _refusals(_props(), _on_servers(Unknown(), Unknown(), Unknown()))
-    assert "Hetzner does not tell whether they live" in refusal
+    assert "Hetzner cannot be reached to check whether they still exist" in refusal
     assert ByText(BootstrapLifeCycle()).read("demo", _props()).outs == _props()
     assert said == []
 
@@ -717,7 +717,7 @@ def test_only_a_snapshot_lets_a_run_look_for_data_again(said: list[str]) -> None
     assert provider.diff("demo", _props(), _on_servers("1", "2", "3")).changes is False
     assert said == []
     assert provider.diff("demo", _restoring(), _restoring()).changes is True
-    assert "it starts from ./etcd.db; otherwise nothing happens" in said[0]
+    assert "restored from ./etcd.db, unless a control plane already has etcd data" in said[0]
 
 
 def _asked_before_a_replacement(*replaced: int) -> dict[str, Any]:

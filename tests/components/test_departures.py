@@ -57,7 +57,7 @@ def test_a_node_stays_until_it_has_left(cluster: LeavingCluster) -> None:
     ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     _refused()
     cluster.blocked = {GONE}
-    with pytest.raises(OxideError, match="did not leave"):
+    with pytest.raises(OxideError, match="could not be removed"):
         update_roster(BEFORE, AFTER)
     _refused()
 

@@ -110,7 +110,7 @@ def test_the_only_control_plane_may_go_down(living: Living) -> None:
         (lambda living: living.cluster.api_unready.add("192.0.2.3"), "API of demo-cp-3: HTTP 500"),
         (lambda living: living.cluster.sick.add("demo-cp-3"), "etcd: demo-cp-3: unwell"),
         (lambda living: living.cluster.learners.add("demo-cp-3"), "demo-cp-3: is a learner"),
-        (lambda living: setattr(living.cluster, "leader", "0000"), "knows no leader"),
+        (lambda living: setattr(living.cluster, "leader", "0000"), "has no leader"),
         (lambda living: setattr(living.cluster, "api_down", True), "timed out"),
         (lambda living: living.cluster.kill("demo-cp-3"), "demo-cp-3"),
     ],
@@ -145,7 +145,7 @@ def test_beside_a_skipped_control_plane_only_what_keeps_the_quorum_is_allowed(
     gate.before_control_plane("demo-cp-1", goes_down=False)
     with pytest.raises(
         OxideError,
-        match=r"etcd needs 2 of its 3 members without this one and has 1: rollout.skipNodes leaves out demo-cp-3; repair",
+        match=r"etcd needs 2 of its 3 members for quorum and has 1 without this node: rollout.skipNodes lists demo-cp-3; repair",
     ):
         gate.before_control_plane("demo-cp-1", goes_down=True)
     # Waiting would change nothing.

@@ -248,7 +248,7 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         (
             [_sized("50GiB")],
             [_sized("40GiB")],
-            "from 50GiB to 40GiB, because Talos makes no volume smaller",
+            "from 50GiB to 40GiB, because Talos cannot shrink a volume",
         ),
         ([_sized("50GB")], [_sized("50GiB")], ""),
         ([_sized("50GiB")], [], ""),
@@ -257,7 +257,7 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         (
             [_sized("50GiB")],
             [_sized("50GiB", minSize="45GiB")],
-            "does not grow to a minSize of 45GiB",
+            "cannot grow to a minSize of 45GiB",
         ),
         (
             [],
@@ -272,7 +272,7 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         ),
         ([_data()], [_data(provisioning={"maxSize": "1GB"})], "the size of data"),
         ([], [_data(encryption={"provider": "luks2"}, filesystem={"type": "ext4"})], ""),
-        ([], [_data(provisioning=SYSTEM_DISK)], "volume data finds no room"),
+        ([], [_data(provisioning=SYSTEM_DISK)], "no space for volume data"),
         ([_sized("50GiB")], [_sized("50GiB"), _data(provisioning=SYSTEM_DISK)], ""),
         ([_data()], [], ""),
         ([], [_volume(name="LOG", provisioning={"maxSize": "5GB"})], "LOG cannot move to or from"),

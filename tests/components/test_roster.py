@@ -73,7 +73,7 @@ def test_a_blocked_worker_is_named_with_its_pod_and_the_others_leave(cluster: Fa
         update_roster(roster_props(3, 3), roster_props(3, 1))
 
     text = str(caught.value)
-    assert "1 of 2 nodes did not leave; no server was deleted" in text
+    assert "1 of 2 nodes could not be removed; no server was deleted" in text
     assert "demo-worker-3: timed out waiting for the drain" in text
     assert "pod default/pod-on-demo-worker-3 (The disruption budget web needs 3" in text
     assert "stays cordoned" in text
@@ -231,7 +231,7 @@ def test_a_dead_control_plane_that_stays_keeps_the_others_from_leaving(
 ) -> None:
     cluster.kill("demo-cp-2")
 
-    with pytest.raises(OxideError, match=r"demo-cp-3 cannot leave.*demo-cp-2"):
+    with pytest.raises(OxideError, match=r"demo-cp-3 cannot be removed.*demo-cp-2"):
         update_roster(roster_props(3, 3), roster_props(2, workers))
 
     assert cluster.done == cluster.cordoned() == []
@@ -246,7 +246,9 @@ def test_a_machine_that_got_the_address_of_a_lost_worker_is_not_reset(
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
     assert cluster.done == ["delete demo-worker-3"]
-    assert any("another machine has the address of demo-worker-3" in text for text in warnings)
+    assert any(
+        "IP address of demo-worker-3 now belongs to another server" in text for text in warnings
+    )
 
 
 def _lose(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, answers: int) -> None:
@@ -278,7 +280,9 @@ def test_a_worker_that_answers_no_more_may_be_itself_and_stays(
     _lose(cluster, monkeypatch, 10**6)
     monkeypatch.setattr(removal, "DEAD_AFTER", 0.01)
 
-    with pytest.raises(OxideError, match="demo-worker-3: it answered, and then no more for"):
+    with pytest.raises(
+        OxideError, match="demo-worker-3: it answered once, then was unreachable for"
+    ):
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
     assert cluster.done == []
@@ -299,7 +303,7 @@ def test_after_a_control_plane_that_fails_no_other_is_tried(cluster: FakeCluster
     with pytest.raises(OxideError) as caught:
         update_roster(roster_props(3, 3), roster_props(1, 3))
 
-    assert "demo-cp-2: not tried, because demo-cp-3 did not leave" in str(caught.value)
+    assert "demo-cp-2: not tried, because demo-cp-3 could not be removed" in str(caught.value)
     assert cluster.done == []
     assert cluster.cordoned() == ["demo-cp-3"]
 
@@ -319,7 +323,7 @@ def test_without_a_refuge_the_drain_is_skipped_with_a_warning(
 def test_a_silent_cluster_fails_with_the_way_out(cluster: FakeCluster) -> None:
     cluster.alive.clear()
 
-    with pytest.raises(OxideError, match=r"demo-worker-3 cannot leave.*adminCidrs"):
+    with pytest.raises(OxideError, match=r"demo-worker-3 cannot be removed.*adminCidrs"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
 

@@ -242,7 +242,7 @@ def test_a_node_that_falls_back_is_in_service_and_recorded_as_it_is(living: Livi
     living.cluster.falls_back.add("demo-cp-2")
     outs, reason = _failed(living, "demo-cp-2", **NEW)
 
-    assert "demo-cp-2 did not boot Talos v1.13.8 and has gone back to v1.13.9" in reason
+    assert "demo-cp-2 did not boot Talos v1.13.8 and has rolled back to v1.13.9" in reason
     assert living.cluster.cordoned() == []
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
@@ -257,7 +257,7 @@ def test_a_system_that_does_not_boot_after_a_killed_run_leaves_the_old_one(
     living.cluster.falls_back.add(name)
     _, reason = _failed(living, name, living.props(name, pending=known), **NEW)
 
-    assert f"{name} did not boot Talos v1.13.8 and has gone back to v1.13.9" in reason
+    assert f"{name} did not boot Talos v1.13.8 and has rolled back to v1.13.9" in reason
     assert living.cluster.cordoned() == []
 
 
@@ -603,7 +603,7 @@ def test_the_step_of_an_unfinished_node_is_checked_from_the_talos_that_it_has_bo
 def test_a_schematic_that_is_not_booted_is_named(living: Living) -> None:
     _, reason = _failed(living, "demo-worker-1", schematic_id="0123456789")
 
-    assert "did not boot Talos v1.13.9 with schematic 01234567... and has gone back" in reason
+    assert "did not boot Talos v1.13.9 with schematic 01234567... and has rolled back" in reason
 
 
 def test_one_failed_request_does_not_prove_that_the_api_is_down(living: Living) -> None:

@@ -49,7 +49,7 @@ def kill_and_recover(stack: Stack, point: Point, removed: int = 0) -> str:
     assert TRACEBACK not in run.text, where
     assert "is not in the stack's state" not in run.text, where
     assert stack.helpers_left(within=2) == [], where
-    fates = {fate: run.text.count(f": {fate}") for fate in ("taken over", "forgotten")}
+    fates = {fate: run.text.count(f": {fate}") for fate in ("imported", "removed from the state")}
     return f"{where}: recovered in {seconds:.0f} s, {fates}"
 
 

@@ -116,7 +116,7 @@ def test_a_system_that_does_not_boot_after_a_killed_run_leaves_the_old_one(cut: 
     run = cut.recover()
 
     assert run.code != 0
-    assert f"{point.node} did not boot Talos {new} and has gone back to {old}" in run.text
+    assert f"{point.node} did not boot Talos {new} and has rolled back to {old}" in run.text
     assert running(cut)[point.node] == old
     assert cordoned(cut) == []
     cut.up()

@@ -202,7 +202,7 @@ def test_a_budget_that_cannot_be_met_fails_the_run_and_costs_no_server(down: Sta
     run = down.run("up", "--yes", "--skip-preview")
 
     assert run.code != 0
-    assert "2 of 2 nodes did not leave" in run.text
+    assert "2 of 2 nodes could not be removed" in run.text
     assert "pod default/web-" in run.text
     assert "disruption budget web" in run.text
     assert "stays cordoned" in run.text

@@ -298,7 +298,7 @@ def test_all_that_a_refresh_did_not_see_is_taken_over(hands: Stack) -> None:
     assert "oxide recover" in str(_reported(hands))
     refused = hands.run("up", "--yes")
     assert refused.code != 0
-    assert "lost servers that live at Hetzner: hands-cp-1" in refused.text
+    assert "exist at Hetzner but are missing from the stack's state: hands-cp-1" in refused.text
     assert "`oxide recover`" in refused.text
 
     said = _recover(hands)
@@ -406,7 +406,7 @@ def test_another_projects_token_changes_nothing(hands: Stack) -> None:
 
     assert run.code == 1
     assert "Set the token of the cluster's project" in run.text
-    assert "of a project that has nothing of this cluster" in said
+    assert "belongs to a project that has none of this cluster's objects" in said
     assert hands.state() == state
 
 

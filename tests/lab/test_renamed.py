@@ -116,7 +116,7 @@ def test_control_planes_keep_the_addresses_that_they_have_got_at_hetzner(names: 
     second = _readdressed(names, 2)
     refused = names.run("up", "--yes", "--refresh")
     assert refused.code != 0
-    assert f"names-cp-2 has {second} at Hetzner in place of" in refused.text
+    assert f"names-cp-2 has {second} at Hetzner instead of" in refused.text
     assert all(one.assignee_id for one in names.cloud.primary_ips.get_all())
 
     # All of the stack's credentials go through this one.

@@ -231,7 +231,7 @@ def test_a_system_that_falls_back_leaves_the_node_in_service(up: Stack) -> None:
     before = node_events.last_order(up.lab)
     run = _failed(up)
 
-    back = f"did not boot Talos {DEFAULT_TALOS_VERSION} and has gone back to {OLD_TALOS}"
+    back = f"did not boot Talos {DEFAULT_TALOS_VERSION} and has rolled back to {OLD_TALOS}"
     assert f"{SECOND} {back}" in run.text
     assert rebooted(up, before) == [SECOND]
     assert touched(up, before) == {SECOND}
@@ -266,8 +266,8 @@ def test_beside_a_dead_control_plane_that_is_skipped_no_other_goes_down(up: Stac
     run = _failed(up)
     up.unset("rollout.skipNodes")
 
-    assert "etcd needs 2 of its 3 members without this one and has 1" in run.text
-    assert f"rollout.skipNodes leaves out {SECOND}" in run.text
+    assert "etcd needs 2 of its 3 members for quorum and has 1 without this node" in run.text
+    assert f"rollout.skipNodes lists {SECOND}" in run.text
     assert touched(up, before) == set()
     assert recorded(up) == STOPPED
 

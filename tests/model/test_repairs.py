@@ -20,7 +20,7 @@ def test_a_patch_that_broke_a_skipped_control_plane_does_not_reach_the_next_one(
 
     run = life.up(replace(three, sysctl=BAD, skip=frozenset({"demo-cp-1"})))
 
-    assert "rollout.skipNodes leaves out demo-cp-1" in run.failures["cluster-cp-2"]
+    assert "rollout.skipNodes lists demo-cp-1" in run.failures["cluster-cp-2"]
     assert life.world.has_quorum()
     assert life.up(three).ok
 

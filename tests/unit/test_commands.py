@@ -46,8 +46,8 @@ def test_a_cluster_is_found_however_its_outputs_are_exported(
     ("exported", "cluster", "said"),
     [
         ({}, None, "no output kubeconfig; run `pulumi up`"),
-        ({"blue": BLUE, "green": GREEN}, None, "name one: --cluster blue, --cluster green"),
-        ({"blue": BLUE}, "red", "no cluster red; name one: --cluster blue"),
+        ({"blue": BLUE, "green": GREEN}, None, "select one: --cluster blue, --cluster green"),
+        ({"blue": BLUE}, "red", "no cluster red; select one: --cluster blue"),
         (BLUE, "red", '`pulumi.export("red", red.outputs)`'),
     ],
 )

@@ -86,7 +86,7 @@ def test_what_hetzner_has_of_a_cluster_needs_the_add_ons_and_the_location() -> N
     told = {row.old: row.new for row in rows}
     assert "lost" in told["1 of driver.longhorn.io"]
     assert "same Hetzner project" in told["1 Services"]
-    assert "IPv4 alone" in told["10.0.128.0/17, fd00::/56"]
+    assert "IPv4 only" in told["10.0.128.0/17, fd00::/56"]
 
 
 def test_what_oxide_refuses_is_said_before_anything_is_made() -> None:
@@ -104,7 +104,7 @@ def test_other_secrets_are_never_overwritten(
     monkeypatch.chdir(tmp_path)
     move_in._keep_secrets("one")
     move_in._keep_secrets("one")
-    with pytest.raises(OxideError, match=r"secrets\.yaml is there already") as refused:
+    with pytest.raises(OxideError, match=r"secrets\.yaml already exists") as refused:
         move_in._keep_secrets("two")
     assert "two" not in str(refused.value)
     assert move_in.SECRETS.read_text() == "one"

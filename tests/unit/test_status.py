@@ -175,7 +175,7 @@ def test_sold_out_types_and_their_return(demo: SurveyedCluster) -> None:
     without, with_fallback = found_text.splitlines()
     price = "(35.49 EUR a month instead of 8.49)"
     assert without.startswith(
-        "warning: is listed as sold out in nbg1 (pool cp, worker) and has no stand-in"
+        "warning: is listed as sold out in nbg1 (pool cp, worker) and has no available fallback type"
     )
     assert f"(pool web); new servers get cpx32 {price}" in with_fallback
 
@@ -208,10 +208,10 @@ def test_what_differs_at_hetzner(demo: SurveyedCluster) -> None:
     found = demo.findings()
 
     assert f"its server is off -> start it: `hcloud server poweron {WORKER_1}`" in found[WORKER_1]
-    assert "in place of 192.0.2.1 -> run `oxide recover`" in found[CP_2]
-    assert "in place of 192.0.2.1 -> run `pulumi up --refresh`" in found[WORKER_2]
+    assert "instead of 192.0.2.1 -> run `oxide recover`" in found[CP_2]
+    assert "instead of 192.0.2.1 -> run `pulumi up --refresh`" in found[WORKER_2]
     assert "404404 is gone" in found["Talos image for arm"]
-    assert "state does not know its server" in found["demo-worker-3"]
+    assert "its server is not in the stack's state" in found["demo-worker-3"]
     assert "has not been created yet" in found["demo-worker-4"]
     assert "outdated config" in found["demo-auto-1"]
     # A pool of another stack.

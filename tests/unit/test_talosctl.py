@@ -128,4 +128,4 @@ def test_a_slow_etcd_gets_its_time(
         f'time.sleep(0 if "service" in words else 1); print("STATE  Running" if "service" in words else {table!r})'
     )
 
-    assert etcd.unhealthy_reasons(slow, [NODE]) == ["demo-cp-1: knows no leader"]
+    assert etcd.unhealthy_reasons(slow, [NODE]) == ["demo-cp-1: has no leader"]

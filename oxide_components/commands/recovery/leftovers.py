@@ -1,4 +1,4 @@
-"""Credentials and etcd snapshots that a killed run has left on this machine."""
+"""Delete the credentials and etcd snapshots that a killed run has left on this machine."""
 
 import json
 import os
@@ -25,13 +25,18 @@ def remove_leftovers(deployment: Mapping[str, Any], *, quietly: bool = False) ->
     removed = [one for parent in sorted(parents) for one in remove_abandoned(parent)]
     removed += _remove_credentials(json.dumps(deployment))
     if removed and not quietly:
-        print(f"deleted what earlier runs left: {listed([*map(str, removed)])}", flush=True)
+        print(
+            f"deleted temporary files of earlier runs: {listed([*map(str, removed)])}", flush=True
+        )
 
 
 def _remove_credentials(state: str) -> list[Path]:
-    """Delete those of this stack's clusters. Others may be in use, because they have no lock."""
+    """Delete the temporary credential files of this stack's clusters.
+
+    Files of other clusters are kept: they have no lock, and may be in use.
+    """
     temporary, removed = Path(tempfile.gettempdir()), []
-    # Pulumi's Kubernetes provider leaves one in each run.
+    # Pulumi's Kubernetes provider leaves a kubeconfig file behind in each run.
     for file in temporary.glob("kubeconfig*"):
         with suppress(OSError):
             if re.fullmatch("kubeconfig[0-9]{6,}", file.name) and _belongs_to(state, file):
@@ -49,7 +54,7 @@ def _remove_credentials(state: str) -> list[Path]:
 
 
 def _belongs_to(state: str, file: Path) -> bool:
-    """Whether a talosconfig or kubeconfig has a CA certificate that is in the state."""
+    """Return whether a talosconfig or kubeconfig file has a CA certificate from this state."""
     text = file.read_text(errors="replace")
     authority = re.search(r"\b(?:ca|certificate-authority-data): ([\w+/=]{8,})", text)
     return authority is not None and authority[1] in state

@@ -1,10 +1,10 @@
-"""
-Finishes what a killed `pulumi up` left behind, and finds again what the state has lost: `oxide recover`.
+"""`oxide recover`: repair the state after a killed `pulumi up`, and import lost objects.
 
-A killed engine leaves a lock and pending creations in the state. The objects behind those may exist at Hetzner; a
-plain `up` would create them again and fail on their names. The same happens after a refresh that did not see them, and after
-`pulumi state delete`. This command releases the lock, takes the objects that exist into the state, forgets the others, and runs
-`pulumi refresh` and `pulumi up`. Provider plugins that outlived their engine are ended first.
+A killed run leaves a lock and pending creates in the state. Their objects may exist at Hetzner, so
+a plain `pulumi up` would fail on duplicate names. The same happens after `pulumi state delete`, or
+a refresh that did not see them. This command stops orphaned provider plugins, releases the lock,
+imports the objects that exist, drops the other pending creates, and runs `pulumi refresh` and
+`pulumi up`.
 """
 
 import contextlib
@@ -41,7 +41,7 @@ from .lost_objects import View
 from .pending_creates import MADE_AGAIN, PendingCreate, existing_ids, pending_resources
 
 RESTART_TIMEOUT = 600.0
-"""Seconds that a control plane may take to restart, with the pull of its images on a slow day."""
+"""Seconds to wait for a control plane that a killed run restarted, including image pulls."""
 
 API_PATIENCE = 20.0
 """Seconds to wait for the Kubernetes API if the state shows no interrupted operation."""
@@ -49,36 +49,41 @@ API_PATIENCE = 20.0
 _HCLOUD_PREFIX = "hcloud:index/"
 
 _NEVER_RETURNED = frozenset({"userData", "sshKeys"})
-"""Inputs that Hetzner never shows again. Kept, they would look like a change that replaces the server."""
+"""Inputs that Hetzner never returns. Importing them would cause a diff that replaces the server."""
 
 _IPV4 = re.compile(r"\d+(?:\.\d+){3}")
 
 _SECRET = "[secret]"
-"""What a preview prints in place of a secret."""
+"""The placeholder that a preview prints instead of a secret."""
 
 
 def unrecorded_warnings(view: View) -> list[str]:
-    """Objects with this cluster's label that the state does not know. They are named and left alone: another stack may own them."""
+    """Return a warning for each object that has the cluster's label but is not in the state.
+
+    Such objects are never changed, because another stack may own them.
+    """
     return [
-        f"{label} {found.name} (id {id_}) carries this cluster's label but is not in the stack's state. It may be of a pool of another "
-        f"program{', and a node that `kubectl get nodes` lists' if type_token == SERVER else ''}; if nothing needs it: "
-        f"hcloud {label} delete {id_}"
+        f"{label} {found.name} (id {id_}) has this cluster's label but is not in the stack's "
+        "state. It may belong to a pool of another "
+        f"program{', and be a node that `kubectl get nodes` lists' if type_token == SERVER else ''}; "
+        f"if nothing needs it: hcloud {label} delete {id_}"
         for (type_token, id_), found in view.unrecorded.items()
         if (label := noun(KINDS[type_token]))
     ]
 
 
 def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
-    """Release the lock, settle what was begun or lost, run `pulumi up`. Returns an exit code."""
+    """Unlock the stack, repair its state, then refresh and update it. Return the exit code."""
     if not confirmed and not _agreed(pulumi.stack_name()):
         return 1
     _refuse_other_projects(pulumi)
     for orphan in end_orphans():
-        print(f"ended {orphan}: its pulumi is gone", flush=True)
-    # Fails where no lock is left, which is as good.
+        print(f"stopped {orphan}: its pulumi process has exited", flush=True)
+    # `pulumi cancel` fails if there is no lock, which is fine.
     with contextlib.suppress(OxideError):
         pulumi.read("cancel", "--yes")
-    # In plain text, because tokens and the kubeconfig are read from it; an import encrypts it again.
+    # Export secrets in plain text to read the tokens and kubeconfig. The import encrypts them
+    # again.
     deployment = exported(pulumi, "--show-secrets")
     remove_leftovers(deployment)
     accounts = Accounts(pulumi, deployment)
@@ -95,9 +100,10 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     yes = ["--yes"] if confirmed else []
     unseen = ["--skip-preview"] if confirmed else []
     code = pulumi.show("refresh", *yes, *unseen, "--clear-pending-creates", *left_out)
-    # Its preview refuses what must not begin, such as new control planes for an etcd that has lost its quorum.
+    # Do not skip this preview: it rejects unsafe changes, such as new control planes for an etcd
+    # without quorum.
     code = code or pulumi.show("up", *yes)
-    # These runs have left kubeconfig files, too.
+    # The refresh and the update have left kubeconfig files too.
     remove_leftovers(deployment, quietly=True)
     if code == 0:
         deployment = exported(pulumi, "--show-secrets")
@@ -109,7 +115,7 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
 
 
 def _refuse_other_projects(pulumi: PulumiCli) -> None:
-    """Reject a token of a different project: a refresh would remove the cluster from the state."""
+    """Raise if a token belongs to another project, because a refresh would empty the state."""
     deployment = exported(pulumi, "--show-secrets")
     accounts = Accounts(pulumi, deployment)
     for account in accounts.by_provider:
@@ -122,31 +128,33 @@ def _refuse_other_projects(pulumi: PulumiCli) -> None:
 
 
 def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) -> dict[str, str]:
-    """Return the ids, by URN, of the objects that a killed engine had begun to create."""
+    """Return the IDs, by URN, of the objects that a killed run created without recording them."""
     recorded = [(one["type"], str(one.get("id"))) for one in resources_of(deployment)]
     resources = accounts.resources_in(account, pending_resources(deployment))
     for resource in resources:
         if resource["type"] == ServerTypes.type_token:
-            # Its trial servers are in no state, and the settings may no longer have its pool.
+            # Delete its trial servers now: they are not in the state, and its pool may have been
+            # removed.
             props = load(ServerTypesProps, {**resource["inputs"], "run": Run(account=account)})
             ServerTypesLifeCycle().delete(props)
     pending = [PendingCreate.of(one) for one in resources]
     found = existing_ids(pending, api.client(account), recorded)
     for one in pending:
         id_ = found.get(one.urn)
-        again = "can be made again" if one.type in MADE_AGAIN else "does not exist"
-        _tell(one.urn, f"exists as {id_}: taken over" if id_ else f"{again}: forgotten")
+        again = "can be created again" if one.type in MADE_AGAIN else "does not exist"
+        _tell(one.urn, f"exists as {id_}: imported" if id_ else f"{again}: removed from the state")
     return found
 
 
 def _with_addresses(
     deployment: Mapping[str, Any], accounts: Accounts, account: Account
 ) -> dict[str, Any]:
-    """The deployment with the public addresses that control planes have got at Hetzner. The given one stays as it was."""
+    """Return a copy of the state with the control planes' current public IPs from Hetzner."""
     text = json.dumps(deployment)
     view = accounts.view(account, deployment)
     if moved := view.moved_addresses():
-        # The recorded credentials name them too, and a refresh goes by those.
+        # Replace them everywhere: the credentials in the state contain them too, and a refresh uses
+        # those.
         text = _IPV4.sub(lambda one: moved.get(one[0], one[0]), text)
     current: dict[str, Any] = json.loads(text)
     for resource in resources_of(current):
@@ -157,9 +165,10 @@ def _with_addresses(
         ):
             before, found = str(resource["id"]), view.public_net_for(resource["inputs"])
             if found and str(found.primary_ipv4.id) != before:
-                _tell(resource["urn"], f"is {found.ipv4.ip} at Hetzner now: taken over")
+                _tell(resource["urn"], f"is {found.ipv4.ip} at Hetzner now: imported")
                 with contextlib.suppress(APIException):
-                    # It may be gone. If not, the new one needs its name, and the end of this command tells of it.
+                    # Rename the old primary IP, if it still exists, to free its name. A warning at
+                    # the end lists it.
                     left = api.client(account).primary_ips.get_by_id(int(before))
                     left.update(name=f"{left.name}-{before}")
                 resource.update(_with_id(resource, str(found.primary_ipv4.id)))
@@ -167,7 +176,7 @@ def _with_addresses(
 
 
 def _find_lost(pulumi: PulumiCli, accounts: Accounts, deployment: Mapping[str, Any]) -> None:
-    """Take over what the program wants and Hetzner has, and the state does not know any more."""
+    """Import the objects that the program declares and Hetzner has, but the state has lost."""
     is_over = False
     while not is_over:
         unmade, is_all = _unmade(pulumi)
@@ -185,19 +194,21 @@ def _find_lost(pulumi: PulumiCli, accounts: Accounts, deployment: Mapping[str, A
                 print(f"warning: {line}", file=sys.stderr)
             return
         for urn, id_ in found.items():
-            _tell(urn, f"exists as {id_}: taken over")
+            _tell(urn, f"exists as {id_}: imported")
         deployment = with_lost(deployment, wanted, found)
         pulumi.write(json.dumps(deployment), "stack", "import")
-        # Parts of an object, and servers, can be told once the state knows what they belong to.
+        # Repeat if needed: servers and sub-resources can be matched only once their parents are in
+        # the state.
         is_over = is_all and len(found) == len(unmade)
 
 
 def _taken_names(view: View, planned: Sequence[PendingCreate]) -> list[str]:
-    """What a run would fail on with `uniqueness_error`."""
+    """Return a warning for each planned name that is taken, and would cause `uniqueness_error`."""
     wanted = {(one.type, one.inputs.get("name")) for one in planned}
     return [
-        f"{label} {found.name} (id {id_}) has a name that this program wants, and nothing shows that it belongs to this cluster. If "
-        f"another cluster owns it, give yours another clusterName; if nothing owns it: hcloud {label} delete {id_}"
+        f"{label} {found.name} (id {id_}) has a name that this program needs, and nothing shows "
+        "that it belongs to this cluster. If another cluster owns it, use a different "
+        f"clusterName; if nothing owns it: hcloud {label} delete {id_}"
         for (type_token, id_), found in view.unrecorded.items()
         if (type_token, found.name) in wanted and (label := noun(KINDS[type_token]))
     ]
@@ -208,10 +219,13 @@ def _tell(urn: str, fate: str) -> None:
 
 
 def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
-    """What a run would make at Hetzner, as the state would record it, and whether the program has said all of it."""
+    """Return the Hetzner resources that an update would create, and whether that list is
+    complete.
+    """
     is_all = True
     try:
-        # Oxide's own resources would refuse some of it, such as new control planes for a cluster that has data.
+        # Target only Hetzner resources: Oxide's own could fail the preview, for example over new
+        # control planes.
         targets = ["--target", f"**{_HCLOUD_PREFIX}**", "--target", f"**{Deletion.type_token}::*"]
         text = pulumi.read("preview", "--json", *targets)
     except PulumiError as error:
@@ -219,23 +233,27 @@ def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
     try:
         steps = json.loads(text)["steps"]
     except (ValueError, KeyError):
-        # Nothing is to be made, or the program has failed before; then the run that follows says why.
+        # Nothing to create, or the program failed early. In that case the next `pulumi up` reports
+        # the error.
         return [], is_all
     created = [_recordable(step["newState"]) for step in steps if step["op"] == "create"]
     return [one for one in created if one["type"].startswith(_HCLOUD_PREFIX)], is_all
 
 
 def _is_clear(resource: Mapping[str, Any]) -> bool:
-    """Whether a preview knows all of it: some of it may be known only once other things are made."""
+    """Return whether the preview shows all of a resource's inputs, with none unknown or secret."""
     inputs = json.dumps(resource["inputs"])
     return UNKNOWN not in inputs and _SECRET not in inputs
 
 
 def _recordable(resource: Mapping[str, Any]) -> dict[str, Any]:
-    """A planned resource without the inputs that may be unknown, because they do not count any more or are read from Hetzner."""
+    """Return a planned resource without the inputs that are unknown or that Hetzner never
+    returns.
+    """
     inputs = {k: v for k, v in (resource.get("inputs") or {}).items() if k not in _NEVER_RETURNED}
     if resource["type"] == SERVER and inputs.get("image") in (None, UNKNOWN):
-        # Only inputs that are recorded follow what a refresh finds, and without an image the server would be replaced.
+        # Record a placeholder. A refresh updates only existing inputs, and a missing image would
+        # replace the server.
         inputs["image"] = "0"
     if labels := inputs.get("labels"):
         inputs["labels"] = {
@@ -245,7 +263,10 @@ def _recordable(resource: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[str, Any]:
-    """The deployment with these pending creations, ids by URN, finished: they become resources, which a refresh completes."""
+    """Return the state with the `found` pending creates (IDs by URN) turned into resources.
+
+    A refresh then fills in their outputs.
+    """
     inner = deployment["deployment"]
     made, pending = {}, []
     for operation in inner.get("pending_operations") or []:
@@ -254,7 +275,7 @@ def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[
             made[resource["urn"]] = _with_id(resource, found[resource["urn"]])
         else:
             pending.append(operation)
-    # One that was being replaced is recorded until its successor is, and what depends on it stands behind it.
+    # Put a replacement in its predecessor's position, so that it stays ahead of its dependents.
     resources = [
         made.pop(one["urn"], one) if one.get("pendingReplacement") else one
         for one in resources_of(deployment)
@@ -264,7 +285,7 @@ def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[
 
 
 def _with_id(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:
-    """A resource with the id of its object. The provider looks for the id among the outputs too."""
+    """Return a state entry with the given ID, which the provider also expects in the outputs."""
     inputs = {k: v for k, v in resource["inputs"].items() if k not in _NEVER_RETURNED}
     return {**resource, "id": id_, "inputs": inputs, "outputs": {**inputs, "id": id_}}
 
@@ -272,12 +293,13 @@ def _with_id(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:
 def with_lost(
     deployment: Mapping[str, Any], wanted: Iterable[Mapping[str, Any]], found: Mapping[str, str]
 ) -> dict[str, Any]:
-    """The deployment with these resources of a preview, as far as they were found; `found` are ids by URN."""
+    """Return the state plus the `wanted` resources that were `found` (IDs by URN)."""
     resources = list(resources_of(deployment))
     known = {resource["urn"] for resource in resources}
     for resource in wanted:
         if resource["urn"] in found:
-            # The next run records all of it again. Until then it may not name what the state does not have.
+            # Keep only references to resources that are in the state. The next update records the
+            # rest.
             parent = {"parent": resource["parent"]} if resource.get("parent") in known else {}
             depends = [urn for urn in resource.get("dependencies") or () if urn in known]
             kept = {key: resource[key] for key in ("urn", "custom", "type", "provider", "inputs")}
@@ -288,10 +310,9 @@ def with_lost(
 
 
 def wait_for_api(deployment: Mapping[str, Any]) -> bool:
-    """
-    Wait for the API of each cluster, and return whether the objects in it can be refreshed.
+    """Wait for each cluster's API, and return whether Kubernetes objects can be refreshed.
 
-    A provider knows one control plane, and fails to read its objects if that one is down.
+    All control planes must be ready, because a provider uses only one and fails if it is down.
     """
     was_killed = bool(deployment.get("deployment", {}).get("pending_operations"))
     seconds = RESTART_TIMEOUT if was_killed else API_PATIENCE
@@ -306,7 +327,7 @@ def wait_for_api(deployment: Mapping[str, Any]) -> bool:
 
 
 def _wait_for_one(kubernetes: KubernetesApi, seconds: float) -> list[str]:
-    """Wait until one control plane serves, and return why the others do not."""
+    """Wait until at least one API server is ready, and return the errors of the others."""
     reasons: list[str] = []
 
     def serves() -> bool:
@@ -322,7 +343,8 @@ def _wait_for_one(kubernetes: KubernetesApi, seconds: float) -> list[str]:
 
 def _agreed(stack: str) -> bool:
     print(
-        f"This breaks the lock of the stack {stack}. Make sure that nobody runs `pulumi` on it right now, then type yes: ",
+        f"This breaks the lock of the stack {stack}. Make sure that no `pulumi` command is "
+        "running on it, then type yes: ",
         end="",
         flush=True,
     )
