@@ -13,7 +13,7 @@ _SERVER: Final = "hcloud:index/server:Server"
 
 @dataclass(frozen=True, kw_only=True)
 class Account:
-    """Access to one Hetzner project. The repr hides the token."""
+    """The API token and endpoint of one Hetzner project. The repr hides the token."""
 
     token: str = field(default="", repr=False)
     endpoint: str = ""
@@ -37,7 +37,7 @@ class Account:
 
     @property
     def token_setting(self) -> str:
-        """Where the user sets the token, for an error message."""
+        """Instructions for setting the token, for use in an error message."""
         if self.provider:
             return f"the `token` of the provider {self.provider_name}"
         return "`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"

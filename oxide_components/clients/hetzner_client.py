@@ -14,12 +14,13 @@ ERRORS: Final = (APIException, ActionException, RequestException)
 """The exceptions that a Hetzner request, or waiting for its action, can raise."""
 
 _REFUSALS: Final = """
-    unauthorized forbidden token_readonly not_found method_not_allowed invalid_input json_error protected uniqueness_error
-    unsupported_error deprecated_api_endpoint resource_limit_exceeded resource_unavailable resource_in_use resource_locked
-    invalid_server_type server_not_stopped placement_error placement_group_member_limit_reached ip_not_available no_subnet_available
-    networks_overlap server_already_attached server_already_added server_not_attached_to_network target_already_defined
-    load_balancer_already_attached load_balancer_not_attached_to_network volume_already_attached firewall_already_applied
-    primary_ip_assigned private_net_only_server
+    unauthorized forbidden token_readonly not_found method_not_allowed invalid_input json_error
+    protected uniqueness_error unsupported_error deprecated_api_endpoint resource_limit_exceeded
+    resource_unavailable resource_in_use resource_locked invalid_server_type server_not_stopped
+    placement_error placement_group_member_limit_reached ip_not_available no_subnet_available
+    networks_overlap server_already_attached server_already_added server_not_attached_to_network
+    target_already_defined load_balancer_already_attached load_balancer_not_attached_to_network
+    volume_already_attached firewall_already_applied primary_ip_assigned private_net_only_server
 """
 """The error codes that are not retried. See hcloud/error.go in hetznercloud/hcloud-go."""
 

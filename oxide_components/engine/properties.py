@@ -1,4 +1,4 @@
-"""Properties of Oxide's own resources as types, and the one way between them and what Pulumi records."""
+"""Converts between the typed properties of Oxide's resources and the values in Pulumi's state."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass
@@ -27,36 +27,39 @@ from .run import Run
 _T = TypeVar("_T")
 
 SECRET: Final = "secret"
-"""Note of a property that Pulumi keeps encrypted."""
+"""Marks a property that Pulumi stores as a secret."""
 
 Secret = Annotated[str, SECRET]
-"""A text that Pulumi keeps encrypted."""
+"""A string property that Pulumi stores as a secret."""
 
 _FLAT: Final = "flat"
 
 
 @dataclass_transform(kw_only_default=True, frozen_default=True, field_specifiers=(field,))
 def record(kind: type[_T]) -> type[_T]:
-    """Make a dataclass of properties. It has no repr, which would show credentials."""
+    """
+    Turn a class into a frozen dataclass of properties, without a repr that could leak secrets.
+    """
     return dataclass(frozen=True, kw_only=True, repr=False)(kind)
 
 
 @record
 class Properties:
     """
-    Base of the properties of one type of resource. Names are those that states hold.
+    The base class of a resource's properties. The field names are the keys in the state.
 
-    What older states lack has a default. In a check and a comparison, a value may be one that a preview does not know yet: see `is_known`.
+    A field that older states lack needs a default. In `check` and `diff`, a value can be unknown
+    during a preview: see `is_known`.
     """
 
     urn: str | None = field(default=None, compare=False)
-    """Resource beside which messages stand. Never recorded."""
+    """The URN of the resource, to attach log messages to. Not saved in the state."""
     run: Run = field(default_factory=Run, compare=False)
-    """The run that handles the resource. Never recorded."""
+    """The data that resources share during the current run. Not saved in the state."""
 
     @property
     def id(self) -> str:
-        """Id of a new resource."""
+        """The Pulumi ID that the resource gets when it is created."""
         return type(self).__name__
 
 
@@ -69,22 +72,30 @@ def later(value: pulumi.Input[_T]) -> _T: ...
 
 
 def later(value: Any) -> Any:
-    """A value for properties that is yet to be known: when a life cycle gets it, it is what the type says."""
+    """
+    Cast a Pulumi input to its resolved type, for a field of `Properties`.
+
+    The value is unchanged. The engine resolves it before the lifecycle handler receives it.
+    """
     return value
 
 
 def is_known(value: object) -> bool:
-    """Whether a value is one already, and not only announced by a preview."""
+    """Return whether a value is resolved, and not the placeholder for unknowns in a preview."""
     return not isinstance(value, Unknown) and value != UNKNOWN
 
 
 def flattened() -> Any:
-    """A mapping whose entries are properties of their own, `<name>_<key>`, so that the engine tells which of them are unknown."""
+    """
+    Declare a mapping field whose entries are stored as separate properties `<name>_<key>`.
+
+    The engine can then mark each entry as unknown on its own.
+    """
     return field(default_factory=dict, metadata={_FLAT: True})
 
 
 def inputs_of(properties: Properties) -> dict[str, Any]:
-    """Properties as a program declares them: those with secrets are secret from here on."""
+    """Convert properties to the inputs of a Pulumi resource, and mark the secret ones."""
     values: dict[str, Any] = dump(properties)
     for name in _secrets(cast(Any, type(properties))):
         values[name] = None if values[name] in (None, "") else pulumi.Output.secret(values[name])
@@ -93,9 +104,9 @@ def inputs_of(properties: Properties) -> dict[str, Any]:
 
 def dump(value: object) -> Any:
     """
-    A value as it is recorded. Outputs, and what a preview does not know, stay what they are.
+    Convert a value to its form in the state. Outputs and unknown values are unchanged.
 
-    Inside of a property, what has its default is left out.
+    In nested dataclasses, fields that have their default value are omitted.
     """
     if value is None or isinstance(value, str | int | float):
         return value
@@ -109,7 +120,11 @@ def dump(value: object) -> Any:
 
 
 def load(kind: type[_T], recorded: Mapping[str, Any] | _T) -> _T:
-    """What is recorded as a dataclass: numbers are whole again, and what is missing or None has its default."""
+    """
+    Convert recorded properties to the dataclass `kind`.
+
+    Floats become integers where the field is an `int`. Missing and None values get their default.
+    """
     if isinstance(recorded, kind):
         return recorded
     given, found = cast(Mapping[str, Any], recorded), {}
@@ -139,7 +154,7 @@ def _entries(value: Any) -> Iterator[tuple[str, Any]]:
 
 @cache
 def _secrets(kind: Any) -> Sequence[str]:
-    """Names of the properties that have the note, also inside of `| None`."""
+    """Return the names of the fields that are annotated as secret, including optional ones."""
     return [
         name
         for name, hint in get_type_hints(kind, include_extras=True).items()

@@ -9,32 +9,34 @@ from oxide_components.facts.nodes import PlannedNode, WantedNode
 
 @dataclass
 class ClusterRun:
-    """The progress of the run in one cluster."""
+    """The in-memory state that one cluster's resources share during a run."""
 
     uid: str | None = None
     """The value of the label `cluster-uid`, as soon as the run knows it."""
     replacing: set[str] = field(default_factory=set)
     """Names of the control planes whose servers this run replaces."""
     staying: list[PlannedNode] = field(default_factory=list)
-    """Nodes that should exist already and remain, as far as their rosters have reported them."""
+    """The nodes that should already exist and are not being removed, as reported so far."""
     wanted: dict[str, WantedNode] = field(default_factory=dict)
-    """What each node is meant to be, by its name. It is known before any node or server changes."""
+    """The desired state of each node, by name. It is known before any node or server changes."""
     older_records: dict[str, tuple[str, bool]] = field(default_factory=dict, repr=False)
-    """The packed config of each node as Oxide 0.3 recorded it, and whether it was pending."""
+    """Each node's compressed config as Oxide 0.3 recorded it, and whether it was pending."""
     turns: dict[str, threading.Lock] = field(default_factory=dict)
-    """A lock for each node, held by its turn or by its repair."""
+    """A lock for each node, held while the node is updated or repaired."""
     repair_ids: dict[str, str] = field(default_factory=dict)
     """The last repair of each node that `Repairs` has recorded, in this run or an earlier one."""
     repaired: set[str] = field(default_factory=set)
-    """Names of the nodes that were down and went first. A run tries that once."""
+    """
+    The names of the nodes that were down and so were updated first. A run tries that only once.
+    """
     server_ids: set[str] = field(default_factory=set)
-    """The ids of all servers of the project. Empty until the bootstrap's check has listed them."""
+    """The IDs of all servers of the project. Empty until the bootstrap's check has listed them."""
     with_server: set[str] = field(default_factory=set)
-    """The names of the nodes that have a server, from the same list."""
+    """The names of the nodes that have a server. Filled together with `server_ids`."""
     declared: set[tuple[str, str]] = field(default_factory=set)
     """Kind and name of each server and placement group that the program declares."""
     recorded_ids: dict[tuple[str, str], str] = field(default_factory=dict)
-    """The ids of such objects, as their dependents have reported them."""
+    """The IDs of servers and placement groups by kind and name, from their dependents."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")
@@ -56,7 +58,7 @@ class Run:
     has_program: bool = False
     """Whether a program declares resources. A destroy and a refresh have no program."""
     has_roster: bool = False
-    """Whether a roster takes part. With `--target`, the engine can skip it."""
+    """Whether a `Roster` resource is part of this run. With `--target`, the engine can skip it."""
     departing: set[str] = field(default_factory=set)
     """Names of removed nodes that are still in the cluster. Their servers must not be deleted."""
     _clusters: dict[str, ClusterRun] = field(default_factory=dict)

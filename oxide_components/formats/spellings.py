@@ -24,7 +24,10 @@ _CITIES: Final = {
     "hillsboro": "hil",
     "singapore": "sin",
 }
-_BESIDE_CITIES: Final = r"dc\d*|park|1|va|virginia|or|oregon|eu|us|usa|ap|central|east|west|southeast|de|germany|fi|finland|sg|hetzner"
+_BESIDE_CITIES: Final = (
+    r"dc\d*|park|1|va|virginia|or|oregon|eu|us|usa|ap|central|east|west|southeast"
+    r"|de|germany|fi|finland|sg|hetzner"
+)
 """
 Matches the words that may accompany a location's name. Of the numbers, only 1 is ignored, because
 another one would be a different location.

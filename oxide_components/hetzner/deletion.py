@@ -1,8 +1,8 @@
 """
-Deletes servers and placement groups in place of the hcloud provider, which fails if they are gone.
+Deletes servers and placement groups, because the hcloud provider fails if they are gone.
 
 Each of them is declared with `deleted_with` and a `Deletion` that is created before it. If a run
-deletes both, Pulumi only removes the object from the state, and then calls this life cycle. If it
+deletes both, Pulumi only removes the object from the state, and then calls this handler. If it
 deletes only the object, as with `--replace` or `--target`, the provider still does the work.
 """
 
@@ -26,12 +26,12 @@ from .ownership import belongs, is_bare
 from .project import REMOVAL_TIMEOUT, Project
 
 SUFFIX = "-deletion"
-"""Added to the Pulumi name of the object."""
+"""The suffix that turns an object's Pulumi name into the name of its `Deletion`."""
 
 
 @record
 class DeletionProps(Properties):
-    """One object. Its id is not known yet when this is recorded."""
+    """The server or placement group to delete. Its ID is unknown, because it is created later."""
 
     cluster_name: str
     kind: Kind = "server"
@@ -41,9 +41,9 @@ class DeletionProps(Properties):
     """The labels with which the object is created."""
     uses_subnet: str = ""
     uses_group: Mapping[str, str] | None = None
-    """The id of a server's placement group, by its name."""
+    """The ID of a server's placement group, by its name."""
     uses_others: Sequence[Any] = ()
-    """Ids of the other objects that can be deleted only after a server."""
+    """The IDs of the firewalls and the primary IP, which must be deleted after the server."""
 
     @property
     def id(self) -> str:
@@ -51,7 +51,7 @@ class DeletionProps(Properties):
 
 
 class DeletionLifeCycle(LifeCycle[DeletionProps]):
-    """Does nothing until it is deleted."""
+    """Deletes the server or placement group when the `Deletion` resource is deleted."""
 
     def check(self, olds: DeletionProps | None, news: DeletionProps) -> Iterable[str]:
         if is_known(news.cluster_name) and is_known(news.name):
@@ -69,7 +69,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
         return ()
 
     def delete(self, props: DeletionProps) -> None:
-        """Delete the object. One that is gone counts as deleted."""
+        """Delete the server or placement group. It is not an error if it is already gone."""
         cluster = props.run.cluster(props.cluster_name)
         if (props.kind, props.name) in cluster.declared:
             # Only this resource was renamed or replaced.
@@ -87,7 +87,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
 
 
 class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, asked_by=("uses",)):
-    """Deletes the object that names it in `deleted_with`."""
+    """Deletes the server or placement group whose `deleted_with` option refers to this resource."""
 
 
 def _note_group(server: DeletionProps) -> None:
@@ -96,7 +96,7 @@ def _note_group(server: DeletionProps) -> None:
 
 
 def _find(project: Project, props: DeletionProps) -> Any:
-    """Find the object by the id that its dependents have recorded, or else by its labels."""
+    """Find the object by the ID that its dependents have recorded, or else by its labels."""
     recorded = props.run.cluster(props.cluster_name).recorded_ids.get((props.kind, props.name))
     client = project.client.servers if props.kind == "server" else project.client.placement_groups
     with explained(f"{props.kind} {props.name}"):
@@ -123,9 +123,9 @@ def _find(project: Project, props: DeletionProps) -> Any:
 
 def _renamed_group(project: Project, props: DeletionProps) -> Any:
     """
-    Return the pool's only empty placement group that no other resource stands for.
+    Return the pool's only empty placement group that no other resource manages.
 
-    The id is unknown if an earlier run has deleted the group's servers.
+    The ID is unknown if an earlier run has deleted the group's servers.
     """
     cluster = props.run.cluster(props.cluster_name)
     ids = {id_ for (kind, _), id_ in cluster.recorded_ids.items() if kind == props.kind}
@@ -139,7 +139,7 @@ def _renamed_group(project: Project, props: DeletionProps) -> Any:
 
 
 def _candidates(project: Project, props: DeletionProps) -> list[Any]:
-    """Objects that have the name, or whose labels say that they were created with it."""
+    """Return the objects that have the name `props.name`, or whose labels say that they had it."""
     return [
         one
         for one in project.all(props.kind)
@@ -151,7 +151,9 @@ def _candidates(project: Project, props: DeletionProps) -> list[Any]:
 
 
 def _is_own(thing: Any, props: DeletionProps) -> bool:
-    """Whether this stack created it. If the creation failed, another one may hold the name."""
+    """
+    Return whether this stack created an object. After a failed creation, the name proves nothing.
+    """
     if thing.labels.items() >= props.labels.items():
         return True
     if props.kind != "server":
@@ -179,7 +181,9 @@ def _delete(props: DeletionProps, thing: Any) -> None:
 
 
 def _is_replaced_without_refresh(props: DeletionProps) -> bool:
-    """Whether the command line names the server for a replacement. The engine does not tell."""
+    """
+    Return whether the engine's command line has `--replace` for this server and no `--refresh`.
+    """
     words = engine_command()
     server = "Server::" + (props.urn or "").rpartition("::")[2].removesuffix(SUFFIX)
     return (

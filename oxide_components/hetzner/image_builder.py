@@ -59,7 +59,7 @@ class TalosSource(Properties):
     uid: str | None = None
     """The cluster's uid, or None if an earlier release created the snapshot."""
     architecture: str
-    """Architecture of the servers that boot from it."""
+    """The CPU architecture of the snapshot."""
     talos_version: str
     schematic_id: str
     """The ID of the Image Factory schematic."""

@@ -1,8 +1,8 @@
 """
-What the stack's Hetzner project has of one cluster.
+Queries and changes one cluster's resources in the stack's Hetzner project.
 
-If Hetzner does not answer, that is a HetznerError and never an empty list. Not seen is not gone either: the token of another project sees
-nothing at all.
+A failed request raises HetznerError and never returns an empty list. An empty list does not prove
+that resources are gone either, because the token may belong to another project.
 """
 
 from collections.abc import Collection, Mapping
@@ -22,7 +22,7 @@ from .api import KINDS, Kind, Thing, explained
 from .ownership import belongs, by_node, is_bare
 
 REMOVAL_TIMEOUT: Final = 300.0
-"""Seconds that Hetzner may refuse to delete a server: one that is just being created is locked until it is there."""
+"""The seconds for which a server's deletion is retried. A server is locked while it is created."""
 
 TYPE_CHANGE_TIMEOUT: Final = 1800
 """Seconds that Hetzner may take to change the type of a server."""
@@ -32,36 +32,44 @@ _LEFT: Final = ("load_balancer_target_not_found", "not_found")
 
 
 class Project:
-    """One cluster at Hetzner. Each method sends new requests."""
+    """One cluster's resources at Hetzner. Nothing is cached: each method sends new requests."""
 
     def __init__(self, cluster: str, client: Client, uid: str | None = None) -> None:
         self.cluster, self.client, self.uid = cluster, client, uid
 
     @classmethod
     def of(cls, run: Run, cluster: str, patience: float = api.PATIENCE) -> Self:
-        """Return the project of a cluster. Each request can take `patience` seconds."""
+        """Return the project of a cluster, with a timeout of `patience` seconds per request."""
         return cls(cluster, api.client(run.account, patience), run.cluster(cluster).uid)
 
     @classmethod
     def for_preview(cls, run: Run, cluster: str) -> Self:
-        """Return the project for a preview or a refresh, with one short timeout for all requests."""
+        """
+        Return the project for a preview or a refresh, with one short timeout for all requests.
+        """
         return cls(cluster, api.look(run.account), run.cluster(cluster).uid)
 
     def all(self, kind: Kind, selector: str | None = None) -> list[Any]:
-        """Objects of a kind, whoever has created them."""
+        """
+        List all resources of a kind in the Hetzner project, including those of other clusters.
+        """
         with explained(f"{kind}s of {self.cluster}"):
             return list(api.listing(self.client, kind).get_all(label_selector=selector))
 
     def owns(self, thing: Any) -> bool:
-        """Whether an object is the cluster's."""
+        """Return whether a resource's labels say that it belongs to this cluster."""
         return belongs(thing.labels, self.cluster, self.uid)
 
     def own(self, *kinds: Kind) -> list[Thing]:
-        """The cluster's objects. No selector finds them all: one that has lost the cluster's label may have its uid."""
+        """
+        List the cluster's resources of these kinds.
+
+        This filters locally, because a label selector cannot match either the name or the uid.
+        """
         return [(kind, one) for kind in kinds for one in self.all(kind) if self.owns(one)]
 
     def namesakes(self) -> list[Thing]:
-        """Objects of all clusters with this name. What creates Talos images does not count."""
+        """List the resources of all clusters with this name, except for image builders."""
         selector = f"{naming.LABEL_CLUSTER}={self.cluster},!{naming.LABEL_IMAGE}"
         found = [(kind, one) for kind in KINDS.values() for one in self.all(kind, selector)]
         # Hetzner still lists a server for some seconds after its deletion.
@@ -69,9 +77,10 @@ class Project:
 
     def certain(self, found: Collection[Any]) -> list[Any]:
         """
-        Those of some objects with the cluster's label that are certain to be its own.
+        Filter resources with the cluster's label down to those that certainly belong to it.
 
-        Objects without a uid are, if the cluster's other objects have its uid, or if no cluster of that name has any.
+        A resource without a uid counts if other resources have this cluster's uid, or if no cluster
+        of this name has any resources.
         """
         uid = self.uid
         marked = [one for one in found if uid and _uid(one) == uid]
@@ -82,31 +91,33 @@ class Project:
         return marked
 
     def servers(self, nodes: Collection[str] = ()) -> list[BoundServer]:
-        """The cluster's servers. If somebody has taken all labels of one away, only the names of its `nodes` tell."""
+        """
+        List the cluster's servers, including unlabelled ones that are named like one of `nodes`.
+        """
         found = self.all("server")
         return [one for one in found if self.owns(one) or (one.name in nodes and is_bare(one))]
 
     def with_server(self, nodes: Collection[str]) -> set[str]:
-        """Which of the nodes with these names have a server."""
+        """Return the names in `nodes` that have a server."""
         found = self.servers(nodes) if nodes else ()
         return {naming.node_name(one.name, one.labels) for one in found}.intersection(nodes)
 
     def by_node(self, recorded: Mapping[str, str] | None = None) -> dict[str, BoundServer]:
-        """The cluster's servers by the names of their nodes, for some of which `recorded` has ids."""
+        """Return the cluster's servers by node name. `recorded` maps node names to known IDs."""
         return by_node(self.all("server"), {self.cluster: self.uid}, recorded or {})
 
     def network(self, network_id: int) -> Any:
-        """The network with this id; None if it is gone."""
+        """Return the network with this ID, or None if it does not exist."""
         with explained(f"network of {self.cluster}"):
             return by_id(self.client.networks, network_id)
 
     def volumes(self, network_id: int) -> list[Any]:
-        """Volumes of the cluster's claims, which carry its name and the id of its network."""
+        """List the volumes of the cluster's PVCs, by their cluster and network labels."""
         selector = f"{naming.LABEL_CLUSTER}={self.cluster},{naming.LABEL_NETWORK}={network_id}"
         return self.all("volume", selector)
 
     def power(self, node: str, *, on: bool) -> bool:
-        """Switch the server of a node on or off, and tell whether that was needed."""
+        """Power a node's server on or off, and return whether its state changed."""
         server = self.by_node().get(node)
         if server is None or on == (server.status != server.STATUS_OFF):
             return False
@@ -115,7 +126,9 @@ class Project:
         return True
 
     def change_type(self, server: BoundServer, wanted: str) -> None:
-        """Change the type of a server on which nothing runs. It keeps its disk, and is restarted."""
+        """
+        Change the type of an idle server and restart it. The disk keeps its size.
+        """
         name = naming.node_name(server.name, server.labels)
         self.power(name, on=False)
         try:
@@ -127,13 +140,13 @@ class Project:
 
     def set_target(self, balancer_name: str, server_id: int, *, on: bool) -> bool:
         """
-        Let the API's load balancer, if there is one, send new connections to a server or not, and tell whether that was needed.
+        Add or remove a server as a target of the API load balancer. Return whether it changed.
 
-        The last target stays: without any the API is no better off than with one that is about to go down.
+        The last target is never removed: no target is no better than one that is about to go down.
         """
         with explained(f"load balancer {balancer_name}"):
             found = list(filter(self.owns, self.client.load_balancers.get_all()))
-            # Its first name counts only if it has lost the label of its role.
+            # Match by name only if the load balancer has lost its role label.
             ours = [one for one in found if _role(one) == naming.ROLE_CONTROL_PLANE]
             balancer = next(iter(ours or [one for one in found if one.name == balancer_name]), None)
             if balancer is None:
@@ -155,14 +168,14 @@ class Project:
 
 def autoscaled(servers: Collection[BoundServer], network_id: int | None) -> list[BoundServer]:
     """
-    Those of a cluster's servers that its autoscaler has created, the oldest first. No Pulumi resource stands for them.
+    Return the servers that the cluster autoscaler created, oldest first.
 
-    Labels alone prove nothing: a server in a different network is somebody else's.
+    They are not Pulumi resources. A server in a different network is excluded, whatever its labels.
     """
 
     def is_inside(server: BoundServer) -> bool:
         if not server.private_net:
-            # One that is just being created gets its network last.
+            # A new server is attached to its network last.
             return bool(server.status != server.STATUS_RUNNING)
         return any(link.network.id == network_id for link in server.private_net)
 
@@ -171,13 +184,13 @@ def autoscaled(servers: Collection[BoundServer], network_id: int | None) -> list
 
 
 def remove_server(server: BoundServer) -> None:
-    """Delete a server; one that is gone is no error. Its client has to be patient: see `REMOVAL_TIMEOUT`."""
+    """Delete a server if it still exists. Its client needs a timeout of `REMOVAL_TIMEOUT`."""
     with explained(f"{server.name} cannot be deleted"), api.unless_gone():
         server.delete().wait_until_finished()
 
 
 def public_address(server: BoundServer) -> str:
-    """A server's public IPv4 address; empty without."""
+    """Return a server's public IPv4 address, or "" if it has none."""
     return str(server.public_net.ipv4.ip) if server.public_net and server.public_net.ipv4 else ""
 
 

@@ -1,7 +1,8 @@
-"""Chooses the type of each new server in a pool that has fall-back types.
+"""
+Chooses the type of each new server in a pool that has fallback types.
 
-Only an order shows whether Hetzner has a type, and a failed `hcloud.Server` cannot try again within
-a run. So this resource orders trial servers first, all at once, and deletes them again. A refused
+Only an order shows whether Hetzner has a type, and a failed `hcloud.Server` cannot retry within a
+run. So this resource first orders trial servers, all at once, and deletes them again. A rejected
 order is free. An accepted one is billed for an hour.
 """
 
@@ -34,7 +35,7 @@ _TRIAL: Final = "trial"
 
 @record
 class ServerTypesProps(Properties):
-    """The nodes of a pool, or the control planes, and the types that they may have."""
+    """The nodes of a pool, or the control planes, and their allowed server types."""
 
     cluster_name: str
     uid: str | None = None
@@ -52,12 +53,17 @@ class ServerTypesProps(Properties):
 
     @property
     def trial_labels(self) -> dict[str, str]:
-        """With the image builder's label they count as no node, and a destroy deletes them."""
+        """
+        The labels of trial servers.
+
+        They include the image builder's label, so that the servers do not count as nodes and a
+        destroy deletes them.
+        """
         labels = with_uid(naming.labels(self.cluster_name, pool=self.pool), self.uid)
         return {**labels, naming.LABEL_IMAGE: _TRIAL}
 
     def is_trial(self, server: BoundServer) -> bool:
-        """Whether a server is a trial server of this pool."""
+        """Return whether a server is a trial server of this pool."""
         return bool(self.trial_labels.items() <= server.labels.items())
 
     def servers(self, patience: float) -> dict[str, BoundServer]:
@@ -69,12 +75,12 @@ class ServerTypesProps(Properties):
 
 
 class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
-    """Chooses again in each run in which a node has no server. It never changes a server."""
+    """Chooses server types in each run in which a node has no server. It never changes a server."""
 
     tells_changes = True
 
     def diff(self, olds: ServerTypesProps, news: ServerTypesProps) -> bool:
-        """Whether nodes or types differ, a server is missing, or a trial server was left."""
+        """Return whether nodes or types differ, a server is missing, or a trial server was left."""
         before, after = ((one.nodes, one.server_type, one.fallback_types) for one in (olds, news))
         if before != after:
             return True
@@ -105,14 +111,14 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
 
 
 class ServerTypes(Resource[ServerTypesProps], life_cycle=ServerTypesLifeCycle):
-    """The types with which the servers of a pool are ordered."""
+    """Chooses the server type for each new server of a pool, among its fallback types."""
 
     chosen: pulumi.Output[Mapping[str, str] | None]
     """The type for each node, by its index. None if the engine has skipped the resource."""
 
 
 class _Trial:
-    """Orders trial servers, which stay off and have no address. The caller deletes them."""
+    """Orders trial servers, which stay off and have no IP address. The caller deletes them."""
 
     def __init__(self, props: ServerTypesProps) -> None:
         self._props = props
@@ -120,7 +126,9 @@ class _Trial:
         self._catalogue = catalogue_of(self._hetzner.server_types.get_all())
 
     def choose(self, nodes: Sequence[PlannedNode]) -> dict[str, str]:
-        """Return a type for each node. The last one that is left needs no trial."""
+        """
+        Return the first type that can be ordered for each node. The last candidate is not tested.
+        """
         props = self._props
         left = {node: self._candidates(node.location) for node in nodes}
         waiting = list(nodes)
@@ -132,7 +140,8 @@ class _Trial:
                 except APIException as error:
                     if error.code != LIMIT_EXCEEDED:
                         raise
-                    # This says nothing about the stock. The node's own order reports the limit.
+                    # A project limit says nothing about the stock. The node's real order reports
+                    # it.
             waiting = [
                 node
                 for node, created in orders.items()

@@ -1,4 +1,4 @@
-"""The check before a server is deleted in order to be created again: its type may be sold out."""
+"""Checks that a server's type is in stock before the server is deleted and recreated."""
 
 import os
 from collections.abc import Sequence
@@ -16,7 +16,7 @@ IGNORE_STOCK: Final = "OXIDE_IGNORE_STOCK"
 def sold_out_reason(
     project: Project, location: str, server_type: str, fallback_types: Sequence[str] = ()
 ) -> str | None:
-    """Say that Hetzner lists none of these types as available; None if it lists one."""
+    """Return a message if Hetzner lists all of these types as sold out, otherwise None."""
     if os.environ.get(IGNORE_STOCK, "").lower() in ("1", "true"):
         return None
     names = [server_type, *fallback_types]

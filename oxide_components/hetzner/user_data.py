@@ -1,17 +1,17 @@
-"""A machine config as the user data of a server."""
+"""Converts a Talos machine config to the user data of a Hetzner server."""
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.hetzner_limits import USER_DATA_LIMIT, packed
 
 
 def user_data(machine_configuration: str) -> str:
-    """Return the config, packed if it is too long. Raise OxideError if it still does not fit."""
+    """Return the config, compressed if needed. Raise OxideError if it still does not fit."""
     if len(machine_configuration.encode()) <= USER_DATA_LIMIT:
         return machine_configuration
     text = packed(machine_configuration)
     if len(text) <= USER_DATA_LIMIT:
         return text
     raise OxideError(
-        f"a machine config is {len(text)} bytes packed and Hetzner takes {USER_DATA_LIMIT}; "
-        "shorten talos.patches or a pool's configPatches"
+        f"a machine config is {len(text)} bytes compressed, but Hetzner's limit is "
+        f"{USER_DATA_LIMIT}; shorten talos.patches or a pool's configPatches"
     )

@@ -98,7 +98,7 @@ class Catalogue:
 
     def is_large_enough(self, server_type: str, *, is_control_plane: bool) -> bool:
         """
-        Return whether a server type has the recommended size for a role. An unknown size passes.
+        Return whether a server type has enough cores and memory. True if its size is unknown.
         """
         cores, memory = MIN_CONTROL_PLANE if is_control_plane else MIN_WORKER
         has_cores = self.cores.get(server_type, cores) >= cores

@@ -56,7 +56,7 @@ def agent_options(values: Mapping[str, Any]) -> Iterator[tuple[str, str, object]
 
 
 class Agent:
-    """The options that the agent gets from the complete values of a release."""
+    """The effective options of Cilium's agent, derived from a release's merged Helm values."""
 
     def __init__(self, values: Mapping[str, Any]) -> None:
         self._given = {name: (path, value_at(values, path)) for name, (path, _) in _OPTIONS.items()}

@@ -57,7 +57,8 @@ class Reader(Report):
             if setting and key in self.secret_keys and note.SECRET not in setting.notes:
                 fix = "pass it as a plain value"
                 if self.from_stack:
-                    fix = f'set it without --secret: `pulumi config set {key} "$(pulumi config get {key})"`'
+                    command = f'pulumi config set {key} "$(pulumi config get {key})"'
+                    fix = f"set it without --secret: `{command}`"
                 reason = "is stored as a secret but shows up in names, plans and messages"
                 return self._unread(key, raw, WrongError(reason, fix))
             if raw == "null":

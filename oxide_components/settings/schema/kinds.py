@@ -24,7 +24,11 @@ from oxide_components.formats.user_files import public_key
 from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, Between, Form
 
 _DASH: Final = r"\s*(?:[-:\u2010-\u2015\u2212]|\.\.|to)\s*"
-_DURATION: Final = r"(?:([0-9]{1,9}) ?h(?:ours?)?)? ?(?:([0-9]{1,9}) ?m(?:in(?:utes?|s)?)?)? ?(?:([0-9]{1,9}) ?s(?:ec(?:onds?|s)?)?)?"
+_DURATION: Final = (
+    r"(?:([0-9]{1,9}) ?h(?:ours?)?)? ?"
+    r"(?:([0-9]{1,9}) ?m(?:in(?:utes?|s)?)?)? ?"
+    r"(?:([0-9]{1,9}) ?s(?:ec(?:onds?|s)?)?)?"
+)
 _SELECTOR: Final = r"[A-Za-z0-9._/-]+((==?|!=)[A-Za-z0-9._-]+)?"
 
 
