@@ -5,7 +5,8 @@ import shutil
 from pathlib import Path
 
 import pulumi
-import yaml
+
+from oxide_components.formats import go_yaml
 
 _PLUGIN = "pulumi-resource-oxide"
 
@@ -17,10 +18,10 @@ def warn_of_missing_plugin() -> None:
     This is not an error, because Pulumi has more ways to find a plugin.
     """
     try:
-        project = yaml.safe_load(Path(pulumi.get_root_directory(), "Pulumi.yaml").read_text())
+        project = go_yaml.load(Path(pulumi.get_root_directory(), "Pulumi.yaml").read_text())
         named = [one["name"] for one in project.get("plugins", {}).get("providers", ())]
         named += project.get("packages", ())
-    except (OSError, TypeError, KeyError, AttributeError, yaml.YAMLError):
+    except (OSError, TypeError, KeyError, AttributeError, go_yaml.YAMLError):
         return
     home = Path(os.environ.get("PULUMI_HOME") or "~/.pulumi").expanduser()
     if "oxide" in named or shutil.which(_PLUGIN) or any(home.glob("plugins/resource-oxide-*")):

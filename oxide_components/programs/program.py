@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pulumi
 
 from oxide_components.clients.account import account_of
+from oxide_components.engine.debug_messages import drop_hidden_debug_messages
 from oxide_components.engine.resource import start_plugin
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -33,6 +34,7 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
     signal.signal(signal.SIGINT, lambda *_: os._exit(SHOWN))
     # At its end Python would search all objects for garbage, which takes a tenth of a run without changes.
     atexit.register(gc.freeze)
+    drop_hidden_debug_messages()
     try:
         return ClusterConfig.load(pulumi.Config(), account_of(opts))
     except ConfigError as error:
