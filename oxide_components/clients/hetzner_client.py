@@ -13,7 +13,7 @@ from oxide_components.private_names import require
 ERRORS: Final = (APIException, ActionException, RequestException)
 """The exceptions that a Hetzner request, or waiting for its action, can raise."""
 
-_REFUSALS: Final = """
+_PERMANENT_CODES: Final = """
     unauthorized forbidden token_readonly not_found method_not_allowed invalid_input json_error
     protected uniqueness_error unsupported_error deprecated_api_endpoint resource_limit_exceeded
     resource_unavailable resource_in_use resource_locked invalid_server_type server_not_stopped
@@ -24,21 +24,21 @@ _REFUSALS: Final = """
 """
 """The error codes that are not retried. See hcloud/error.go in hetznercloud/hcloud-go."""
 
-_PASSING_STATUS: Final = frozenset({408, 409, 423, 425, 429})
+_RETRIED_STATUS: Final = frozenset({408, 409, 423, 425, 429})
 """The 4xx HTTP statuses that are retried. A proxy's response has a status but no error code."""
 
 _FIRST_PAUSE = 0.5
 _LONGEST_PAUSE = 10.0
 
 
-def is_refusal(error: Exception) -> bool:
+def is_permanent(error: Exception) -> bool:
     """Return whether a Hetzner error is permanent. Other errors and timeouts can be retried."""
     code = getattr(error, "code", None)
     if isinstance(error, ActionFailedException):
         code = (error.action.error or {}).get("code")
     if isinstance(code, int):
-        return 400 <= code < 500 and code not in _PASSING_STATUS
-    return code in _REFUSALS.split()
+        return 400 <= code < 500 and code not in _RETRIED_STATUS
+    return code in _PERMANENT_CODES.split()
 
 
 def way_out(error: Exception) -> str:
@@ -98,7 +98,7 @@ def hetzner_client(
             try:
                 return ask(method, url, **{"timeout": min(left, 30.0), **options})
             except (APIException, RequestException) as error:
-                if is_refusal(error) or given_up() or time.monotonic() + pause >= end:
+                if is_permanent(error) or given_up() or time.monotonic() + pause >= end:
                     raise
             time.sleep(pause)
             pause = min(2 * pause, _LONGEST_PAUSE)

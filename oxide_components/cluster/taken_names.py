@@ -3,11 +3,11 @@
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_UID
-from oxide_components.hetzner.api import Thing
+from oxide_components.hetzner.api import HetznerObject
 from oxide_components.hetzner.project import Project
 
 
-def _existing(run: Run, cluster_name: str) -> list[Thing]:
+def _existing(run: Run, cluster_name: str) -> list[HetznerObject]:
     """What has the cluster's name at Hetzner; nothing if Hetzner does not say."""
     try:
         return Project.for_preview(run, cluster_name).namesakes()
@@ -15,7 +15,7 @@ def _existing(run: Run, cluster_name: str) -> list[Thing]:
         return []
 
 
-def _named(found: list[Thing]) -> str:
+def _named(found: list[HetznerObject]) -> str:
     return listed([f"{kind} {one.name}" for kind, one in found], 3, " and ")
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 
 from oxide_components.engine.properties import load
 from oxide_components.facts.firewall_rules import FOR_CURRENT
-from oxide_components.facts.naming import FACTS
+from oxide_components.facts.naming import PLAN_DATA
 from oxide_components.hetzner.api import FIREWALL
 
 from .stack import PulumiCli, PulumiError
@@ -64,7 +64,7 @@ class Preview:
 
 def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
     """Run a preview and return it, even if it has errors. Raise PulumiError if it cannot run."""
-    os.environ[FACTS] = "true"
+    os.environ[PLAN_DATA] = "true"
     try:
         return read(pulumi.read("preview", "--json", "--show-sames", *["--refresh"] * refresh))
     except PulumiError as error:
@@ -88,8 +88,8 @@ def read(text: str) -> Preview:
             steps[one["urn"]] = replace(step, op="same") if _moves_current(step) else step
     for one in digest.get("diagnostics") or ():
         urn, text = one.get("urn", ""), one["message"].strip()
-        if text.startswith(FACTS):
-            facts[urn] = json.loads(text.removeprefix(FACTS))
+        if text.startswith(PLAN_DATA):
+            facts[urn] = json.loads(text.removeprefix(PLAN_DATA))
         elif one["severity"] == "error":
             refusals.append(_FRAME.sub("", text))
         else:

@@ -15,7 +15,7 @@ import grpc
 from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
 
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import FACTS
+from oxide_components.facts.naming import PLAN_DATA
 
 _FAILED_REQUEST: Final = re.compile(
     r"talosctl \w+ on |HTTP \d{3}|https://\S+: |\[Errno |Connection "
@@ -101,7 +101,7 @@ def log_info(urn: str | None, message: str) -> None:
 
 def fact_text(**facts: Any) -> str:
     """Encode values as a log message for `oxide plan`. Return "" in all other runs."""
-    return f"{FACTS} {json.dumps(facts)}" if FACTS in os.environ else ""
+    return f"{PLAN_DATA} {json.dumps(facts)}" if PLAN_DATA in os.environ else ""
 
 
 def log_facts(urn: str | None, **facts: Any) -> None:

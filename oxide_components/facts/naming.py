@@ -74,7 +74,7 @@ AUTOSCALER_SUFFIX: Final = 16
 LABEL_CONFIG: Final = "config"
 """The label on autoscaled servers whose value changes with the machine config or server type."""
 
-FACTS: Final = "OXIDE_FACTS"
+PLAN_DATA: Final = "OXIDE_FACTS"
 """
 The environment variable with which `oxide plan` requests extra data from a preview. It is also the
 prefix of the log messages that carry the data.

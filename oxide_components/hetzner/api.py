@@ -14,7 +14,7 @@ from oxide_components.errors import OxideError
 PATIENCE = 120.0
 """The default timeout in seconds for one request, including retries."""
 
-CLEANING = 60.0
+CLEANUP_GRACE = 60.0
 """The seconds after Ctrl-C during which a run keeps trying to delete billed resources."""
 
 LOOK = 10.0
@@ -24,7 +24,7 @@ Kind = Literal[
     "server", "network", "load balancer", "primary IP", "firewall", "placement group", "volume"
 ]
 
-Thing = tuple[Kind, Any]
+HetznerObject = tuple[Kind, Any]
 """A Hetzner resource: its kind, and its object from the hcloud client."""
 
 NETWORK: Final = "hcloud:index/network:Network"
@@ -89,9 +89,9 @@ def look(account: Account, patience: float | None = None) -> Client:
 
 
 def cleaner(account: Account, patience: float) -> Client:
-    """Return a client for deleting billed resources. It retries `CLEANING` seconds past Ctrl-C."""
+    """Return a client for deleting billed resources, which retries for a while after Ctrl-C."""
     return _client(
-        account, patience=patience, in_all=True, given_up=lambda: is_interrupted(CLEANING)
+        account, patience=patience, in_all=True, given_up=lambda: is_interrupted(CLEANUP_GRACE)
     )
 
 

@@ -7,7 +7,7 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import api_load_balancer_name
 
-from .api import Thing, noun
+from .api import HetznerObject, noun
 from .ownership import by_node
 from .project import Project
 
@@ -37,7 +37,7 @@ def conflicts(
         project = Project.for_preview(run, cluster_name)
         servers = project.all("server")
         networks = [network_id] if network_id else [one.id for _, one in project.own("network")]
-        things: list[Thing] = [("server", one) for one in servers]
+        things: list[HetznerObject] = [("server", one) for one in servers]
         things += [("load balancer", one) for one in project.all("load balancer")]
     except OxideError:
         return []
@@ -62,7 +62,7 @@ def conflicts(
 
 
 def _taken_addresses(
-    wanted: Mapping[str, str], others: list[Thing], networks: list[int]
+    wanted: Mapping[str, str], others: list[HetznerObject], networks: list[int]
 ) -> Iterator[str]:
     heirs = {address: name for name, address in wanted.items() if address}
     for kind, one in others:

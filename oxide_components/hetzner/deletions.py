@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from oxide_components.facts import naming
 
-from .api import Kind, Thing, noun
+from .api import HetznerObject, Kind, noun
 from .project import Project
 
 _FREE: Final[dict[Kind, str]] = {
@@ -35,7 +35,7 @@ def is_protected(thing: Any) -> bool:
     return bool((getattr(thing, "protection", None) or {}).get("delete"))
 
 
-def protection(things: Iterable[Thing]) -> tuple[str, str]:
+def protection(things: Iterable[HetznerObject]) -> tuple[str, str]:
     """
     Return the names of the protected resources, and the command that disables the protection.
 
@@ -52,9 +52,9 @@ def protection(things: Iterable[Thing]) -> tuple[str, str]:
     return ", ".join(names), " && ".join(commands)
 
 
-def protection_refusal(servers: Iterable[Any], others: Iterable[Thing] = ()) -> str | None:
+def protection_refusal(servers: Iterable[Any], others: Iterable[HetznerObject] = ()) -> str | None:
     """Return an error message if a server or one of `others` has delete protection, else None."""
-    things: list[Thing] = [("server", one) for one in servers]
+    things: list[HetznerObject] = [("server", one) for one in servers]
     names, command = protection(sorted([*things, *others], key=lambda thing: str(thing[1].name)))
     if not names:
         return None
@@ -104,7 +104,9 @@ def deletion_refusal(
     return None
 
 
-def used_by_others(project: Project, things: Sequence[Thing], going: Collection[int]) -> list[str]:
+def used_by_others(
+    project: Project, things: Sequence[HetznerObject], going: Collection[int]
+) -> list[str]:
     """
     Return a message with a fix for each remaining server that uses one of these resources.
 

@@ -18,7 +18,7 @@ from oxide_components.engine.run import Run
 from oxide_components.facts import naming
 
 from . import api
-from .api import KINDS, Kind, Thing, explained
+from .api import KINDS, HetznerObject, Kind, explained
 from .ownership import belongs, by_node, is_bare
 
 REMOVAL_TIMEOUT: Final = 300.0
@@ -60,7 +60,7 @@ class Project:
         """Return whether a resource's labels say that it belongs to this cluster."""
         return belongs(thing.labels, self.cluster, self.uid)
 
-    def own(self, *kinds: Kind) -> list[Thing]:
+    def own(self, *kinds: Kind) -> list[HetznerObject]:
         """
         List the cluster's resources of these kinds.
 
@@ -68,7 +68,7 @@ class Project:
         """
         return [(kind, one) for kind in kinds for one in self.all(kind) if self.owns(one)]
 
-    def namesakes(self) -> list[Thing]:
+    def namesakes(self) -> list[HetznerObject]:
         """List the resources of all clusters with this name, except for image builders."""
         selector = f"{naming.LABEL_CLUSTER}={self.cluster},!{naming.LABEL_IMAGE}"
         found = [(kind, one) for kind in KINDS.values() for one in self.all(kind, selector)]

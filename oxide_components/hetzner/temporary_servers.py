@@ -12,10 +12,10 @@ from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, CreateServerResponse, ServerCreatePublicNetwork
 from hcloud.ssh_keys import BoundSSHKey
 
-from oxide_components.clients.hetzner_client import ERRORS, is_refusal
+from oxide_components.clients.hetzner_client import ERRORS, is_permanent
 from oxide_components.engine.progress import is_interrupted, wait_until
 
-from .api import CLEANING
+from .api import CLEANUP_GRACE
 
 LIMIT_EXCEEDED: Final = "resource_limit_exceeded"
 
@@ -105,7 +105,7 @@ def _delete(one: BoundServer | BoundSSHKey, end: float) -> None:
         except ERRORS as error:
             if getattr(error, "code", None) == "not_found":
                 return
-            if is_refusal(error) or time.monotonic() >= end or is_interrupted(CLEANING):
+            if is_permanent(error) or time.monotonic() >= end or is_interrupted(CLEANUP_GRACE):
                 raise
         else:
             return

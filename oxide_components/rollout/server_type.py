@@ -13,7 +13,7 @@ from hcloud.actions import ActionFailedException, ActionTimeoutException
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner_client import ERRORS, is_refusal
+from oxide_components.clients.hetzner_client import ERRORS, is_permanent
 from oxide_components.engine.progress import (
     comes_true,
     is_interrupted,
@@ -88,7 +88,7 @@ def preview(client: Client, node: NodeInputs, wanted: str) -> None:
         server = client.servers.get_by_id(int(node.server_id))
         lasting, passing = _obstacles(client, server, wanted, node)
     except ERRORS as error:
-        if not is_refusal(error):
+        if not is_permanent(error):
             cluster.skip_type_checks_until = time.monotonic() + _SILENCE
         return
     if lasting:

@@ -14,7 +14,7 @@ from oxide_components.clients.account import Account
 from oxide_components.clients.billing import Billing, look_up_billing
 from oxide_components.clients.hetzner_client import by_id, hetzner_client
 from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, SERVICE_LABEL
-from oxide_components.facts.naming import FACTS, LABEL_CLUSTER, LABEL_POOL, node_name
+from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN_DATA, node_name
 
 from .groups import groups, server_names
 from .schema.settings import Settings
@@ -152,7 +152,7 @@ def _look(client: Client, settings: Settings) -> Catalogue:
     has_new = own - nodes.keys()
     has_orders = known(lambda: _has_orders(settings, nodes), False)
     billing = None
-    if has_orders or FACTS in os.environ:
+    if has_orders or PLAN_DATA in os.environ:
         billing = known(
             lambda: look_up_billing(client, cluster, settings.network.worker_subnet, servers), None
         )

@@ -8,7 +8,7 @@ from math import isnan, nan
 from typing import Any, NamedTuple
 
 from oxide_components.clients.billing import BilledServer, Billing
-from oxide_components.facts.naming import FACTS
+from oxide_components.facts.naming import PLAN_DATA
 
 from .catalogue import Catalogue
 from .groups import Group, groups
@@ -104,7 +104,7 @@ def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | N
     sentences = [
         listed and f"new servers: {listed}",
         # `oxide plan` prints the cost in a line of its own.
-        "" if FACTS in os.environ else f"Monthly cost of the cluster: {amount}",
+        "" if PLAN_DATA in os.environ else f"Monthly cost of the cluster: {amount}",
         f"The limits of the Hetzner project must allow {_needs(settings, catalogue)}",
     ]
     return ". ".join(filter(None, sentences))

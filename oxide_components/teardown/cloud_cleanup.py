@@ -25,7 +25,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
-from oxide_components.hetzner.api import HetznerError, Thing, noun, unless_gone
+from oxide_components.hetzner.api import HetznerError, HetznerObject, noun, unless_gone
 from oxide_components.hetzner.deletions import is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 
@@ -79,7 +79,7 @@ class ClusterNetwork(Properties):
         is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
         return SERVICE_LABEL in balancer.labels and is_ours
 
-    def in_the_way(self, things: Sequence[Thing]) -> list[str]:
+    def in_the_way(self, things: Sequence[HetznerObject]) -> list[str]:
         """Return error messages for servers and load balancers that block the network's
         deletion.
         """
@@ -262,7 +262,7 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
         _remove_autoscaled(project, props)
 
-        def servers() -> list[Thing]:
+        def servers() -> list[HetznerObject]:
             return [("server", one) for one in project.all("server") if props.has(one)]
 
         try:

@@ -14,7 +14,7 @@ from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
-from oxide_components.hetzner.api import Kind, Thing
+from oxide_components.hetzner.api import HetznerObject, Kind
 from oxide_components.hetzner.deletions import is_protected, protection, used_by_others
 from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project
@@ -81,7 +81,7 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     # too.
     project.uid = props.run.cluster(cluster).uid = next(filter(None, uids), project.uid)
     nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
-    foreign: list[Thing] = [("server", one) for one in inside if one not in nodes]
+    foreign: list[HetznerObject] = [("server", one) for one in inside if one not in nodes]
     others = {one.id for one in servers if not project.owns(one)}
     foreign += [
         ("load balancer", one)
@@ -92,7 +92,7 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     found = props.in_the_way(foreign)
     # Include servers in no network: they are being created, or their creation failed.
     nodes += [one for one in servers if not one.private_net and props.is_own(one, is_marked=True)]
-    things: list[Thing] = [("server", one) for one in nodes]
+    things: list[HetznerObject] = [("server", one) for one in nodes]
     if network_goes:
         things.append(("network", network))
     things += [

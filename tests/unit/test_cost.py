@@ -14,7 +14,7 @@ from hcloud.server_types import ServerType
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.facts.naming import FACTS
+from oxide_components.facts.naming import PLAN_DATA
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.lab.hetzner_support import client, finish
@@ -28,7 +28,7 @@ ONE_NODE = {"controlPlanes": 1, "workers": 0}
 
 @pytest.fixture
 def root(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    monkeypatch.delenv(FACTS, raising=False)
+    monkeypatch.delenv(PLAN_DATA, raising=False)
     with running(Settings(token=TOKEN, action_seconds=0)) as url:
         yield url
 
@@ -108,7 +108,7 @@ def test_a_plan_counts_the_volumes_and_load_balancers_of_this_cluster(
     cloud.load_balancers.create("other", lb11, location=NBG, labels=service)
     cloud.volumes.create(100, "own", location=NBG, labels={"cluster": "oxide"})
     cloud.volumes.create(10, "other", location=NBG)
-    monkeypatch.setenv(FACTS, "true")
+    monkeypatch.setenv(PLAN_DATA, "true")
 
     config = parse(ONE_NODE)
 

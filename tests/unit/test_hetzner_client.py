@@ -148,5 +148,5 @@ def test_a_token_that_was_copied_badly_is_refused_and_not_shown(token: str) -> N
 
     assert "planted" not in str(raised.value)
     assert "line break" in str(raised.value)
-    assert module.is_refusal(raised.value)
+    assert module.is_permanent(raised.value)
     assert hetzner.requests == 0

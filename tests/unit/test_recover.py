@@ -17,8 +17,8 @@ from oxide_components.commands.accounts import Accounts
 from oxide_components.commands.recovery import recover
 from oxide_components.commands.recovery.lost_objects import View
 from oxide_components.commands.recovery.pending_creates import (
-    MADE_AGAIN,
     PARTS,
+    SAFE_TO_RECREATE,
     PendingCreate,
     existing_ids,
     pending_resources,
@@ -217,7 +217,7 @@ def test_every_kind_of_object_that_oxide_makes_at_hetzner_is_known() -> None:
 
     # No stack of the golden files leaves one out.
     assert {kind.split(":")[-1] for kind in declared} == made
-    assert declared == {*KINDS, *PARTS, *MADE_AGAIN}
+    assert declared == {*KINDS, *PARTS, *SAFE_TO_RECREATE}
 
 
 def test_kinds_that_hetzner_does_not_know_are_forgotten() -> None:

@@ -42,7 +42,7 @@ _ROLE: Final = (
 )
 """The labels that identify a resource within its cluster."""
 
-MADE_AGAIN: Final = frozenset({"hcloud:index/rdns:Rdns"})
+SAFE_TO_RECREATE: Final = frozenset({"hcloud:index/rdns:Rdns"})
 """The Pulumi types that are safe to create again, because their creation only sets a value."""
 
 

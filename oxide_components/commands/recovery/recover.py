@@ -38,7 +38,7 @@ from oxide_components.kubernetes.api import KubernetesApi
 
 from .leftovers import remove_leftovers
 from .lost_objects import View
-from .pending_creates import MADE_AGAIN, PendingCreate, existing_ids, pending_resources
+from .pending_creates import SAFE_TO_RECREATE, PendingCreate, existing_ids, pending_resources
 
 RESTART_TIMEOUT = 600.0
 """Seconds to wait for a control plane that a killed run restarted, including image pulls."""
@@ -141,7 +141,7 @@ def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) 
     found = existing_ids(pending, api.client(account), recorded)
     for one in pending:
         id_ = found.get(one.urn)
-        again = "can be created again" if one.type in MADE_AGAIN else "does not exist"
+        again = "can be created again" if one.type in SAFE_TO_RECREATE else "does not exist"
         _tell(one.urn, f"exists as {id_}: imported" if id_ else f"{again}: removed from the state")
     return found
 

@@ -29,7 +29,7 @@ _DATE: Final = r"(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d)(?:\.\d+)? [+-]\d{4} \S+"
 
 
 @dataclass
-class WrongError(Exception):
+class ParseError(Exception):
     """A value cannot be parsed. `Reader` adds the setting's path and the value to the message."""
 
     reason: str
@@ -42,7 +42,7 @@ def structure(given: Any) -> Any:
     """
     Parse a string as JSON or YAML, or return it unchanged if it is neither.
 
-    Raises WrongError if the value is too large, too deeply nested or not valid as JSON.
+    Raises ParseError if the value is too large, too deeply nested or not valid as JSON.
     """
     with suppress(RecursionError):
         value = _parsed(given) if isinstance(given, str) else given
@@ -51,13 +51,13 @@ def structure(given: Any) -> Any:
                 # Python's JSON parser also accepts NaN and lone surrogates.
                 text = json.dumps(value, ensure_ascii=False, allow_nan=False).encode()
             except ValueError:
-                raise WrongError(
+                raise ParseError(
                     "contains NaN, infinity or invalid Unicode", "correct it"
                 ) from None
             if len(text) > go_yaml.MAX_SIZE:
-                raise WrongError(f"is larger than {go_yaml.MAX_SIZE_TEXT}", "make it smaller")
+                raise ParseError(f"is larger than {go_yaml.MAX_SIZE_TEXT}", "make it smaller")
             return value
-    raise WrongError(f"is nested more than {go_yaml.MAX_DEPTH} levels deep", "make it smaller")
+    raise ParseError(f"is nested more than {go_yaml.MAX_DEPTH} levels deep", "make it smaller")
 
 
 def _parsed(text: str) -> Any:
@@ -67,7 +67,7 @@ def _parsed(text: str) -> Any:
         # Round-trip through JSON to reject YAML sets.
         return json.loads(json.dumps(go_yaml.load(text)))
     except go_yaml.LimitError as error:
-        raise WrongError(str(error), "make it smaller") from None
+        raise ParseError(str(error), "make it smaller") from None
     except (go_yaml.YAMLError, ValueError, TypeError, AttributeError):
         return text
 
@@ -130,24 +130,24 @@ def _as_mapping(value: Any, entry: Setting) -> Any:
     return value
 
 
-def unquoted_date(value: Any, setting: Setting) -> WrongError | None:
+def unquoted_date(value: Any, setting: Setting) -> ParseError | None:
     """Return an error if Pulumi has converted the value of a string setting to a timestamp."""
     takes_text = setting.type is str and not {NUMBER, ANY_TYPE} & {*setting.notes}
     return date_error(value) if takes_text else None
 
 
-def date_error(value: Any) -> WrongError | None:
+def date_error(value: Any) -> ParseError | None:
     """Return an error if a value is a timestamp that Pulumi made from an unquoted date."""
     if not (isinstance(value, str) and (match := re.fullmatch(_DATE, value))):
         return None
     day, time = match.groups()
     reason = "is an unquoted date or time that Pulumi has converted"
-    return WrongError(reason, "put it in quotes", day if time == "00:00:00" else f"{day}T{time}Z")
+    return ParseError(reason, "put it in quotes", day if time == "00:00:00" else f"{day}T{time}Z")
 
 
 def single(value: Any, setting: Setting, *, is_secret: bool) -> Any:
     """
-    Parse a scalar into its setting's type, or raise WrongError.
+    Parse a scalar into its setting's type, or raise ParseError.
 
     If `is_secret` is true, the error does not suggest a corrected value.
     """
@@ -157,22 +157,22 @@ def single(value: Any, setting: Setting, *, is_secret: bool) -> Any:
     if (formed := form.convert(text)) is not None:
         return _typed(formed, setting)
     right = form.suggest(text) if form.suggest and not is_secret else None
-    raise WrongError(form.reason, f"write {right}" if right else form.fix, right)
+    raise ParseError(form.reason, f"write {right}" if right else form.fix, right)
 
 
 def _text(value: Any, setting: Setting) -> str:
     """Convert a scalar to the string that the user most likely typed, without stray characters."""
     notes, has_form = setting.notes, setting.type is not str or setting.form is not None
     if isinstance(value, dict | list) or value is None:
-        raise WrongError("is not a single value", "use one value")
+        raise ParseError("is not a single value", "use one value")
     is_switch = isinstance(value, bool) and not has_form and ANY_TEXT not in notes
     if is_switch or (NEVER_SHOWN in notes and not isinstance(value, str)):
-        raise WrongError("is not a string", "put it in quotes")
+        raise ParseError("is not a string", "put it in quotes")
     is_rounded = isinstance(value, float) or (isinstance(value, int) and value >= 2**64)
     if is_rounded and setting.type is str and NUMBER not in notes:
         right = json.dumps(value) if isinstance(value, float) else None
         reason = "is a number, which may have lost its last digits"
-        raise WrongError(reason, "put it in quotes", right)
+        raise ParseError(reason, "put it in quotes", right)
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     text = value if isinstance(value, str) else json.dumps(value)
@@ -186,32 +186,32 @@ def _text(value: Any, setting: Setting) -> str:
 def _typed(text: str, setting: Setting) -> Any:
     if setting.type is bool:
         if text.lower() not in SWITCHES:
-            raise WrongError("is neither true nor false", "write true or false")
+            raise ParseError("is neither true nor false", "write true or false")
         return SWITCHES[text.lower()]
     if setting.type is int:
         return _integer(text, setting)
     if get_origin(setting.type) is Literal:
         if not (choice := chosen(text, get_args(setting.type))):
-            raise WrongError("is not a supported value", setting.choices)
+            raise ParseError("is not a supported value", setting.choices)
         return choice
     if setting.type is IPv4Network:
         return _ipv4_range(text, f"write one like {setting.default}")
     if setting.type is IPv4Address:
         with suppress(ValueError):
             return IPv4Address(text)
-        raise WrongError("is not an IPv4 address", "write one like 10.0.2.2")
+        raise ParseError("is not an IPv4 address", "write one like 10.0.2.2")
     return text
 
 
 def _integer(text: str, setting: Setting) -> int:
     least, most = setting.bounds
     if not (match := re.fullmatch(_WHOLE_NUMBER, text)):
-        raise WrongError("is not a whole number", setting.choices)
+        raise ParseError("is not a whole number", setting.choices)
     # Compare as floats: `int` rejects strings with thousands of digits.
     if float(match[1]) < least:
-        raise WrongError(f"is less than {least}", setting.choices)
+        raise ParseError(f"is less than {least}", setting.choices)
     if float(match[1]) > most:
-        raise WrongError(f"is more than {most}", setting.choices)
+        raise ParseError(f"is more than {most}", setting.choices)
     return int(match[1])
 
 
@@ -221,9 +221,9 @@ def _ipv4_range(text: str, fix: str) -> IPv4Network:
         loose = IPv4Network(text, strict=False)
     except ValueError:
         reason = "is IPv6, but cluster CIDRs must be IPv4" if ":" in text else "is not an IPv4 CIDR"
-        raise WrongError(reason, fix) from None
+        raise ParseError(reason, fix) from None
     if "/" not in text:
-        raise WrongError("has no prefix length", fix)
+        raise ParseError("has no prefix length", fix)
     if str(loose.network_address) != text.partition("/")[0]:
-        raise WrongError("has host bits set", f"write {loose}", str(loose))
+        raise ParseError("has host bits set", f"write {loose}", str(loose))
     return loose

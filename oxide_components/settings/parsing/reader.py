@@ -26,7 +26,7 @@ from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
 from oxide_components.settings.schema.unread import UNREAD
 
 from .changed_numbers import changed_number, changed_numbers
-from .raw_values import WrongError, shaped, single, structure, unquoted_date
+from .raw_values import ParseError, shaped, single, structure, unquoted_date
 from .report import Report
 
 _Record = TypeVar("_Record")
@@ -60,12 +60,12 @@ class Reader(Report):
                     command = f'pulumi config set {key} "$(pulumi config get {key})"'
                     fix = f"set it without --secret: `{command}`"
                 reason = "is stored as a secret but shows up in names, plans and messages"
-                return self._unread(key, raw, WrongError(reason, fix))
+                return self._unread(key, raw, ParseError(reason, fix))
             if raw == "null":
                 # Pulumi passes an empty value as "null".
                 return None
             return structure(raw) if setting and setting.kind in ("array", "object") else raw
-        except WrongError as error:
+        except ParseError as error:
             return self._unread(key, raw, error)
 
     def record(self, path: str, values: dict[str, Any], kind: type[_Record]) -> _Record:
@@ -76,9 +76,9 @@ class Reader(Report):
             values = {key_of(name): value for name, value in values.items()}
         for key in [key for key in values if key not in declared]:
             # Import late: few stacks have unknown keys, and each run starts the program twice.
-            from .unknown_keys import refuse_unknown
+            from .unknown_keys import report_unknown
 
-            if meant := refuse_unknown(self, path, key, values[key], kind):
+            if meant := report_unknown(self, path, key, values[key], kind):
                 values = {meant: UNREAD, **values}
         return kind(**{one.name: self._setting(path, values, one) for one in declared.values()})
 
@@ -91,7 +91,7 @@ class Reader(Report):
         if value is None:
             if is_switch and setting.key in values and self.from_stack:
                 fix = "set it to true, or remove the key"
-                error = WrongError("is empty, so it stays disabled", fix, "true")
+                error = ParseError("is empty, so it stays disabled", fix, "true")
                 self._remember(path, None, error, WARNING)
             return self._default(path, None, setting)
         if is_switch:
@@ -108,11 +108,11 @@ class Reader(Report):
         """Return the default for a missing key or an empty string, or report it as an error."""
         if setting.default is MISSING:
             reason = "is missing" if value is None else "is empty"
-            return self._unread(path, value, WrongError(reason, setting.choices))
+            return self._unread(path, value, ParseError(reason, setting.choices))
         if value is None or setting.optional or setting.default in ("", ()):
             return setting.default
         fix = f"set a value, or remove the key to use {show(str(setting.default))}"
-        return self._unread(path, value, WrongError("is empty", fix))
+        return self._unread(path, value, ParseError("is empty", fix))
 
     def _read(self, path: str, value: Any, setting: Setting) -> Any:
         """Coerce a value to the structure of its setting, and parse its parts recursively."""
@@ -127,7 +127,7 @@ class Reader(Report):
                     raise date
                 self._remember(path, value, date, WARNING)
             return self._single(path, value, setting)
-        except WrongError as error:
+        except ParseError as error:
             is_hidden = any(note.NEVER_SHOWN in one.notes for one in (setting, *setting.members))
             return self._unread(path, SECRET_TEXT if is_hidden else value, error)
 
@@ -179,7 +179,7 @@ class Reader(Report):
         if not isinstance(value, dict):
             keys = ", ".join(one.key for one in setting.members)
             fix = f"use a mapping with the keys {keys}" if keys else "write NAME: VALUE pairs"
-            raise WrongError("is not a mapping", fix)
+            raise ParseError("is not a mapping", fix)
         if setting.members:
             return self.record(path, value, setting.type)
         if setting.entry.type is not Any:
@@ -204,11 +204,11 @@ class Reader(Report):
                 found[name] = read
         return found
 
-    def _unread(self, path: str, value: Any, error: WrongError) -> Any:
+    def _unread(self, path: str, value: Any, error: ParseError) -> Any:
         self._remember(path, value, error, "refused")
         return UNREAD
 
-    def _remember(self, path: str, value: Any, error: WrongError, level: Level) -> None:
+    def _remember(self, path: str, value: Any, error: ParseError, level: Level) -> None:
         correction = (path, error.right) if error.right else None
         self.add(Problem(path, show(value), error.reason, error.fix, correction, level))
 

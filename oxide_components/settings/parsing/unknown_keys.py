@@ -56,7 +56,7 @@ TOKEN: Final = "hcloud:token"
 _SECRET: Final = re.compile("token|secret|passw|credential|privatekey|apikey|accesskey")
 
 
-def refuse_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any) -> str | None:
+def report_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any) -> str | None:
     """
     Report an unknown key in the mapping at `above`.
 
