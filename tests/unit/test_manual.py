@@ -1,0 +1,160 @@
+"""The error messages and security facts that the manual quotes match the code."""
+
+import ast
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from oxide_components.facts import firewall_rules, hetzner_limits
+from oxide_components.nodes.join import JoinArgs
+from oxide_components.settings.cluster_config import ClusterConfig
+
+ROOT = Path(__file__).parents[2]
+SECURITY = (ROOT / "docs" / "security.md").read_text()
+TROUBLESHOOTING = (ROOT / "docs" / "troubleshooting.md").read_text()
+
+SYMPTOMS = [
+    text
+    for cell in re.findall(r"^\| (.+?) \|", TROUBLESHOOTING.partition("## Locked out")[0], re.M)
+    for text in re.findall(r"`(.+?)`", cell)
+]
+
+PRINTED_BY_OTHERS = {
+    "the shell": ["cannot execute: required file not found", "bad interpreter"],
+    "Pulumi": [
+        "no stack selected",
+        "passphrase must be set",
+        "currently locked by",
+        "Another update is currently in progress",
+        "pending operations from previous deployment",
+        "failed to load checkpoint",
+        "because it is protected",
+    ],
+    "Pulumi's Kubernetes provider": [
+        "failed to read resource state due to unreachable cluster",
+        "failed to initialize completely",
+    ],
+    "Helm": ["pending-upgrade"],
+    "Hetzner's API": [
+        "resource_limit_exceeded",
+        "resource_unavailable",
+        "placement_error",
+        "rate_limit_exceeded",
+        "uniqueness_error",
+        "not_found",
+    ],
+    "Talos": [
+        "failed to determine endpoints",
+        "failed to download config from",
+        "Waiting for time sync",
+    ],
+    "etcd": [
+        "etcdserver: no leader",
+        "etcdserver: request timed out",
+        "database space exceeded",
+        "NOSPACE",
+    ],
+    "containerd": ["cni plugin not initialized"],
+    "Go": ["i/o timeout", "expired certificate", "exec format error"],
+    "Kubernetes": [
+        "localhost:8080 was refused",
+        "Unauthorized",
+        "Kubelet stopped posting node status",
+        "CrashLoopBackOff",
+        "DiskPressure",
+        "SchedulingDisabled",
+        "Insufficient cpu",
+        "Insufficient memory",
+        "node.cloudprovider.kubernetes.io/uninitialized",
+        "violates PodSecurity",
+        "ImagePullBackOff",
+        "Terminating",
+        "Metrics API not available",
+        "no storage class is set",
+        "waiting for first consumer",
+        "Waiting for detach",
+        "Multi-Attach error",
+        "exceed max volume count",
+        "EXTERNAL-IP",
+        "<pending>",
+    ],
+}
+FOREIGN = {text for texts in PRINTED_BY_OTHERS.values() for text in texts}
+
+NOT_CONTACTED = {"www.talos.dev", "fsn1.your-objectstorage.com"}
+"""Hosts that messages only show, as a link or an example."""
+
+
+@cache
+def _strings() -> str:
+    """Return the product's string literals and launcher scripts, without docstrings."""
+    texts = [file.read_text() for file in (ROOT / "template" / "bin").iterdir()]
+    for file in (ROOT / "oxide_components").rglob("*.py"):
+        nodes = list(ast.walk(ast.parse(file.read_text())))
+        docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+        texts += [
+            node.value
+            for node in nodes
+            if isinstance(node, ast.Constant)
+            and isinstance(node.value, str)
+            and node not in docstrings
+        ]
+    return "\n".join(texts)
+
+
+def _is_printed(text: str) -> bool:
+    # "..." stands for a name. A timeout's message gets its subject from the caller.
+    parts = re.split(r" \.\.\. |(?<=^timed out waiting for) (?!\.)", text)
+    return all(part in _strings() for part in parts)
+
+
+def test_oxide_prints_every_symptom_that_no_other_tool_prints() -> None:
+    own = [text for text in SYMPTOMS if text not in FOREIGN]
+
+    assert len(own) > 10
+    assert [text for text in own if not _is_printed(text)] == []
+
+
+def test_the_list_of_other_tools_messages_has_no_unused_entry() -> None:
+    assert FOREIGN - set(SYMPTOMS) == set()
+
+
+def test_the_security_page_names_every_host_in_the_code() -> None:
+    name = r"((?:[a-z0-9-]+\.)+[a-z]{2,})"
+    urls = re.findall(rf"(?:https?|oci)://{name}", _strings())
+    images = re.findall(rf"^{name}/[\w/-]+:v?\d", _strings(), re.MULTILINE)
+    hosts = {host for host in (*urls, *images) if not host.endswith("example.com")}
+
+    assert {"ipv4.icanhazip.com", "ghcr.io"} <= hosts
+    assert [host for host in hosts - NOT_CONTACTED if f"`{host}`" not in SECURITY] == []
+
+
+@pytest.mark.parametrize(
+    ("role", "for_admins", "for_the_internet"),
+    [("controlPlane", {"6443", "50000"}, set()), ("worker", {"50000"}, {"80", "443"})],
+)
+def test_the_default_firewalls_open_only_the_documented_ports(
+    role: str, for_admins: set[str], for_the_internet: set[str]
+) -> None:
+    public = ClusterConfig.parse({}).firewall.worker_ports if role == "worker" else ()
+    rules = firewall_rules.rules_for(role, ["203.0.113.7/32"], public)
+
+    assert {rule.protocol for rule in rules} == {"tcp"}
+    assert {one.port for one in rules if one.source_ips == ("203.0.113.7/32",)} == for_admins
+    assert {one.port for one in rules if one.port not in for_admins} == for_the_internet
+    assert all(re.search(rf"TCP (\d+ and )?{rule.port}\b", SECURITY) for rule in rules)
+
+
+def test_join_is_documented_with_the_keys_that_it_has() -> None:
+    assert {"machine_secrets", "kubeconfig", "talosconfig"} <= JoinArgs.__annotations__.keys()
+    assert "`join` | It contains **all CA keys** and the admin kubeconfig" in SECURITY
+
+
+def test_the_documented_limits_are_those_of_the_code() -> None:
+    assert (
+        f"{hetzner_limits.MAX_SERVERS_PER_NETWORK} servers, "
+        f"a firewall {hetzner_limits.MAX_RULES_PER_FIREWALL} rules, "
+        f"a machine config {hetzner_limits.USER_DATA_LIMIT // 1024} KiB"
+    ) in SECURITY
