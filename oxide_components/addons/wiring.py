@@ -112,7 +112,7 @@ class Addons:
 
     def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
         """Declare the kubelet certificate approver, which must run before node configs need it."""
-        if self._config.addons.metrics_server is None:
+        if not self._config.signs_kubelet_certificates:
             return []
         opts = options_after(self._in_cluster, [cilium])
         return certificate_approver(self._scope.name("certificate-approver"), opts)

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
+from oxide_components.formats.newer_documents import unreadable_parts
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes.observation import Observed
@@ -15,12 +16,16 @@ from oxide_components.talos.config_diff import (
     changed_keys,
     documents_by_name,
     summary,
-    with_versions_of,
 )
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.secret_drift import drift, drift_fix
 from oxide_components.talos.talosctl import Talosctl
-from oxide_components.talos.volume_changes import fixed_changes
+from oxide_components.talos.volume_changes import (
+    encrypted_volumes,
+    fixed_changes,
+    for_running_node,
+    with_encryption_of,
+)
 
 from . import taints
 from .announcement import Effect
@@ -45,7 +50,14 @@ _OF_THE_API_SERVER = (
     "cluster.aggregatorCA",
     "cluster.serviceAccount",
 )
-_OF_MANIFESTS = ("cluster.inlineManifests", "cluster.extraManifests", "cluster.coreDNS")
+_OF_MANIFESTS = (
+    "cluster.inlineManifests",
+    "cluster.extraManifests",
+    "cluster.coreDNS",
+    "KubeInlineManifestConfig",
+    "KubeExternalManifestConfig",
+    "KubeCoreDNSConfig",
+)
 
 
 def is_unnoticed(keys: Sequence[str]) -> bool:
@@ -83,7 +95,11 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
     if not before:
         return "its config will be compared with the running node", Effect.SERVING
     # Compare the strings first: they are usually equal, and parsing configs is slow.
-    if before == after or not (keys := changed_keys(before, with_versions_of(before, after))):
+    if before == after:
+        return None
+    applied = for_running_node(before, after)
+    keys, is_deferred = changed_keys(before, applied), _warn_of_encryption(node, applied, after)
+    if not (keys or is_deferred):
         return None
     if is_unnoticed(keys):
         return "", Effect.SERVING
@@ -104,6 +120,39 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
     return what, Effect.REBOOTED if for_reboot else effect
 
 
+def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
+    """Warn if a change of the disk's encryption has to wait. Return whether it does."""
+    if encrypted_volumes(applied) == encrypted_volumes(wanted):
+        return False
+    log_warning(
+        node.urn,
+        f"the encryption of the system disk of {node.node_name} changes only when the disk is "
+        f"erased; after the update, run `oxide replace {node.node_name}` (docs/talos.md, "
+        "'Encrypting the system disks')",
+    )
+    return True
+
+
+def warn_of_type_change(node: NodeInputs, config: str) -> None:
+    """Warn if the node's disk is unlocked by the server's UUID, which a new type may change."""
+    if "nodeID" in config and encrypted_volumes(config):
+        log_warning(
+            node.urn,
+            f"{node.node_name}: its disk is encrypted with a key from the server's UUID, and it is "
+            "untested whether Hetzner keeps the UUID with a new type. If the node does not come "
+            "back, see docs/talos.md, 'Changing the type of an encrypted node'",
+        )
+
+
+def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: str) -> None:
+    """Raise if the setting `held` keeps the node on a Talos that cannot read the config."""
+    if parts := unreadable_parts(config, talos_version):
+        raise OxideError(
+            f"{node.node_name} stays on Talos {talos_version} because of {held}, and that version "
+            f"cannot read {summary(parts)}; add them after the upgrade, or remove {held}"
+        )
+
+
 def refuse(node: NodeInputs, live: str, wanted: str) -> None:
     """Raise if the config would restore a rotated CA or token, or erase the node's data."""
     _refuse_other_secrets(node, live, wanted)
@@ -115,7 +164,7 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
     fix = "put the patch in the configPatches of a new pool, or increase the pool's generation"
     if node.is_control_plane:
         fix = "the patch can only apply to new control planes"
-    if reasons := [*fixed_changes(before, after)]:
+    if reasons := [*fixed_changes(before, with_encryption_of(before, after))]:
         lines = (f"{node.node_name}: {one} while the server exists; {fix}" for one in reasons)
         raise OxideError("\n  ".join(lines))
 

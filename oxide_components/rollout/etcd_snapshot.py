@@ -39,7 +39,7 @@ def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
         file = passing / f"{cluster}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}.db"
         if reasons := take(talosctl, props.control_planes, file):
             raise OxideError(
-                f"the upgrade cannot start, because taking an etcd snapshot failed: {reasons}"
+                f"the change cannot start, because taking an etcd snapshot failed: {reasons}"
             )
         places = []
         if directory:
@@ -91,7 +91,7 @@ def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
         return object_storage.keep(file, bucket)
     except OxideError as error:
         raise OxideError(
-            "backup.bucket: the upgrade cannot start, because uploading the etcd snapshot "
+            "backup.bucket: the change cannot start, because uploading the etcd snapshot "
             f"failed: {error}. Correct the bucket or its credentials, or remove the setting"
         ) from None
 

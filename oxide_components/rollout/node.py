@@ -259,12 +259,15 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
         # After a failed change, the old type is the fix.
         if olds.server_type and not olds.pending:
             server_type.warn_of_firmware(news, olds.server_type, news.server_type)
+            config_change.warn_of_type_change(news, unpack(olds.machine_configuration))
     before, after = unpack(olds.machine_configuration), news.wanted.config
     if has_changes and before and after:
         # A new config has the secrets of the recorded one.
         config_change.foresee_secrets(news, olds, after if is_known(after) else before)
         if is_known(after) and before != after:
             config_change.refuse_fixed_changes(news, before, after)
+            if news.held and is_known(news.held):
+                config_change.refuse_unreadable(news, after, olds.talos_version, news.held)
 
 
 def _check_step(before: str, news: NodeProps) -> None:

@@ -4,9 +4,10 @@ from collections.abc import Sequence
 from enum import StrEnum
 
 from oxide_components.facts.nodes import WantedNode
+from oxide_components.formats.newer_documents import unreadable_parts
 from oxide_components.nodes.observation import Observed, Power
-from oxide_components.talos.config_diff import changed_keys, reboot_keys, with_versions_of
-from oxide_components.talos.volume_changes import waits_for_boot
+from oxide_components.talos.config_diff import changed_keys, reboot_keys
+from oxide_components.talos.volume_changes import for_running_node, waits_for_boot
 
 
 class Step(StrEnum):
@@ -49,6 +50,7 @@ def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) ->
         return [Step.APPLY] * has_config
     # If the node is down, apply the config first: the old one may prevent pulling the installer.
     is_applied = has_config and observed.is_down and not needs_reboot
+    is_applied = is_applied and not unreadable_parts(wanted.config, observed.talos_version)
     return [
         *[Step.APPLY] * is_applied,
         Step.DRAIN,
@@ -94,16 +96,17 @@ def config_changes(observed: Observed, wanted: WantedNode) -> list[str]:
     live = observed.config
     if live is None or not wanted.config or live == wanted.config:
         return []
-    return changed_keys(live, with_versions_of(live, wanted.config))
+    return changed_keys(live, for_running_node(live, wanted.config))
 
 
 def keys_for_reboot(keys: Sequence[str], *, is_control_plane: bool) -> list[str]:
     """Return the config keys that only take effect after a reboot.
 
-    Talos accepts etcd and volume changes without a reboot, but reads them only at boot. Since 1.14,
-    it treats all other keys that need a reboot the same way.
+    Talos accepts changes of etcd, volumes and workload isolation without a reboot, but reads them
+    only at boot. Since 1.14, it treats all other keys that need a reboot the same way.
     """
     found = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
+    found += [key for key in keys if key.startswith("SecurityProfileConfig")]
     if is_control_plane:
         found += [key for key in keys if f"{key}.".startswith("cluster.etcd.")]
     return found

@@ -11,16 +11,18 @@ from hcloud.servers import BoundServer
 from oxide_components.engine.progress import comes_true, log_warning, stop_if_interrupted
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import WantedNode
+from oxide_components.formats.newer_documents import unreadable_parts
 from oxide_components.hetzner.api import explained
 from oxide_components.kubernetes.places import placement
 from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.rebuild import rebuild
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
-from oxide_components.talos.config_diff import summary, with_versions_of
+from oxide_components.talos.config_diff import summary
 from oxide_components.talos.node_api import is_lost
 from oxide_components.talos.talosctl import TalosError
+from oxide_components.talos.volume_changes import encrypted_volumes, for_running_node
 
-from . import config_change, server_type, taints
+from . import config_change, etcd_snapshot, server_type, taints
 from .changing_node import ChangingNode
 from .mark import Mark, digest, mark_of
 from .steps import Step, config_changes, steps
@@ -224,7 +226,7 @@ class Turn:
         node, wanted, live = self.node, self.wanted, self.observed.config or ""
         keys = config_changes(self.observed, wanted)
         has_config = Step.APPLY in todo or Step.STAGE in todo
-        config = with_versions_of(live, wanted.config) if has_config and wanted.config else live
+        config = for_running_node(live, wanted.config) if has_config and wanted.config else live
         if has_config:
             config_change.refuse(node.props, live, config)
         is_untouched = not (wanted.is_unfinished or node.is_new or node.went_down)
@@ -298,13 +300,26 @@ class Turn:
 
         if upgrade:
             upgrade.prepare(has_etcd=self._has_etcd())
+        if Step.CHANGE_TYPE in todo and node.is_control_plane and not node.is_down:
+            self._snapshot_if_encrypted(config)
         with node.out_of_service():
             with node.drained_for(config_change.new_evicting_taints(self.observed, config)):
                 self._set_taints(config)
             if upgrade:
+                self._remove_unreadable(config, upgrade.wanted.version)
                 upgrade.run(stage_and_restart)
             else:
                 stage_and_restart()
+
+    def _snapshot_if_encrypted(self, config: str) -> None:
+        """Save etcd, because the disk's key may not survive a change of the server type."""
+        if encrypted_volumes(config):
+            etcd_snapshot.take_once(self.node.talosctl, self.node.props)
+
+    def _remove_unreadable(self, config: str, version: str) -> None:
+        """Apply the config before a rollback, because any later reboot starts the older Talos."""
+        if unreadable_parts(self.observed.config or "", version):
+            self._apply(config, config_changes(self.observed, self.wanted))
 
     def _apply(self, config: str, keys: Sequence[str]) -> bool:
         """Apply a config without a reboot. If Talos requires one, change nothing and return

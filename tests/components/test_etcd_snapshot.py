@@ -145,7 +145,7 @@ def test_a_snapshot_that_the_bucket_does_not_take_stops_the_upgrade_and_the_next
             _take_once(FakeTalosctl(), etcd_snapshot_bucket=wrong)
 
         assert "SignatureDoesNotMatch" in str(raised.value)
-        assert "the upgrade cannot start, because uploading" in str(raised.value)
+        assert "the change cannot start, because uploading" in str(raised.value)
         assert "remove the setting" in str(raised.value)
         assert "secret-key" not in str(raised.value)
         assert said == []
@@ -172,7 +172,7 @@ def test_without_a_whole_snapshot_there_is_no_upgrade() -> None:
     with pytest.raises(OxideError) as raised:
         _take_once(talosctl, etcd_snapshot_directory="kept")
 
-    assert "the upgrade cannot start, because taking an etcd snapshot failed" in str(raised.value)
+    assert "the change cannot start, because taking an etcd snapshot failed" in str(raised.value)
     assert "the snapshot from demo-cp-2 is truncated" in str(raised.value)
     assert list(Path("kept").iterdir()) == []
 

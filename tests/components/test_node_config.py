@@ -148,8 +148,8 @@ def test_disks_that_hold_data_are_not_encrypted(living: Living) -> None:
     name = "demo-worker-1"
     olds = living.props(name)
     encryption = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}
-    volume = {"kind": "VolumeConfig", "name": "STATE", "encryption": encryption}
-    encrypted = config_of(name) + "---\n" + yaml.safe_dump(volume)
+    # tests/model has the form of a VolumeConfig, which waits until the node is replaced.
+    encrypted = config_of(name, systemDiskEncryption={"state": encryption})
     news = {**olds, "machine_configuration": encrypted}
 
     assert "demo-worker-1: the encryption of STATE cannot change" in _refused(living, olds, news)

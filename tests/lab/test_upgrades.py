@@ -201,7 +201,7 @@ def test_no_control_plane_is_touched_without_a_snapshot_in_the_bucket(
     assert run.code != 0
     assert "s3://lost/up/up-" in run.text
     assert "NoSuchBucket" in run.text
-    assert "the upgrade cannot start, because uploading" in run.text
+    assert "the change cannot start, because uploading" in run.text
     assert SECRET_KEY not in run.text
     assert TRACEBACK not in run.text
     assert touched(up, before) == set()

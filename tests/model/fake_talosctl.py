@@ -9,7 +9,7 @@ from oxide_components.talos.talosctl import NoAnswerError, TalosError
 from tests.components.fake_cluster import _table, service_text
 from tests.components.recording import KUBECONFIG
 
-from .machine_config_text import kubelet_version, needs_reboot, with_kubernetes
+from .machine_config_text import kubelet_version, needs_1_14, needs_reboot, with_kubernetes
 from .things import Server
 from .world import MARK, STATIC_PODS, World
 
@@ -91,6 +91,8 @@ class FakeTalosctl:
     def _upgrade(self, server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
         assert "--no-reboot" in flags
         server.installed, server.installed_schematic = self._pull(server, flags["--image"])
+        if server.installed.startswith("v1.13.") and needs_1_14(server.config or ""):
+            self._world.violations.append(f"{server.name} cannot read its config after a reboot")
         return ""
 
     def _image(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
@@ -159,6 +161,9 @@ class FakeTalosctl:
 
     def _apply_config(self, server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
         config, mode = self._files[flags["--file"]], flags["--mode"]
+        if server.talos.startswith("v1.13.") and needs_1_14(config):
+            reason = "rpc error: code = InvalidArgument desc = not registered"
+            raise _failed(["apply-config"], server.private, reason)
         if mode == "staged":
             self._world.touch(server.name, "config staged")
             server.staged = config

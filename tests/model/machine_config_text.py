@@ -11,6 +11,8 @@ import yaml
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _Dumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
+_OF_1_14 = ("SecurityProfileConfig", "FilesystemTrimConfig", "SysctlConfig", "allowDiscards")
+
 
 def generated(machine_type: str, kubernetes: str, patches: Sequence[str]) -> str:
     """Config of a machine type with strategic merge patches, as several YAML documents."""
@@ -29,6 +31,7 @@ def generated(machine_type: str, kubernetes: str, patches: Sequence[str]) -> str
         }
     }
     for patch in patches:
+        assert not needs_1_14(patch), "the provider's library is that of Talos 1.13"
         for document in yaml.load_all(patch, _Loader):
             if document is not None:
                 key = (str(document.get("kind", "")), str(document.get("name", "")))
@@ -40,6 +43,15 @@ def generated(machine_type: str, kubernetes: str, patches: Sequence[str]) -> str
 def main_document(config: str) -> dict[str, Any]:
     """The document without a kind."""
     return next(d for d in yaml.load_all(config, _Loader) if d and "kind" not in d)
+
+
+def needs_1_14(config: str) -> bool:
+    """Whether a config has one of the kinds and keys of Talos 1.14 that the tests use."""
+    return any(word in config for word in _OF_1_14)
+
+
+def is_encrypted(config: str) -> bool:
+    return "luks2" in config
 
 
 def with_kubernetes(config: str, version: str) -> str:

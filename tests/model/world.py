@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from .flaws import Flaw, Part
-from .machine_config_text import kubelet_version, main_document
+from .machine_config_text import is_encrypted, kubelet_version, main_document
 from .stock import Stock
 from .things import FIRST_SCHEMATIC, FIRST_TALOS, Member, Node, Server
 
@@ -194,6 +194,8 @@ class World:
         if server.staged is not None:
             server.config, server.staged = server.staged, None
             server.config_version += 1
+        if is_encrypted(server.config) != is_encrypted(server.user_data):
+            self.violations.append(f"the config of {server.name} does not open its disk")
         server.booted_config = server.config
         self.settle()
 

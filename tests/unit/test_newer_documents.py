@@ -269,6 +269,12 @@ def test_a_volume_group_that_may_take_the_disk_of_a_pvc_gets_a_warning(
     assert sum("volume of a PVC" in line for line in config.warnings) == warnings
 
 
+def test_workload_isolation_with_iscsi_gets_a_warning() -> None:
+    settings = {"talos.workloadIsolation": True, "talos.extensions": ["siderolabs/iscsi-tools"]}
+
+    assert any("iscsid" in line for line in ClusterConfig.parse(raw(settings)).warnings)
+
+
 def test_disk_encryption_comes_from_the_setting_or_from_a_patch() -> None:
     own = document("VolumeConfig", name="EPHEMERAL", encryption={"keys": [{"slot": 1, "kms": {}}]})
 

@@ -23,6 +23,10 @@ _WORKER: Final = 6 * 1024, 4 * 1024
 
 def extension_problems(settings: Settings) -> Iterator[Problem]:
     talos, extensions = settings.talos, list(settings.talos.extensions)
+    if talos.workload_isolation and "siderolabs/iscsi-tools" in extensions:
+        key, reason = "talos.workloadIsolation", "hides the iscsid of talos.extensions from pods"
+        fix = "disable it if your storage driver needs the host's iscsid, as Longhorn does"
+        yield Problem(key, "true", reason, fix, (key, "false"), WARNING)
     if extensions and talos.image:
         reason = "applies only to images that Oxide creates, but talos.image is set"
         fix = (
