@@ -73,7 +73,7 @@ def _reason(api: KubernetesApi, name: str) -> str | None:
     if (node := api.node(name)) is None:
         return None
     if _tainted(node):
-        return f"it carries the taint {UNINITIALISED}"
+        return f"it has the taint {UNINITIALISED}"
     return None if node.provider_id else "it has no provider id"
 
 

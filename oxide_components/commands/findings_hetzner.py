@@ -1,4 +1,4 @@
-"""Findings about servers, images and stock."""
+"""Findings about a cluster's servers and images, and about server type availability."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -112,7 +112,7 @@ def stock_findings(survey: Survey) -> Iterator[Finding]:
             pools[types, report.server.location.name].append(wanted.pool)
             yield from _cheaper(catalogue, report, types, report.server.location.name)
     for pool in survey.cluster.inputs("AutoscaledPool"):
-        # Each node group is min:max:type:location:name.
+        # Each `--nodes` value has the form min:max:type:location:name.
         options = filter(None, (pool.get("option"), *(pool.get("fallback_options") or ())))
         if groups := [one.lower().split(":") for one in options]:
             pools[tuple(one[2] for one in groups), groups[0][3]].append(pool["pool"])

@@ -1,4 +1,4 @@
-"""What the next `pulumi up` does to each node, read out of a preview: what changes, what that costs the node, and after whom."""
+"""Derive from a preview what the next `pulumi up` does to each node, and in which order."""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -28,14 +28,14 @@ _MINUTES: Final = {
     Effect.SERVING: 0.2,
     Effect.WAITING: 0.0,
 }
-"""What each takes at Hetzner where pods end at once, an estimate."""
+"""Estimated minutes for each kind of change at Hetzner, assuming that pods stop immediately."""
 _KUBERNETES_MINUTES: Final = 1.0
-"""The same for a new version of Kubernetes on one node."""
+"""Estimated minutes for upgrading Kubernetes on one node."""
 
 
 @dataclass(frozen=True)
 class NodeStep:
-    """One change of one node."""
+    """One planned change of one node, as a row of `oxide plan`."""
 
     cluster: str
     node: str
@@ -43,15 +43,15 @@ class NodeStep:
     change: str
     effect: Effect
     after: Sequence[str] = ()
-    """Nodes whose steps have to be finished directly before."""
+    """The nodes whose changes this one directly waits for."""
     etcd: str = ""
-    """How many members of etcd vote meanwhile. Empty where the step touches none."""
+    """How many etcd members vote during the step, such as "2 of 3". Empty if etcd is unaffected."""
     ends: float = 0
     """Estimated minutes from the start of the run to the end of the step."""
 
 
 def node_steps(preview: Preview) -> list[NodeStep]:
-    """All changes of nodes, in the order in which they are made."""
+    """Return all planned node changes in execution order."""
     found = {
         urn: changes
         for urn, step in preview.steps.items()
@@ -62,10 +62,10 @@ def node_steps(preview: Preview) -> list[NodeStep]:
 
     @cache
     def before(urn: str) -> frozenset[str]:
-        """Resources with changes of nodes that have to be finished before this one."""
+        """Return the URNs of all node changes that must finish before this resource."""
         near = preview.steps[urn].dependencies if urn in preview.steps else ()
         if urn in autoscaled:
-            # They wait for the fixed nodes and depend on none.
+            # Autoscaled pools wait for all fixed nodes, without a Pulumi dependency on them.
             cluster = found[urn][0].cluster
             near = [one for one in found.keys() - autoscaled if found[one][0].cluster == cluster]
         return frozenset(near).intersection(found.keys() - waiting).union(*map(before, near))
@@ -79,7 +79,7 @@ def node_steps(preview: Preview) -> list[NodeStep]:
     ends: dict[str, float] = {}
     for urn, changes in found.items():
         is_new = changes[0].effect == Effect.CREATED
-        # Servers are made side by side, whatever waits for them.
+        # New servers are created in parallel, so use the server's dependencies, not the node's.
         begun = before(preview.steps[urn].wanted["server_urn"] if is_new else urn)
         direct = begun.difference(*map(before, begun))
         after = [found[one][-1].node for one in found if one in direct]
@@ -94,19 +94,19 @@ def node_steps(preview: Preview) -> list[NodeStep]:
 
 
 def _votes(step: NodeStep, members: set[str]) -> str:
-    """Members that vote during a step, which may change who is one."""
+    """Describe how many etcd members vote during a step, and update `members` accordingly."""
     is_same = step.effect in (Effect.DRAINED, Effect.SERVING, Effect.WAITING)
     if not members or step.role != ROLE_CONTROL_PLANE or is_same:
         return ""
     voting = len(members - {step.node})
-    # One that leaves is no member any more; one that joins is one from the end of its step on.
+    # A removed node no longer counts as a member. A new one counts from the end of its step.
     count = voting if step.effect == Effect.DELETED else len(members)
     (members.discard if step.effect == Effect.DELETED else members.add)(step.node)
     return f"{voting} of {count}{'' if voting > count // 2 else ', no Kubernetes API'}"
 
 
 def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
-    """Nodes that the settings no longer ask for. Workers that others replace leave after those have come."""
+    """Yield a step for each removed node. Replaced workers come after their replacements."""
     is_late = step.kind == ReplacedWorkers.type_token
     for other in step.dependencies if is_late else (urn,):
         roster = preview.steps.get(other)
@@ -120,11 +120,11 @@ def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     olds, news = step.both(NodeProps)
     if news is None:
-        # Where a roster stays, it tells who leaves.
+        # If a `Roster` remains, it reports the removed nodes.
         if olds and not any(one.wanted for one in preview.of(Roster.type_token)):
             yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
     elif olds is None or olds.server_id != news.server_id:
-        new = "new server" if olds is None else "new server in place of the old one"
+        new = "new server" if olds is None else "new server replaces the old one"
         change = f"{new}: {news.server_type}, Talos {news.talos_version}"
         yield NodeStep(news.cluster_name, news.node_name, news.role, change, Effect.CREATED)
     else:
@@ -140,14 +140,14 @@ def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 
 
 def _announced(preview: Preview, urn: str, node: NodeInputs) -> Iterator[NodeStep]:
-    """What a life cycle has announced, for this node. What no node notices is changed without a word."""
+    """Yield the change that a resource announced for this node, if it announced one."""
     if (found := preview.facts.get(urn)) is not None:
         effect = Effect(found["effect"])
         yield NodeStep(node.cluster_name, node.node_name, node.role, found["change"], effect)
 
 
 def _autoscaled(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
-    """Only Hetzner knows these nodes."""
+    """Yield a step for each outdated autoscaled node. These are known only from Hetzner."""
     _, news = step.both(AutoscaledPoolProps)
     if news:
         change = f"has an old config{news.held and f'; waits ({news.held})'}"
@@ -163,6 +163,6 @@ READERS: Final[Mapping[str, Callable[[Preview, str, Step], Iterator[NodeStep]]]]
     KubernetesVersion.type_token: _kubernetes,
     AutoscaledPool.type_token: _autoscaled,
 }
-"""What tells of nodes, by the type of the resource."""
+"""Maps each resource type that changes nodes to the function that extracts its steps."""
 
-_GONE: Final = "leaves the cluster"
+_GONE: Final = "removed from the cluster"

@@ -1,4 +1,4 @@
-"""`oxide plan`: what the next `pulumi up` does, for people, for a pull request and for machines."""
+"""`oxide plan`: summarize the next `pulumi up` as text, Markdown or JSON."""
 
 import json
 from collections import defaultdict
@@ -36,45 +36,45 @@ from .survey import PATIENT, Survey, Topic
 from .terminal import columns, spans
 
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
-"""Exit codes, those of `terraform plan -detailed-exitcode`."""
+"""Exit codes, the same as for `terraform plan -detailed-exitcode`."""
 
 _COMPANIONS: Final = {one.type_token for one in (Deletion, NodeConfig, Repairs, ServerTypes)}
-"""Resources that only accompany the change of a node or a server."""
+"""Resource types that only change together with a node or server, and so are not counted."""
 
 _IMAGE_MINUTES: Final = 2
-"""What a new image takes, before anything that needs it."""
+"""Estimated minutes for building a Talos image."""
 _BIRTH_MINUTES: Final = 6
-"""What a new cluster takes besides: etcd, Kubernetes, Cilium."""
+"""Estimated extra minutes for a new cluster, to start etcd, Kubernetes and Cilium."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """What the next `pulumi up` does."""
+    """A summary of what the next `pulumi up` will do."""
 
     refused: Sequence[str]
-    """Why it changes nothing. Then there is nothing else to tell."""
+    """The errors that would stop the update. If there are any, the other fields are empty."""
     has_changes: bool = False
     nodes: Sequence[NodeStep] = ()
     minutes: int = 0
-    """What the nodes take, an estimate."""
+    """Estimated duration of the node changes, in minutes."""
     obstacles: Sequence[str] = ()
-    """What can hold it up."""
+    """Problems that can delay the update, such as PDBs that block a drain."""
     others: Sequence[str] = ()
-    """Changes beside the nodes."""
+    """Changes to resources other than nodes."""
     monthly_price: Sequence[float | None] = ()
-    """The cost now, and the lowest after the update: list prices without VAT. None if unknown."""
+    """The monthly cost now, and the lowest after the update, without VAT. None if unknown."""
     highest_monthly_price: float | None = None
-    """The cost after the update with the dearest fall-back types and full autoscaled pools."""
+    """The monthly cost with the most expensive fallback types and all autoscaled pools full."""
     currency: str = ""
     versions: Sequence[str] = ()
-    """What each cluster is set to, and until when Kubernetes gets security fixes."""
+    """Each cluster's configured versions, and the end of support for its Kubernetes version."""
     notes: Sequence[str] = ()
     unknown: Sequence[str] = ()
-    """What a refresh could not compare. It may have changed."""
+    """Parts of the cluster that a refresh could not check, and that may have drifted."""
 
 
 def plan_of(preview: Preview) -> Plan:
-    """What a preview comes to."""
+    """Summarize a Pulumi preview as a `Plan`."""
     if preview.refusals:
         return Plan(preview.refusals)
     changed = {urn: step for urn, step in preview.steps.items() if _is_change(step)}
@@ -102,14 +102,17 @@ def plan_of(preview: Preview) -> Plan:
 
 
 def _is_change(step: Step) -> bool:
-    """The gate and the bootstrap also update when they choose another control plane to talk to."""
+    """Return whether a step is a change that users care about.
+
+    Updates of `ApiGate` and `Bootstrap` that only select another control plane are not.
+    """
     if step.op == "update" and step.kind in (ApiGate.type_token, Bootstrap.type_token):
         return bool(step.wanted.get("restore_from"))
     return step.op != "same" and step.kind not in _COMPANIONS
 
 
 def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:
-    """What the preview says, except for what the rows of the nodes tell."""
+    """Yield the preview's messages, except those that the node table already shows."""
     in_rows = " ".join(one.change for one in steps)
     for urn, text in preview.said:
         is_of_node = urn in preview.steps and preview.steps[urn].kind in READERS
@@ -122,7 +125,7 @@ def _amounts(
     costs: Sequence[Mapping[str, Any] | None],
     nodes: Sequence[tuple[NodeProps | None, NodeProps | None]],
 ) -> Sequence[float | None]:
-    """The cost now, and the lowest and the highest after the update, of all clusters."""
+    """Return the current, lowest future and highest future monthly cost of all clusters."""
     known = [one for one in costs if one]
     if len(known) < len(costs):
         return None, None, None
@@ -130,7 +133,7 @@ def _amounts(
     counted = {name for one in known for name in one["nodes"]}
 
     def extra(node: NodeProps | None) -> float:
-        """The settings know nothing of removed pools, and of a `WorkerPool` in the program."""
+        """Return the price of a node that the settings omit: a removed or separate pool's."""
         if node is None or node.node_name in counted:
             return 0
         server = preview.steps[node.server_urn]
@@ -164,7 +167,7 @@ def _versions(preview: Preview) -> Iterator[str]:
 
 
 def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
-    """The plan for people. Markdown has lines of any length."""
+    """Format the plan as plain text or Markdown. Markdown lines are not wrapped."""
     bold = "**" if markdown else ""
     if plan.refused:
         title = f"{bold}`pulumi up` is refused and changes nothing{bold}"
@@ -191,7 +194,7 @@ def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
 
 def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
     yield "node", "change", "effect", "after", "etcd votes"
-    # Nodes that stay in service share a row.
+    # Consecutive nodes that get the same change without downtime share a row.
     for _, found in groupby(steps, lambda one: (one.change, one.effect.takes_out and one.node)):
         group = list(found)
         one, names = group[0], listed(spans(each.node for each in group), 8)
@@ -201,7 +204,7 @@ def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
 def plan(
     pulumi: PulumiCli, *, markdown: bool, as_json: bool, detailed: bool, refresh: bool = False
 ) -> int:
-    """Print the plan. Returns 1 if it is refused or incomplete, and with `detailed` 2 for changes."""
+    """Print the plan. Return 1 if it failed or is incomplete, and 2 for changes if `detailed`."""
     found = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
     if found.has_changes or not (found.refused or found.unknown):
         found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
@@ -212,7 +215,10 @@ def plan(
 
 
 def _refreshed(pulumi: PulumiCli) -> Plan:
-    """A refresh takes a silent node for unchanged, so a survey tells what it cannot have seen."""
+    """Return the plan after a refresh, with the parts that could not be checked.
+
+    A refresh treats an unreachable node as unchanged, so a survey finds those gaps.
+    """
     unknown, can_refresh = [], True
     for cluster in recorded_clusters(pulumi):
         survey = Survey(cluster, PATIENT)
@@ -220,25 +226,25 @@ def _refreshed(pulumi: PulumiCli) -> Plan:
             one for one in survey.unknown if one in (Topic.SERVERS, Topic.DRIFT, Topic.COMPONENTS)
         )
         unknown += [f"{cluster.name}: {one}: {survey.unknown[one]}" for one in gaps]
-        # Without the API, the Kubernetes provider fails after a long wait.
+        # Skip the refresh if the API is down: the Kubernetes provider would fail after a long wait.
         can_refresh &= not all(survey.api_errors.values())
     found = plan_of(next_run(pulumi, refresh=True)) if can_refresh else Plan(refused=())
     return replace(found, unknown=unknown)
 
 
 def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
-    """What can hold up these steps and no preview tells: another run, budgets, and pods that no other node takes."""
+    """Yield problems that a preview misses: another running update, PDBs and unmovable pods."""
     try:
         state = exported(pulumi, "--show-secrets")
     except PulumiError as error:
-        yield f"Other runs, budgets and pods are not checked: {error}"
+        yield f"Could not check for other runs, PDBs and pods: {error}"
         return
     begun = state.get("deployment", {}).get("pending_operations") or ()
     if names := [one["resource"]["urn"].rpartition("::")[2] for one in begun]:
         fix = for_stack("wait for it, or finish it with `oxide recover`", pulumi.stack)
         yield f"Another run is changing {listed(names)}, or was killed: {fix}"
     for name, api in apis_of(state, LOOK_UP_TIMEOUT):
-        # The same lists count for each node.
+        # Cache list requests, which are the same for every node.
         api.items = cache(api.items)  # type: ignore[method-assign]
         drained = [one for one in steps if one.cluster == name and one.effect.takes_out]
         comes_back = {one.node: one.effect == Effect.REBOOTED for one in drained}
@@ -246,11 +252,14 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
             yield from _blocked_drains(api, comes_back)
             yield from _homeless(api, [node for node in comes_back if comes_back[node]])
         except OxideError as error:
-            yield f"Budgets and pods are not checked, because {name} does not answer: {error}"
+            yield f"PDBs and pods were not checked, because {name} does not answer: {error}"
 
 
 def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Iterator[str]:
-    """Budgets that let no pod go now, and the nodes whose drain waits for them. They go, or only restart."""
+    """Yield a message for each PDB that currently blocks the drain of some nodes.
+
+    `comes_back` maps each drained node to whether it only restarts.
+    """
     budgets = api.items("/apis/policy/v1/poddisruptionbudgets") if comes_back else ()
     used_up = [one for one in budgets if not one.get("status", {}).get("disruptionsAllowed")]
     strict = {one["metadata"]["namespace"] for one in used_up}
@@ -265,9 +274,9 @@ def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Itera
 
 
 def _homeless(api: KubernetesApi, nodes: Iterable[str]) -> Iterator[str]:
-    """Pods that are down until their node is back, and those that end with its restart."""
+    """Yield messages about pods that are down during their node's restart, or are lost in it."""
     found = [placement(api, {node}, comes_back=True) for node in nodes]
     if pods := [str(pod) for one in found for pod in one.verdicts if pod.stays or pod.needs]:
-        yield f"Down while their node restarts, because no other takes them: {listed(pods)}"
+        yield f"Down while their node restarts, because no other node can run them: {listed(pods)}"
     if lone := [pod for one in found for pod in one.lone_pods]:
-        yield f"Ended by the restart of their node, because they have no controller: {listed(lone)}"
+        yield f"Lost when their node restarts, because they have no controller: {listed(lone)}"

@@ -1,4 +1,4 @@
-"""`oxide replace NODE`: gives one node a new system, on its own server or on a new one."""
+"""`oxide replace NODE`: reinstall one node, on the same server or on a new one."""
 
 import sys
 from collections.abc import Mapping
@@ -25,7 +25,7 @@ from .stack import PulumiCli, exported, for_stack, identities_of, resources_of
 
 @dataclass(frozen=True, kw_only=True)
 class Request:
-    """The arguments of the command."""
+    """The command-line arguments of `oxide replace`."""
 
     node: str
     confirmed: bool = False
@@ -34,7 +34,7 @@ class Request:
     ignore_stock: bool = False
 
     def command(self, *more: str) -> str:
-        """Return the command line that repeats the request, with more flags."""
+        """Return the command line that repeats this request, with `more` flags appended."""
         flags = {
             "--new-server": self.new_server,
             "--ignore-stock": self.ignore_stock,
@@ -46,7 +46,7 @@ class Request:
 
 
 def replace_node(pulumi: PulumiCli, request: Request) -> int:
-    """Run the command, and return its exit code."""
+    """Run `oxide replace`, and return its exit code."""
     try:
         return _replace(pulumi, request)
     except OxideError as error:
@@ -65,7 +65,7 @@ def _replace(pulumi: PulumiCli, request: Request) -> int:
         raise OxideError(f"The new server of {name} has not joined yet. Run `oxide recover`")
     if request.new_server:
         _refuse_sold_out(project, server.location.name, wanted, request)
-        # After the deletion it would be too late to learn that the update is refused.
+        # Preview first: after deleting the server, it is too late to find that the update fails.
         if pulumi.show("preview"):
             raise OxideError(f"The preview has failed, so {name} keeps its server")
     with on_terminal(), props.locked() as talosctl:
@@ -76,7 +76,7 @@ def _replace(pulumi: PulumiCli, request: Request) -> int:
     _run(request, props, wanted, volumes)
     if request.new_server:
         return _create_server(pulumi, request)
-    print(f"{name} is healthy and in service, with a new system on the same server.")
+    print(f"{name} is healthy and in service, with Talos reinstalled on the same server.")
     return 0
 
 
@@ -107,8 +107,8 @@ def _refuse_sold_out(project: Project, location: str, wanted: WantedNode, reques
         keep = replace(request, new_server=False).command()
         raise OxideError(
             f"{reason}, so {request.node} may not get a new server. Nothing was changed. `{keep}` "
-            "keeps the server and needs no stock. For a new server, add a type to "
-            f"fallbackServerTypes and run `pulumi up`, or try anyway with "
+            "reuses the server and needs no free capacity. For a new server, add a type to "
+            "fallbackServerTypes and run `pulumi up`, or try anyway with "
             f"`{request.command('--ignore-stock')}`"
         )
 
@@ -134,7 +134,7 @@ def _is_agreed(request: Request, volumes: set[str]) -> bool:
 def _recorded(
     pulumi: PulumiCli, state: Mapping[str, Any], name: str
 ) -> tuple[NodeProps, WantedNode]:
-    """Return the node, and what the last `pulumi up` wanted it to be."""
+    """Return a node's properties and its desired state, as of the last `pulumi up`."""
     nodes, configs = (_by_node(state, kind) for kind in ("Node", "NodeConfig"))
     if name not in nodes and name not in configs:
         raise OxideError(
@@ -145,7 +145,7 @@ def _recorded(
         raise OxideError(f"The state does not have all settings of {name}. Run `pulumi up` first")
     node = nodes[name]
     run = Run(account=Accounts(pulumi, state).of(node))
-    # The inputs have the current settings, and the outputs what the node has reached.
+    # The inputs hold the current settings, and the outputs the node's last observed state.
     given, reached = (load(NodeProps, unwrapped(node[part])) for part in ("inputs", "outputs"))
     props = replace(
         given,
@@ -168,7 +168,10 @@ def _by_node(state: Mapping[str, Any], kind: str) -> dict[str, Any]:
 
 
 def _credentials(state: Mapping[str, Any], cluster: str) -> dict[str, Any]:
-    """Nodes do not record the credentials. Resources that exist once per cluster or pool do."""
+    """Return a cluster's valid kubeconfig and talosconfig from the state.
+
+    `Node` resources do not store them, so they are read from the cluster's other resources.
+    """
     found: dict[str, Any] = {}
     for resource in resources_of(state):
         inputs = resource.get("inputs") or {}

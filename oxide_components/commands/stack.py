@@ -40,7 +40,8 @@ class PulumiCli:
         # Ignore Ctrl-C here. Pulumi receives it too and exits cleanly, while `subprocess.run` would
         # kill it and leave the stack locked.
         before = signal.signal(signal.SIGINT, lambda *_: None)
-        # Pulumi prints the outputs after the errors, and `nodes` alone can fill the screen.
+        # Suppress the outputs: Pulumi prints them after the errors, and `nodes` can fill the
+        # screen.
         command = [self._executable, *args, "--suppress-outputs", *self._stack]
         try:
             return subprocess.run(command, check=False).returncode
@@ -53,7 +54,7 @@ class PulumiCli:
 
     def backend(self) -> str:
         """Return the URL of the backend that stores the state."""
-        # This command rejects --stack.
+        # Omit --stack, which `pulumi whoami` rejects.
         return str(json.loads(self._output(("whoami", "--json"), ()))["url"])
 
     def _output(self, args: Sequence[str], options: Sequence[str], text: str = "") -> str:

@@ -147,7 +147,7 @@ class Survey:
         return future
 
     def _ask_hetzner(self) -> Servers | None:
-        """Return the servers, and start the requests for their prices."""
+        """Fetch the cluster's servers, and start fetching their prices in the background."""
         cluster = self.cluster
 
         def client() -> Client:

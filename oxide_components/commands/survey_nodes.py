@@ -34,7 +34,7 @@ class NodeReport:
     """The node in the state. None for autoscaled and removed nodes, and those of other stacks."""
     server: Any | None = None
     unhealthy: str | None = None
-    """Why the node fails the health check that rolling updates use, if it does."""
+    """The reason why the node fails the health check of rolling updates, if it does."""
     is_healthy: bool | None = None
     etcd_reason: str = ""
     given_up: dict[str, str] = field(default_factory=dict)
@@ -98,7 +98,7 @@ class NodeSurvey:
     """
 
     quick: Talosctl
-    """For the first call to a node, which may be down or behind a closed firewall."""
+    """The client for the first call to a node, which may be down or blocked by a firewall."""
     retry: Talosctl
     """For retrying a Ready node on its own, after the call for its group has failed."""
     patient: Talosctl

@@ -85,11 +85,12 @@ class ConditionCheck:
         prefixes = [] if group else ["/api/v1"]
         for one in groups:
             if group in ("", one["name"]):
-                # A resource can be missing from the preferred version of its group.
+                # Search all versions: a resource can be missing from its group's preferred version.
                 versions = [one["preferredVersion"], *one["versions"]]
                 prefixes += [f"/apis/{version['groupVersion']}" for version in versions]
         for prefix in dict.fromkeys(prefixes):
-            # An unrelated aggregated API, such as that of the metrics server, can be down.
+            # When searching all groups, skip unavailable aggregated APIs, such as the metrics
+            # server's.
             with suppress(*(() if group else (ApiUnavailableError,))):
                 listing = self.api.call("GET", prefix) or {}
                 yield from ((prefix, resource) for resource in listing.get("resources", ()))

@@ -15,7 +15,9 @@ CHANGING: Final = "oxide/change"
 """Annotation of a node whose change has started and has not finished."""
 
 TAINTS: Final = "oxide/taints"
-"""Annotation with the taints that Oxide last set on a node, as `key:effect` with commas between."""
+"""Annotation that lists the taints that Oxide last set on a node, as comma-separated
+`key:effect`.
+"""
 
 BY_OXIDE: Final = "oxide"
 """Oxide's value for the exclude-from-load-balancers label. Any other value is a user's."""

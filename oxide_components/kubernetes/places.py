@@ -286,7 +286,7 @@ def _verdict(
 
     `scalable` nodes count only if no other node fits, because the autoscaler may never create them.
     """
-    bonds = [(f"claim {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
+    bonds = [(f"PVC {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
     if terms := selector_terms(pod):
         bonds.append(("it", terms))
 

@@ -64,9 +64,9 @@ def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | N
     try:
         documents = go_yaml.load_manifest(revisions[-1].release.get("manifest") or "")
     except go_yaml.YAMLError:
-        # The parser's message can quote a Secret.
+        # Omit the parser's message, which can quote a Secret.
         raise OxideError(f"the manifest of the Helm release {release} is not valid YAML") from None
-    # After a killed upgrade, a revision also contains the manifest of the previous one.
+    # Remove duplicates: after a killed upgrade, a revision also contains the previous manifest.
     unique = {
         (one["kind"], one["metadata"].get("namespace"), one["metadata"]["name"]): one
         for one in reversed(documents)

@@ -52,7 +52,7 @@ class Place:
     is_planned: bool = False
     """Whether the node does not exist yet. If so, a requirement on an unknown label matches."""
     problem: str = ""
-    """Why the node accepts no pods right now, such as "is cordoned". Empty if it does."""
+    """The reason why the node accepts no pods right now, such as "is cordoned". Empty if none."""
 
     @classmethod
     def of(cls, node: KubeNode) -> Self:

@@ -5,8 +5,7 @@ from typing import Final
 from .api import KubernetesApi
 
 INVENTORY: Final = "/api/v1/namespaces/kube-system/configmaps/talos-bootstrap-manifests-inventory"
-"""
-ConfigMap in which Talos 1.13 and later list these objects.
+"""The ConfigMap in which Talos 1.13 and later list the objects created from manifests.
 
 Talos only adds to the list. By default, `talosctl upgrade-k8s` deletes every listed object that is
 no longer in a manifest. If the ConfigMap is missing, both rebuild it from the current manifests.

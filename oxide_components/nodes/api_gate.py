@@ -54,7 +54,7 @@ class ApiGateProps(Properties):
     restore_from: str | None = None
     """The etcd snapshot from which the cluster is restored, if any."""
     addons: Sequence[str] = ()
-    """Enabled add-ons. Disabling one is rejected while objects in the cluster depend on it."""
+    """Return the enabled add-ons that cannot be disabled while objects depend on them."""
     control_plane: Endpoint | None = None
     """The control plane of the kubeconfig's current context. Queried if its API does not start."""
     talosconfig: Secret = ""

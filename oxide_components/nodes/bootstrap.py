@@ -255,11 +255,10 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) 
 
 
 def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
-    """
-    Start the server of a silent control plane, or report that it has none.
+    """Power on an unreachable control plane's server, or warn that the server does not exist.
 
-    If the cluster `is_new`, the server also gets the type that the settings have by now. Repairs
-    cannot do that, because they need a kubeconfig from a control plane.
+    If the cluster `is_new`, also change the server to the desired type. `Repairs` cannot do that,
+    because it needs a kubeconfig from a control plane.
     """
     project = Project.of(props.run, props.cluster_name)
     # Servers without public IPs are created powered off, so a killed run can leave one off.

@@ -25,10 +25,9 @@ RETURN_TIMEOUT = 900.0
 
 
 def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
-    """
-    Put nodes back in service. One that a removal has taken out of etcd or shut down is rebuilt.
+    """Return nodes to service. Rebuild any that a removal took out of etcd or shut down.
 
-    Such a node would otherwise boot with the config and the Kubernetes version of its creation.
+    Without a rebuild, such a node would boot with its original config and Kubernetes version.
     """
     with cluster.locked() as talosctl:
         reachable, silence = answering(talosctl, cluster.control_planes)
@@ -60,7 +59,7 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
     if (has_left_etcd or _was_shut_down(node, machine)) and not placement(node.api, [name]).erased:
         _renew(node, talosctl, machine)
     elif node.project.power(name, on=True) or not node.api.node(name) or machine.silent_reason():
-        # Its turn waits for it, and reports it if it stays down.
+        # The node's own update waits for it later, and fails if it stays down.
         _give_turn(node)
     node.put_back()
     if me:
@@ -68,10 +67,9 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
 
 
 def _was_shut_down(node: ClusterNode, machine: TalosNode) -> bool:
-    """
-    Whether a removal has powered the server off, which it does after the cordon and the reset.
+    """Return whether a removal powered off the server, which happens after the cordon and reset.
 
-    Silence proves nothing: the node may have crashed, with data that no removal has reached.
+    Being unreachable is no proof: the node may have crashed with its data intact.
     """
     found = node.api.node(node.name)
     if found and not found.is_cordoned:

@@ -160,7 +160,9 @@ def _refuse_without_server(
     staying: Sequence[Endpoint],
     recorded: Sequence[Endpoint],
 ) -> None:
-    """Servers are created after the removal, so one that etcd needs for it takes its own run."""
+    """Servers are created after removals, so a server that etcd needs first requires a separate
+    run.
+    """
     if not (names := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]):
         return
     there = project.with_server({node.name for node in recorded})

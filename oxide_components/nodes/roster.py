@@ -150,7 +150,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return True
 
     def create(self, props: RosterProps) -> RosterProps:
-        """Record the nodes."""
+        """Record the desired nodes of a new cluster or pool."""
         return replace(props, superseded=(), leaving=())
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:

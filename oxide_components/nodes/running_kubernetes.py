@@ -63,7 +63,7 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
         return replace(news, running=seen or running)
 
     def call(self, props: RunningKubernetesProps) -> dict[str, Any]:
-        # With --target, the engine may have skipped the check.
+        # Query the cluster if `--target` made Pulumi skip this resource's `check`.
         version = self._checked.get(props.urn) or _oldest_api_server(props, is_new=False)
         return {"version": version or props.version}
 
@@ -110,7 +110,7 @@ def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | 
 
 
 def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
-    """Return the version for new servers if no control plane answers."""
+    """Return the Kubernetes version for new servers when no control plane responds."""
     with suppress(OxideError):
         servers = _servers(news)
         if not (servers or olds.held or news.held):
@@ -122,7 +122,9 @@ def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
 
 
 def label_upgrade(cluster: ClusterAccess, version: str) -> None:
-    """Record a finished upgrade at Hetzner, which a run can query while the cluster is down."""
+    """Record the upgraded version in a Hetzner label, which is readable while the cluster is
+    down.
+    """
     with explained(f"label {LABEL_KUBERNETES}"):
         for server in _servers(cluster):
             if server.labels.get(LABEL_KUBERNETES) != version:

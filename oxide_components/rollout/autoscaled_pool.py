@@ -155,7 +155,7 @@ class AutoscaledNode(ClusterNode):
                 wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
                 # Drain again: the scheduler may have placed a pod here before it saw the cordon.
                 self.empty()
-            # A PVC may have been created since the first check.
+            # Check again: a PVC may have been created since the first check.
             if reason := placement(api, [self.name]).erased_reason():
                 raise LeftBehindError(reason)
         self.remove()

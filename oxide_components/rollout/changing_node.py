@@ -1,4 +1,4 @@
-"""Takes a node out of service for a change, when the gates allow it."""
+"""Take a node out of service for an update, once the safety checks (gates) pass."""
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -24,13 +24,17 @@ from .mark import Mark, set_mark
 from .watched_node import WatchedNode
 
 STEP_TIMEOUT = 1800
-"""Seconds that the longest step of a turn may take: pulling and installing Talos (talosctl's own limit), or a different server type."""
+"""Timeout in seconds for the slowest steps of a node update: pulling and installing Talos (this is
+talosctl's own limit), or changing the server type.
+"""
 
 _one_at_a_time = threading.Lock()
 
 
 class ChangingNode(WatchedNode):
-    """A node with the gates that keep it from going down together with others."""
+    """A node that is being updated, with the checks that prevent too many nodes going down at
+    once.
+    """
 
     def __init__(
         self,
@@ -40,18 +44,18 @@ class ChangingNode(WatchedNode):
         is_new: bool = False,
         yields: Callable[[], object] = lambda: None,
     ) -> None:
-        """`yields` lets nodes that are down go first. It is called when a gate has to wait."""
+        """`yields` is called whenever a gate has to wait, to repair nodes that are down first."""
         super().__init__(talosctl, props, is_new=is_new)
         self._yields = yields
         self.gate = Gate(talosctl, self.api, props, yields)
         self._has_waited = False
         self.mark: Mark | None = None
-        """The unfinished change on its Node object."""
+        """The unfinished change that the Node object's annotation currently describes."""
         self.next_mark: Mark | None = None
-        """What that becomes before the first step that changes the node."""
+        """The annotation to write before the first step that changes the node."""
 
     def write_mark(self, **changes: Any) -> None:
-        """Note on the Node object that a change is under way."""
+        """Annotate the Node object to record that a change is in progress."""
         if self.next_mark is None:
             return
         self.next_mark = replace(self.next_mark, **changes)
@@ -66,7 +70,10 @@ class ChangingNode(WatchedNode):
             self.mark = self.next_mark
 
     def wait_for_others(self, *, goes_down: bool) -> None:
-        """Wait until the others allow this node to be changed, or to restart if it `goes_down`."""
+        """Wait until the other nodes are healthy enough for this node to be changed.
+
+        Set `goes_down` if the change restarts the node.
+        """
         if self.is_down:
             if goes_down and self.is_control_plane:
                 self.gate.before_restart_of_down(self.name)
@@ -85,7 +92,7 @@ class ChangingNode(WatchedNode):
         if self.is_control_plane:
             self.gate.before_control_plane(name, goes_down=goes_down, timeout=timeout)
         elif not self.is_new:
-            # Workers that this run creates can take over the pods.
+            # Also wait for workers that this run creates: they can run the evicted pods.
             expected = self._planned_peers() if goes_down else ()
             self.gate.before_worker(name, props.pool, props.max_unavailable, timeout, expected)
 
@@ -97,17 +104,20 @@ class ChangingNode(WatchedNode):
     def _gate_timeout(self) -> float:
         props = self.props
         if not self.is_control_plane and props.max_unavailable > 1:
-            # Of several at a time, one may have to wait for another's whole turn.
+            # With parallel updates, a worker may have to wait for another worker's whole update.
             return GATE_TIMEOUT + STEP_TIMEOUT + props.drain_timeout + 2 * props.node_timeout
         with suppress(ApiUnavailableError):
             if {*self._planned_peers()} - {node.name for node in self.api.list_nodes()}:
-                # Their servers are new, and their own turns come after this one.
+                # Some workers have yet to join. Allow time for their new servers to boot.
                 return max(GATE_TIMEOUT, props.node_timeout)
         return GATE_TIMEOUT
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
-        """Drain the node, too, and take it off the API's load balancer, for a restart inside. Afterwards the caller has to `finish` it."""
+        """Cordon and drain the node, and remove it from the API load balancer, for a restart.
+
+        Restart the node inside the `with` block, and call `finish` afterwards.
+        """
         if self.is_down:
             self.wait_for_others(goes_down=True)
             if not self._can_be_cordoned():
@@ -118,24 +128,23 @@ class ChangingNode(WatchedNode):
                 self.drain(self.gate.before_drain(self.name, self._gate_timeout), comes_back=True)
             elif (node := self.node()) and node.is_ready:
                 self.drain(placement(self.api, [self.name], comes_back=True), comes_back=True)
-            # Much may have happened while pods were moving.
+            # Check again: another node may have failed during the drain.
             self.wait_for_others(goes_down=True)
             self.leave_load_balancer()
             yield
 
     def _can_be_cordoned(self) -> bool:
-        """False without an API or a Node object, and while a full etcd rejects all writes."""
+        """Return False if the API or the Node object is missing, or etcd is full and read-only."""
         return self.node() is not None and not (
             self.is_control_plane and etcd.is_full(self.health.etcd_reason(self.name))
         )
 
     @contextmanager
     def drained_for(self, new_taints: Sequence[Taint]) -> Iterator[None]:
-        """
-        Evict the pods that NoExecute taints would delete, before the work inside adds the taints.
+        """Evict the pods that new NoExecute taints would delete. Add the taints inside the block.
 
-        Unlike for a restart, pods without another node are evicted too, so that their PDBs decide.
-        Afterwards the caller has to `finish` the node.
+        Unlike a drain for a restart, this also evicts pods that fit on no other node, so that their
+        PDBs apply. Call `finish` afterwards.
         """
         if not new_taints or (self.is_down and not ((node := self.node()) and node.is_ready)):
             yield
@@ -146,20 +155,21 @@ class ChangingNode(WatchedNode):
             yield
 
     def put_back_on_failure(self) -> AbstractContextManager[None]:
-        """Return a context that puts a node back if its work fails, unless the node is down."""
+        """Return a context manager that uncordons the node on failure, unless the node is down."""
         return back_on_failure(
             self.urn, self.name, lambda: None if self.is_down else self.put_back()
         )
 
     def cordon(self) -> None:
-        """Cordon the node at a moment at which it may go down."""
+        """Wait until the node can safely go down, then cordon it."""
         if self._waits_for_conditions():
-            # The gates first: they fail sooner, and name the node that is the cause.
+            # Check the gates first: they fail sooner, and name the node that causes the wait.
             self.wait_for_others(goes_down=True)
             wait_for_conditions(self.api, self.props, self.name)
         self._has_waited = True
         while True:
-            # Of two that look at the same time, each would see the other in service. Waiting here would keep others from changing first.
+            # Check and cordon under one lock, or two threads could exceed maxUnavailable. Never
+            # wait while holding it: that would block nodes that have to be updated first.
             with _one_at_a_time:
                 if self.is_down or self._may_go_down():
                     return super().cordon()
@@ -167,7 +177,11 @@ class ChangingNode(WatchedNode):
             self.gate.before_drain(self.name, self._gate_timeout)
 
     def _waits_for_conditions(self) -> bool:
-        """A node that is new, down or drained already may be what `rollout.waitFor` waits for."""
+        """Return whether to wait for the `rollout.waitFor` conditions before cordoning.
+
+        A node that is new, down or already drained does not wait, because the conditions may depend
+        on that very node.
+        """
         if not self.props.wait_for or self._has_waited or self.is_new or self.is_down:
             return False
         return not ((node := self.node()) and node.is_taken_out)

@@ -86,7 +86,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             announce(news.urn, f"waits ({news.held}): {what}", Effect.WAITING)
         else:
             announce(news.urn, what, Effect.SERVING)
-            # A preview also has to work while the API is unreachable.
+            # Ignore errors: a preview must work while the API is unreachable.
             with suppress(OxideError):
                 api = KubernetesApi(olds.kubeconfig, timeout=LOOK_UP_TIMEOUT)
                 if warning := coredns_reset_warning(api):
@@ -100,7 +100,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         self, olds: KubernetesVersionProps, news: KubernetesVersionProps
     ) -> KubernetesVersionProps:
         unfinished = replace(news, version=olds.version, pending=True, has_failed=olds.has_failed)
-        # A killed run records nothing, so the old version is still in the state.
+        # Compare with the state: a killed run records nothing, so it still has the old version.
         is_due = olds.version != news.version or bool(olds.has_failed)
         try:
             behind = _upgrade(news, is_due=is_due)
@@ -117,7 +117,8 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             # Paused: keep the old version in the state, so that it can be set again.
             return replace(unfinished, left_out=left_out)
         if is_due or olds.pending:
-            # The label only matters if the next run finds no control plane that answers.
+            # Ignore errors: the label is only needed if the next run cannot reach any control
+            # plane.
             with suppress(OxideError):
                 label_upgrade(news, news.version)
         return replace(news, pending=False, left_out=left_out)

@@ -1,4 +1,4 @@
-"""The properties of the `Node` resource: what a node should run, and what it last ran."""
+"""The properties of the `Node` resource: a node's desired and last observed state."""
 
 from collections.abc import Sequence
 from dataclasses import field, replace
@@ -12,33 +12,33 @@ from .inputs import NodeInputs
 
 @record
 class NodeProps(NodeInputs):
-    """One node. The inputs are what it is meant to be, and the outputs what it was last seen as."""
+    """Properties of one node. Inputs hold the desired state, outputs the last observed state."""
 
     server_type: str
     fallback_types: Sequence[str] = ()
     made_as: str = ""
     """Server type with which the server was created."""
     made_from: str = ""
-    """Id of the image from which the server was created."""
+    """ID of the image from which the server was created."""
     server_urn: str = ""
     has_deletion: bool = False
-    """Whether the state has a `Deletion` for the server. Until Oxide 0.3, it had none."""
+    """Whether the state has a `Deletion` resource for the server. False up to Oxide 0.3."""
     lacks: Lacking = field(default_factory=Lacking)
-    """What the server lacks of what it was to be created with, as far as the state knows."""
+    """The server's drift according to the state, such as missing labels, firewalls or network."""
     talos_version: str
     schematic_id: str = ""
     is_chosen: bool = True
-    """Whether somebody has set the Talos version."""
+    """Whether the user set the Talos version."""
     held: str = ""
-    """Setting for which the node waits with a different version."""
+    """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
     machine_configuration: Secret = ""
-    """An output: the last config that the node got, packed. The input is that of `NodeConfig`."""
+    """Output: the last config applied to the node, compressed. `NodeConfig` has the desired one."""
     pending: bool | None = None
-    """Whether the node is not yet what it is meant to be."""
+    """Whether the node has an unfinished update."""
     boots_other: bool | None = None
-    """Whether an unfinished node may start another Talos with its next boot."""
+    """Whether an unfinished upgrade may have installed a Talos version that is not booted yet."""
     repair_id: str | None = None
-    """The id of the last repair before its last turn. See `RepairsProps.repair_ids`."""
+    """ID of the last repair that this resource has seen. See `RepairsProps.repair_ids`."""
 
     @property
     def last_repair_id(self) -> str | None:
@@ -48,7 +48,7 @@ class NodeProps(NodeInputs):
 
     @property
     def wanted(self) -> WantedNode:
-        """What the node is meant to be. Without a config if the run leaves `NodeConfig` out."""
+        """The node's desired state. It has no config if the run excludes the `NodeConfig`."""
         declared = None
         if is_known(self.cluster_name) and is_known(self.node_name):
             declared = self.run.cluster(self.cluster_name).wanted.get(self.node_name)

@@ -1,4 +1,4 @@
-"""The update of a `Node` resource: plans the turn from the state, and records its result."""
+"""Update a `Node` resource: plan the node's steps from the state, and record the result."""
 
 from dataclasses import replace
 from functools import partial
@@ -22,7 +22,7 @@ from .turn import History, Turn
 
 
 def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
-    """Bring the node to what is wanted, and return what is recorded then."""
+    """Update the node to its desired state, and return the properties to record."""
     had = olds if olds and olds.server_id == news.server_id else None
     if news.is_skipped:
         return _unfinished(news, olds, None)
@@ -49,7 +49,10 @@ def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
 
 
 def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
-    """False if only the record changes, or the server has got back labels, a name or a firewall."""
+    """Return whether the update has to contact the node.
+
+    It does not if only the state changes, or only the server's labels, name or firewalls.
+    """
     if had.pending or news.wanted.is_unfinished or (news.lacks and news.lacks.subnet_id):
         return True
     if needs_new_type(had, news) or (upgrade_text(had, news) and not news.held):
@@ -67,7 +70,8 @@ def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
 def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
     wanted = news.wanted
     if had is None:
-        # A run that has failed may have created the server before the extensions changed.
+        # Check the schematic if the image differs: a failed run may have created the server before
+        # the extensions changed.
         return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
     attempted = replace(wanted, config=unpack(had.machine_configuration))
     return replace(
@@ -82,7 +86,7 @@ def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
 def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> History:
     config = unpack(olds.machine_configuration) if olds else ""
     if had is None:
-        # A repair can change the type of a server before its first turn.
+        # A repair can change a server's type before its `Node` resource is created.
         is_untouched = olds is None and not (news.wanted.is_unfinished or news.last_repair_id)
         is_as_created = is_untouched and news.made_as in (news.server_type, *news.fallback_types)
         return History(
@@ -101,7 +105,7 @@ def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> 
 
 
 def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> NodeProps:
-    """Return the record of a node after its turn: what it runs, which a setting may have held."""
+    """Return the properties to record after an update. A paused node keeps its old versions."""
     before = had or news
     found, is_held = before, True
     if turn is not None:
@@ -125,7 +129,10 @@ def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> Node
 
 
 def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
-    """A restart that the preview has not announced waits for the next run."""
+    """Warn if the server type or Talos version was changed outside Oxide.
+
+    Reverting that needs a restart that the preview did not show, so it is left to the next run.
+    """
     differences = []
     if needs_new_type(found, news):
         differences.append(f"has the server type {found.server_type}, not {news.server_type}")
@@ -137,9 +144,10 @@ def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
 
 
 def _unfinished(news: NodeProps, olds: NodeProps | None, turn: Turn | None) -> NodeProps:
-    """Return the record of a node whose turn has failed or is skipped."""
+    """Return the properties to record for a node whose update failed or was skipped."""
     had = olds if olds and olds.server_id == news.server_id else news
-    # Until the node has the new taints, the old config tells which of its taints are Oxide's.
+    # Keep the old config until the node has the new taints: it identifies the taints that Oxide
+    # set.
     config = olds.machine_configuration if olds else ""
     if news.wanted.config and (not config or (turn and turn.has_taints)):
         config = pack(news.wanted.config)

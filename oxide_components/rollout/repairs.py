@@ -243,7 +243,7 @@ class _Repair:
                 if is_free and self._change(turn):
                     repaired.append(turn.node)
             if turn.node.was_awaited and is_cut_off and not repaired:
-                # No node answers, even after a restart. The cause may be the firewall.
+                # No node responds, even after a restart, so the firewall may be the cause.
                 break
             if turn.node.was_awaited and turn.node.next_mark:
                 # Stop: the change left this node unable to boot, and could do the same to others.

@@ -20,18 +20,18 @@ from .node_props import NodeProps
 from .turn import History, Turn
 
 _DELETION_TIMEOUT = 60.0
-"""Seconds for which Hetzner may still show a deleted server."""
+"""Seconds for which Hetzner may still list a deleted server."""
 
 
 class Replacement:
-    """Gives one node a new system on its server, or deletes the server to make way for a new one."""
+    """Reinstalls Talos on a node's server, or deletes the server so that it can be recreated."""
 
     def __init__(self, talosctl: Talosctl, props: NodeProps, wanted: WantedNode) -> None:
         self._talosctl, self._props, self._wanted = talosctl, props, wanted
         self._node = ChangingNode(talosctl, props)
 
     def check(self, *, new_server: bool) -> set[str]:
-        """Raise UntouchedError if the node has to stay. Return the PVCs that would lose data."""
+        """Return the PVCs that would lose data. Raise UntouchedError if replacing is unsafe."""
         node, wanted = self._node, self._wanted
         if not new_server:
             refuse_rebuild(node, self._talosctl, image_id=wanted.image_id, config=wanted.config)
@@ -52,7 +52,7 @@ class Replacement:
         return volumes
 
     def run(self, *, new_server: bool, may_erase: Set[str]) -> None:
-        """Pass the gates, drain the node, then rebuild or delete its server."""
+        """Wait for the safety checks, drain the node, then rebuild or delete its server."""
         node, wanted = self._node, self._wanted
         found = Observed(name=node.name, is_control_plane=node.is_control_plane)
         found = found.with_server(node.server()).with_kubernetes(node.api)
@@ -60,7 +60,7 @@ class Replacement:
         node.say(f"{node.name} is down" if node.is_down else f"draining {node.name}")
         with node.out_of_service():
             if new := sorted(self._local_volumes() - may_erase):
-                raise OxideError(f"{node.name} has got the local volume of PVC {listed(new)}")
+                raise OxideError(f"{node.name} now has a local volume for PVC {listed(new)}")
             self._mark()
             if new_server:
                 self._delete_server()
@@ -69,7 +69,10 @@ class Replacement:
         self._finish()
 
     def _mark(self) -> None:
-        """Let `pulumi up --refresh` restart the node if this run ends after it has left etcd."""
+        """Annotate the node, so that `pulumi up --refresh` restarts it after an interruption.
+
+        That is needed if this command ends after the node has left etcd.
+        """
         node, server = self._node, self._props.server_id
         node.mark = mark_of(node.node(), server)
         node.next_mark = node.mark or Mark(server=server, wanted=digest(self._wanted))
@@ -85,16 +88,16 @@ class Replacement:
         stop_if_interrupted(f"deleting the server of {node.name}")
         node.say(f"deleting the server of {node.name}")
         remove_server(server)
-        # A refresh must not find it any more.
+        # Wait until Hetzner no longer lists the server, so that a refresh sees the deletion.
         comes_true(lambda: node.server() is None, _DELETION_TIMEOUT)
 
     def _finish(self) -> None:
-        """Give the node the turn of a new server: the image can have an older Talos."""
+        """Update the rebuilt node like a new one, because its image may have an older Talos."""
         node = ChangingNode(self._talosctl, self._props, is_new=True)
         node.went_down = True
         if (server := node.server()) is None:
             raise node.gone_error()
-        # A different type would need stock, and is left to `pulumi up`.
+        # Keep the server type: a different one may be sold out, so leave that to `pulumi up`.
         wanted = replace(self._wanted, server_type=server.server_type.name)
         history = History(config=unpack(self._props.machine_configuration), has_old_taints=True)
         node.wait_booted()
@@ -102,6 +105,7 @@ class Replacement:
         node.finish()
         recorded = replace(wanted, config=history.config, talos_version=self._props.talos_version)
         if digest(recorded) != digest(wanted):
-            # The last update has not reached this node. If it is reverted, the state shows no change.
+            # The node now differs from the state. Annotate it: if the settings are reverted, the
+            # state alone would show no change.
             mark = Mark(server=self._props.server_id, wanted=digest(wanted))
             set_mark(node.api, node.name, mark)

@@ -65,7 +65,8 @@ def replace(
     def change() -> None:
         if (node := api.node(name)) is None:
             return
-        # A killed run may have set taints that neither the state nor the node's config has.
+        # Include the annotation: a killed run may have set taints that neither the state nor the
+        # config has.
         gone = known.union(node.own_taints.split(","))
         kept = [one for one in node.taints if f"{one.get('key')}:{one.get('effect')}" not in gone]
         is_same = not added(wanted, node.taints) and len(kept + wanted) == len(node.taints)

@@ -1,4 +1,4 @@
-"""Waits for a node to answer, boot and become healthy, and returns it to service."""
+"""Wait for a node to respond, boot and become healthy, and return it to service."""
 
 import time
 from collections.abc import Callable
@@ -27,20 +27,22 @@ from .mark import set_mark
 from .revival import Revival
 
 ANSWER_TIMEOUT = 60.0
-"""Seconds that a node that is to be changed may take to answer."""
+"""Seconds to wait for a node's Talos API before changing the node."""
 
 BOOT_PATIENCE = 60.0
-"""Seconds without an answer after which Hetzner is asked whether a new server runs at all."""
+"""Seconds to wait for a new server's Talos API before checking at Hetzner that it is running."""
 
 DOWN_AFTER = 20.0
-"""Seconds that a node has to stay down before it passes the gates."""
+"""Seconds that a node must stay down before it is allowed to skip the gates."""
 
 JOIN_PATIENCE = 180.0
-"""Seconds that a member may be without a name once it was seen: etcd knows it, and it is yet to start. After that it counts as abandoned."""
+"""Seconds to wait for an etcd member that was added but has not started (it has no name yet). After
+that, the member counts as stale.
+"""
 
 
 class WatchedNode(ClusterNode):
-    """A node with its Talos API and its health checks."""
+    """A node with its Talos client, and the methods that wait for it to boot and become healthy."""
 
     def __init__(self, talosctl: Talosctl, props: NodeInputs, *, is_new: bool = False) -> None:
         super().__init__(KubernetesApi(props.kubeconfig), props, props.node_name)
@@ -51,17 +53,19 @@ class WatchedNode(ClusterNode):
         self.health = Health(talosctl, self.api, props.control_planes)
         self._revival = Revival(talosctl, self.api, self.machine, self.endpoint, self.urn)
         self.is_new = is_new
-        """The server is new under this name, so that nothing runs on it yet."""
+        """Whether the server was just created, so that no pods run on it yet."""
         self.is_down = False
-        """It is out of service already. It passes the gates, and may be without an API."""
+        """Whether the node is already down. If so, it skips the gates, and the Kubernetes API may
+        be unavailable.
+        """
         self.was_awaited = False
-        """A boot has taken all of its time, so that another wait is of no use."""
+        """Whether a wait for the node's boot has timed out, so that waiting again is pointless."""
         self.boot_id = ""
-        """The last boot that was seen. Its kubelet has to report it before the node is healthy."""
+        """The last known boot ID. The node is healthy only once its kubelet reports this ID."""
         self._sign_of_life: Callable[[], str | None] | None = None
 
     def server(self) -> BoundServer | None:
-        """Return its server, or None if Hetzner does not have it."""
+        """Return the node's Hetzner server, or None if it does not exist."""
         with explained(self.name):
             found: BoundServer | None = by_id(self.project.client.servers, self.props.server_id)
         return found
@@ -74,16 +78,16 @@ class WatchedNode(ClusterNode):
         self.wait_booted()
 
     def note_boot(self) -> None:
-        """Find out with which boot a node runs that is about to go down."""
+        """Read the node's boot ID before a restart, so that the new boot can be detected."""
         wait_for(f"{self.name} to report its boot ID", self.urn, ANSWER_TIMEOUT, self._read_boot)
 
     def _read_boot(self) -> None:
         self.boot_id = self.machine.boot_id()
 
     def wait_booted(self) -> None:
-        """Wait until the node runs with a different boot than the last one that was seen."""
+        """Wait until the node reports a boot ID that differs from the last known one."""
         if before := self.boot_id:
-            # A report from the new boot is the better sign.
+            # No lease check is needed: the kubelet has to report the new boot ID instead.
             self._sign_of_life = None
 
         def reason() -> str | None:
@@ -98,7 +102,10 @@ class WatchedNode(ClusterNode):
         self.was_awaited = False
 
     def await_boot(self) -> None:
-        """The same for a node that was down, which has other steps left if it does not boot."""
+        """Like `wait_booted`, but ignore a timeout if the node was already down.
+
+        The caller can then try the next repair step.
+        """
         try:
             self.wait_booted()
         except OxideError:
@@ -106,25 +113,25 @@ class WatchedNode(ClusterNode):
                 raise
 
     def await_first_boot(self) -> None:
-        """Wait for a new server, unless it is off or gone."""
+        """Wait for a new server to boot, unless it is powered off or deleted."""
         if self.boot_id or self.was_awaited or self._answers_within(BOOT_PATIENCE):
             return
         if (server := self.server()) and server.status != "off":
             self.wait_booted()
 
     def node(self) -> KubeNode | None:
-        """The Node object; None also where the API does not tell, as before the repair of the only control plane."""
+        """Return the Node object, or None if it is missing or the Kubernetes API is unreachable."""
         with suppress(ApiUnavailableError):
             return self.api.node(self.name)
         return None
 
     def put_back(self) -> None:
-        """Let the node take pods again, if Oxide has cordoned it, and a control plane requests."""
-        # In this order: whatever Hetzner answers, a healthy node is of use.
+        """Uncordon the node if Oxide cordoned it, and add a control plane to the load balancer."""
+        # Uncordon first, so that the node can run pods even if the call to Hetzner fails.
         try:
             super().put_back()
         finally:
-            # Which control planes have left is not recorded: each run finds out, however the last one ended.
+            # The state does not record which targets were removed, so always check at Hetzner.
             if self.is_control_plane and self.set_balancer_target(on=True):
                 self.say(f"adding it to load balancer {self.props.load_balancer}")
 
@@ -136,15 +143,19 @@ class WatchedNode(ClusterNode):
         return int(self.props.server_id)
 
     def expect_sign_of_life(self, before: KubeNode | None) -> None:
-        """Have `finish` wait for the kubelet. Pass the Node object if the kubelet may restart."""
+        """Make `finish` wait until the kubelet reports again.
+
+        If the kubelet may restart, pass the Node object from before the change.
+        """
         self._sign_of_life = self.health.sign_of_life(
             self.name, before.reported_at if before else None
         )
 
     def finish(self) -> None:
-        """Wait until the node is healthy, with a sign of life from after its change. Put it back."""
+        """Wait until the node is healthy and has reported since its change, then uncordon it."""
         if not self.boot_id:
-            # An earlier run may have restarted it, and the Node object still shows the old boot.
+            # Read the boot ID from Talos: if an earlier run restarted the node, the Node object may
+            # still show the old one.
             self.wait_booted()
         node: KubeNode | None = None
 
@@ -163,10 +174,10 @@ class WatchedNode(ClusterNode):
             set_mark(self.api, self.name, None)
 
     def wait_until_back(self) -> None:
-        """
-        Wait until a repaired node is no longer down, and let it take pods.
+        """Wait until a repaired node is no longer down, then uncordon it.
 
-        It may not get Ready yet: in a new cluster, the bootstrap and Cilium come after repairs.
+        This does not wait for Ready: in a new cluster, repairs run before the bootstrap and before
+        Cilium is installed.
         """
         if self.is_control_plane and not etcd.may_hold_data(self.talosctl, self._existing()):
             return
@@ -179,7 +190,9 @@ class WatchedNode(ClusterNode):
         return [one for one in self.props.control_planes if one.name in servers]
 
     def stays_down(self, observed: Observed) -> bool:
-        """Whether the node is down, and not only for a moment, as after an outage of the API."""
+        """Return whether the node stays down, as opposed to a brief outage such as an API
+        restart.
+        """
         if self.is_new or not observed.is_down:
             return False
         is_off = observed.power in (Power.OFF, Power.GONE)
@@ -206,14 +219,14 @@ class WatchedNode(ClusterNode):
     def _wait(self, reason: Callable[[], str | None]) -> None:
         def revive() -> None:
             if self._revival.start_services():
-                # The id of the new boot is not known yet.
+                # The node is rebooting, and its new boot ID is not known yet.
                 self.boot_id = ""
 
         cause = partial(self.health.cause, self.machine)
         wait_for(self.name, self.urn, self.props.node_timeout, reason, revive, cause)
 
     def revive(self, observed: Observed) -> None:
-        """Start what Talos has given up on a control plane that another node is waiting for."""
+        """Restart failed services on a control plane that blocks another node's update."""
         self._revival.start_services()
         if observed.is_registered is False and observed.is_voting and observed.serves_api:
             comes_true(lambda: self._revival.registered_node() is not None, ANSWER_TIMEOUT)
@@ -221,7 +234,7 @@ class WatchedNode(ClusterNode):
             self.clear_stale_member()
 
     def clear_stale_member(self) -> None:
-        """Remove what an earlier server of this name has left in etcd; the new one cannot join beside it."""
+        """Remove the etcd member of an earlier server with this name, so the new one can join."""
         me, left_out = self.endpoint, (self.name, *self.props.skip_nodes)
         if me is None:
             return
@@ -231,18 +244,19 @@ class WatchedNode(ClusterNode):
         def reason() -> str | None:
             if etcd.holds_data(self.talosctl, me):
                 return None
-            # In this order: a node that is found as a member first and without data then cannot have joined in between.
-            # On the others etcd may be yet to start, where the cluster is new.
+            # Check membership first and data second, so that a node that joins in between is not
+            # mistaken for a stale member. Query this node too: in a new cluster, etcd may not run
+            # on the others yet.
             member = etcd.member_of(etcd.members_of_any(self.talosctl, [*others, me]), me)
             if member is None or etcd.holds_data(self.talosctl, me):
                 return None
             now = time.monotonic()
             if not member.name and now < first_seen.setdefault(member.id, now) + JOIN_PATIENCE:
-                return "its member of etcd has not started"
+                return "its etcd member has not started"
             if reasons := etcd.unhealthy_reasons(self.talosctl, others):
                 why = "; ".join(reasons)
-                return f"the etcd member of its earlier server cannot be removed: {why}"
-            log_warning(self.urn, f"{self.name}: the etcd member of its earlier server is removed")
+                return f"the etcd member of its previous server cannot be removed: {why}"
+            log_warning(self.urn, f"{self.name}: removing the etcd member of its previous server")
             etcd.remove_member(self.talosctl, others[0], member)
             return None
 
@@ -253,7 +267,7 @@ class WatchedNode(ClusterNode):
         def answers() -> bool:
             try:
                 if self.is_new:
-                    # Of a new server this is needed anyway.
+                    # For a new server, probe by reading the boot ID, which is needed later anyway.
                     self._read_boot()
                 else:
                     self.machine.ask("version")
@@ -265,7 +279,10 @@ class WatchedNode(ClusterNode):
         return comes_true(answers, seconds)
 
     def answers_soon(self) -> bool:
-        """Wait for an answer. A node that an earlier run has restarted gets the rest of its time."""
+        """Return whether the node's Talos API responds within a minute.
+
+        If an earlier run restarted the node, wait for the rest of its `node_timeout`.
+        """
         if self._answers_within(ANSWER_TIMEOUT):
             return True
         node = self.node()
@@ -276,24 +293,24 @@ class WatchedNode(ClusterNode):
 
     def silent_error(self, reason: str) -> OxideError:
         if is_interrupted():
-            return OxideError(f"{reason}. It may still be booting: leave it running")
+            return OxideError(f"{reason}. The node may still be booting: leave it running")
         if not (self.is_control_plane or self._has_quorum()):
             return OxideError(
-                f"{reason}. Nodes are reached through the control planes, and none of these is "
-                "healthy. Repair them first: `oxide diagnose` names the problem"
+                f"{reason}. Oxide reaches workers through the control planes, and no control "
+                "plane is healthy. Repair them first: `oxide diagnose` shows the problem"
             )
         reset = f"`hcloud server reset {self.props.server_id}`"
-        fix = f"give it a new system with `oxide replace {self.name}`, or set rollout.skipNodes"
+        fix = f"reinstall it with `oxide replace {self.name}`, or add it to rollout.skipNodes"
         if self.is_control_plane and not self._has_quorum():
-            # A rebuild needs the quorum of the others.
-            fix = "restore a snapshot of etcd (docs/backups.md, 'All control planes are lost')"
+            # Do not advise `oxide replace`: it needs the other members to have quorum.
+            fix = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
         return OxideError(
-            f"{reason}. Its console at Hetzner may tell why. If a setting is the cause, revert it. "
-            f"Otherwise a reset may bring it back ({reset}); if not, {fix}"
+            f"{reason}. Check the server's console at Hetzner for the cause. If a setting is the "
+            f"cause, revert it. Otherwise reset the server ({reset}); if that does not help, {fix}"
         )
 
     def _has_quorum(self) -> bool:
-        """Whether another control plane has a healthy member of etcd, which needs a leader."""
+        """Return whether another control plane has a healthy etcd member, which implies quorum."""
         others = (one.name for one in self.props.control_planes if one.name != self.name)
         return any(not self.health.etcd_reason(name) for name in others)
 
@@ -304,5 +321,5 @@ class WatchedNode(ClusterNode):
         )
 
     def say(self, text: str) -> None:
-        """Show what is going on beside the resource."""
+        """Show a progress message next to the resource in Pulumi's output."""
         log_progress(self.urn, text)

@@ -121,7 +121,7 @@ def members(talosctl: Talosctl, via: Endpoint) -> list[Member]:
         Member(
             id=row.get("ID", ""),
             name=row.get("HOSTNAME", ""),
-            # The first of several comma-separated URLs.
+            # Use the first of the comma-separated URLs.
             address=urlsplit(row.get("PEER URLS", "").split(",")[0]).hostname or "",
             learner=row.get("LEARNER") == "true",
         )
@@ -275,7 +275,7 @@ def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) ->
 
 
 def is_full(reason: str | None) -> bool:
-    """Whether a reason from `unhealthy_reasons` has the alarm of a database at its quota."""
+    """Return whether an error from `unhealthy_reasons` is etcd's NOSPACE alarm (quota exceeded)."""
     return "NOSPACE" in (reason or "")
 
 

@@ -46,7 +46,7 @@ class TalosNodes:
         )
         with suppress(ValueError):
             return list(_documents(text))
-        # The parser's message could quote a machine config.
+        # Omit the parser's message, which could quote a machine config.
         raise TalosError(f"talosctl get {resource[0]}: the output is not JSON")
 
 

@@ -35,7 +35,8 @@ def _exited_component(node: TalosNode) -> str:
         states = {state: id_ for id_, name, state in containers if name == component}
         if "EXITED" in states and "RUNNING" not in states:
             log = node.ask("logs", "--kubernetes", "--tail=200", states["EXITED"])
-            # The error may quote the value of a flag, which can come from a secret patch.
+            # Remove config values from the error: it may quote a flag that comes from a secret
+            # patch.
             error = without_values(_last_error(log), go_yaml.values(node.config()))
             return f"{component} exits on {node.name}: {error[:_LONGEST] or 'its log is empty'}"
     return ""

@@ -55,8 +55,7 @@ def encrypted_volumes(config: str) -> set[str]:
 
 
 def with_encryption_of(live: str, wanted: str) -> str:
-    """
-    Return the wanted config with the system disk encrypted, or not, as in the live one.
+    """Return the `wanted` config with the system disk encryption of the `live` config.
 
     Talos encrypts only empty partitions, and does not boot if its config disagrees with the disk.
     """
@@ -76,7 +75,7 @@ def with_encryption_of(live: str, wanted: str) -> str:
 
 
 def _volume(documents: list[Any], name: str) -> dict[str, Any]:
-    """Return the document of a system volume. A missing one is added."""
+    """Return the config document of a system volume, adding it if it is missing."""
     for document in documents:
         if (value_at(document, "kind"), value_at(document, "name")) == (_SYSTEM, name):
             return cast(dict[str, Any], document)
@@ -85,7 +84,9 @@ def _volume(documents: list[Any], name: str) -> dict[str, Any]:
 
 
 def for_running_node(live: str, wanted: str) -> str:
-    """Return the wanted config as a node gets it that runs with the live one."""
+    """Return the `wanted` config for a running node, keeping its Kubernetes versions and
+    encryption.
+    """
     return with_encryption_of(live, with_versions_of(live, wanted))
 
 

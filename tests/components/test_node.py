@@ -286,7 +286,7 @@ def test_a_replaced_control_plane_joins_after_its_stale_member_is_gone(
     assert living.cluster.done[0] == "remove demo-cp-2"
     assert "demo-cp-2" not in living.cluster.members
     assert outs["pending"] is False
-    assert living.said == ["demo-cp-2: the etcd member of its earlier server is removed"]
+    assert living.said == ["demo-cp-2: removing the etcd member of its previous server"]
 
 
 @pytest.mark.parametrize("olds", [{}, {"server_id": "10"}, {"server_id": "11", "pending": True}])
@@ -316,7 +316,7 @@ def test_without_the_others_in_health_no_member_is_removed(
     olds, news = _replaced(living, "demo-cp-2")
     living.cluster.sick.add("demo-cp-3")
 
-    with pytest.raises(OxideError, match=r"member of its earlier server cannot be removed.*cp-3"):
+    with pytest.raises(OxideError, match=r"member of its previous server cannot be removed.*cp-3"):
         Owner().update("demo-cp-2", olds, news)
 
     assert "demo-cp-2" in living.cluster.members

@@ -111,11 +111,11 @@ def test_no_worker_is_touched_while_a_volume_could_not_follow(
 
     # The workers that take over may not exist yet.
     provider.diff("demo", _props(), _props(1, 2))
-    assert "claim data-demo-worker-1 needs" in said[0]
+    assert "PVC data-demo-worker-1 needs" in said[0]
 
-    with pytest.raises(OxideError, match=r"claim data-demo-worker-1 needs .*Nothing was touched"):
+    with pytest.raises(OxideError, match=r"PVC data-demo-worker-1 needs .*Nothing was touched"):
         provider.update("demo", _props(), _props(1, 2))
-    with pytest.raises(OxideError, match="claim data-demo-worker-1 needs"):
+    with pytest.raises(OxideError, match="PVC data-demo-worker-1 needs"):
         provider.delete("demo", {**_props(), "pool": pool})
 
     assert cluster.done == cluster.cordoned() == []

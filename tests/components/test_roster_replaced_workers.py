@@ -81,7 +81,7 @@ def test_a_pool_that_moves_away_from_its_volumes_is_refused_in_the_preview(
 
     if caught:
         assert str(caught.value).startswith(
-            "No node could run pod default/pod-on-demo-worker-1 (claim data-demo-worker-1 needs "
+            "No node could run pod default/pod-on-demo-worker-1 (PVC data-demo-worker-1 needs "
             "csi.hetzner.cloud/location=fsn1)"
         )
 

@@ -92,7 +92,9 @@ def test_a_living_cluster_stays_as_it_is_whatever_restore_from_names(
     restore.set("backup.restoreFrom", SNAPSHOT)
     run = restore.up()
 
-    assert "nothing was restored by this run, because restore-cp-1 holds data of etcd" in run.text
+    assert (
+        "nothing was restored by this run, because restore-cp-1 already has etcd data" in run.text
+    )
     assert "pulumi config rm --path backup.restoreFrom" in run.text
     assert "lost" in _config_maps(restore)
     assert _seen(restore) == before
@@ -184,7 +186,7 @@ def test_control_planes_that_are_gone_are_not_made_anew_without_a_snapshot(resto
     run = restore.run("up", "--yes")
 
     assert run.code != 0
-    assert "Name a snapshot of etcd in backup.restoreFrom" in run.text
+    assert "Set backup.restoreFrom to an etcd snapshot" in run.text
     assert TRACEBACK not in run.text
     assert set(_servers(restore)) == {WORKER}
 

@@ -140,7 +140,7 @@ def test_a_worker_is_not_blamed_while_no_control_plane_answers() -> None:
     life.world.server_named("demo-cp-1").dead = True
     said = str(life.up(replace(SINGLE, pools={"worker": Pool(count=2)})).failures)
 
-    assert "control planes, and none of these is healthy" in said
+    assert "control planes, and no control plane is healthy" in said
     assert "oxide replace" not in said
     life.settle()
 

@@ -85,7 +85,7 @@ def _answer(api: Api, change: Change | None = None, *, comes_back: bool = False)
     ("others", "needs"),
     [
         ([_node("demo-worker-1", "nbg1")], None),
-        ([_node("demo-worker-1")], f"claim data needs {LOCATION}=nbg1"),
+        ([_node("demo-worker-1")], f"PVC data needs {LOCATION}=nbg1"),
         ([_node("demo-worker-1"), _node("demo-cp-1", "nbg1", "cp")], "claim data"),
         # Without workers, control planes take pods at the end of the run.
         ([_node("demo-cp-1", "nbg1", "cp")], None),
