@@ -176,11 +176,11 @@ def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
     counts = [f"{len(nodes)} {effect}" for effect, nodes in fates.items() if nodes]
     summary = ", ".join([*counts, *["drift unknown"] * bool(plan.unknown)]) or "no changes"
     lines = [f"{bold}Nodes: {summary}{bold}", ""]
-    items = [f"Not compared (see `oxide diagnose`): {one}" for one in plan.unknown]
+    items = [f"Not checked for drift (see `oxide diagnose`): {one}" for one in plan.unknown]
     if plan.nodes:
         rows = list(_rows(plan.nodes))
         lines += [*(table(rows) if markdown else columns(rows, width)), ""]
-        items.append(f"Takes about {max(plan.minutes, 1)} min, more if pods are slow to end")
+        items.append(f"Takes about {max(plan.minutes, 1)} min, longer if pods are slow to stop")
     items += plan.obstacles
     if plan.others:
         items.append(f"Other changes: {listed(plan.others, 8)}")

@@ -106,4 +106,4 @@ def _failure(jobs: Sequence[Mapping[str, Any]], pods: Sequence[Mapping[str, Any]
             for container in pod["status"].get("containerStatuses", ()):
                 reasons.append(container["state"].get("terminated", {}).get("message", ""))
     known = [reason.strip() for reason in reasons if reason.strip()]
-    return str(known[-1].splitlines()[-1]) if known else "no reason is known"
+    return str(known[-1].splitlines()[-1]) if known else "the cause is unknown"

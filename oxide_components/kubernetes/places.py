@@ -73,7 +73,7 @@ class Verdict:
     def __str__(self) -> str:
         if self.answer is not Answer.NEVER or self.blocked_by:
             return f"pod {self.pod}"
-        needs = self.needs or "it needs a node without taints that it does not tolerate"
+        needs = self.needs or "every other node has a taint that it does not tolerate"
         return f"pod {self.pod} ({needs})"
 
 
@@ -105,7 +105,11 @@ class Placement:
             return None
         problems = {name: text for one in pods for name, text in sorted(one.blocked_by.items())}
         cordoned = " ".join(name for name, text in problems.items() if text == "is cordoned")
-        fix = f"Run `kubectl uncordon {cordoned}`" if cordoned else "Repair or replace such a node"
+        fix = (
+            f"Run `kubectl uncordon {cordoned}`"
+            if cordoned
+            else "Repair or replace one of these nodes"
+        )
         return (
             f"No other node can run {listed([*map(str, pods)])} of {listed(_nodes_of(pods))} now: "
             f"{listed([f'{name} {text}' for name, text in problems.items()])}. {fix} first. "

@@ -314,7 +314,7 @@ def _no_kubelet_reason(machine: TalosNode) -> str | None:
     except TalosError:
         # Continue. `ApiGate` reports the problem if it persists.
         return None
-    return None if kubelet.is_running else f"its kubelet does not run ({kubelet})"
+    return None if kubelet.is_running else f"its kubelet is not running ({kubelet})"
 
 
 def _no_member_reason(talosctl: Talosctl, nodes: Sequence[Endpoint]) -> str | None:

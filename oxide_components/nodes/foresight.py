@@ -51,7 +51,7 @@ def foresee(
         ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
     )
     end = time.monotonic() + LOOK
-    reason = "no control plane is recorded"
+    reason = "the state has no control planes"
     for node in recorded.control_planes:
         if time.monotonic() >= end:
             break

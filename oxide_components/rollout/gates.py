@@ -128,7 +128,7 @@ class Gate:
             if len(out) + len(missing) < most:
                 return None
             names = ", ".join([*(node.name for node in out), *missing])
-            why = f"{names} of pool {pool} not in service (at most {most} at a time)"
+            why = f"{names} of pool {pool} not in service (rollout.maxUnavailable is {most})"
             return why + _uncordon_hint(out)
 
         wait_for(f"the other workers before {name}", self._urn, timeout, reason, self._meanwhile)

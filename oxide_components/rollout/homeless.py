@@ -60,7 +60,7 @@ def wait_for_places(
             looks = 0
             return f"no node runs {listed(waiting)}"
         looks += 1
-        return None if looks >= _LOOKS else "more may be made"
+        return None if looks >= _LOOKS else "checking that no more pods become pending"
 
     if not owners:
         return

@@ -208,7 +208,9 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
             raise (OxideError if is_behind else _ManifestsError)(str(error)) from None
     behind = _others(api, props, api.list_nodes())
     if missed := [name for name in behind if name not in skipped]:
-        raise OxideError(f"not at Kubernetes {version} after the upgrade: {', '.join(missed)}")
+        raise OxideError(
+            f"still not at Kubernetes {version} after the upgrade: {', '.join(missed)}"
+        )
     return behind
 
 

@@ -106,7 +106,7 @@ def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
             raise
         found = service_of(ask(talosctl, node, "service", "etcd"))
         if not found.is_running:
-            raise TalosError(f"etcd does not run on {node.name} ({found})") from None
+            raise TalosError(f"etcd is not running on {node.name} ({found})") from None
         if not is_slow:
             raise
     return ask(talosctl, node, "etcd", what)

@@ -22,7 +22,7 @@ def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
     with suppress(TalosError):
         for name in ("etcd", "kubelet") if is_control_plane else ("kubelet",):
             if not (service := node.service(name)).is_running:
-                return f"{name} does not run on {node.name} ({service})"
+                return f"{name} is not running on {node.name} ({service})"
         if is_control_plane:
             return _exited_component(node)
     return ""

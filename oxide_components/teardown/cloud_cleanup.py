@@ -295,7 +295,7 @@ def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
     A server that was just being created may be locked, or may only be listed later.
     """
     network_id, removed = int(props.network_id), set[int]()
-    # Hetzner still lists a server for some seconds after its deletion.
+    # Skip deleted servers, which Hetzner still lists for a few seconds.
     while servers := [
         one for one in autoscaled(project.servers(), network_id) if one.id not in removed
     ]:

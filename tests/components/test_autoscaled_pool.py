@@ -291,7 +291,10 @@ def test_a_pool_that_may_not_grow_lets_a_node_go_first_and_the_next_run_waits_fo
     ("change", "need"),
     [
         ({"labels": {"hcloud/node-group": GROUP, "kind": "new"}}, "it needs kind=old"),
-        ({"taints": [{"key": "gpu", "value": "", "effect": "NoSchedule"}]}, "without taints"),
+        (
+            {"taints": [{"key": "gpu", "value": "", "effect": "NoSchedule"}]},
+            "every other node has a taint",
+        ),
     ],
     ids=["label", "taint"],
 )

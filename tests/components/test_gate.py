@@ -85,7 +85,7 @@ def test_a_healthy_cluster_lets_every_node_be_touched_at_once(
 def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living: Living) -> None:
     _not_ready(living, "demo-cp-3")
     living.cluster.given_up["kubelet demo-cp-3"] = "no such image"
-    cause = r"no network; kubelet does not run on demo-cp-3 \(Failed: no such image\)"
+    cause = r"no network; kubelet is not running on demo-cp-3 \(Failed: no such image\)"
 
     with pytest.raises(OxideError, match=cause):
         _finish(living, "demo-cp-3", 10)
@@ -473,7 +473,7 @@ def test_a_dead_etcd_costs_no_long_silence(living: Living) -> None:
     living.cluster.etcd.cluster = Minor(3, 9)
 
     with pytest.raises(
-        OxideError, match=r"etcd does not run on demo-cp-3 \(Waiting: error running"
+        OxideError, match=r"etcd is not running on demo-cp-3 \(Waiting: error running"
     ):
         _finish(living, "demo-cp-3", 0)
 

@@ -86,10 +86,10 @@ def _answer(api: Api, change: Change | None = None, *, comes_back: bool = False)
     [
         ([_node("demo-worker-1", "nbg1")], None),
         ([_node("demo-worker-1")], f"PVC data needs {LOCATION}=nbg1"),
-        ([_node("demo-worker-1"), _node("demo-cp-1", "nbg1", "cp")], "claim data"),
+        ([_node("demo-worker-1"), _node("demo-cp-1", "nbg1", "cp")], "PVC data"),
         # Without workers, control planes take pods at the end of the run.
         ([_node("demo-cp-1", "nbg1", "cp")], None),
-        ([_node("demo-cp-1", "fsn1", "cp")], "claim data"),
+        ([_node("demo-cp-1", "fsn1", "cp")], "PVC data"),
     ],
     ids=["same-location", "elsewhere", "tainted", "workers-0", "workers-0-elsewhere"],
 )
@@ -159,7 +159,7 @@ def test_the_last_workers_can_be_removed_unless_only_tainted_workers_remain() ->
 
     assert _left(Api([_pod()], [control_plane])).never_reason() is None
     reason = _left(Api([_pod()], [control_plane, _other("gpu")])).never_reason()
-    assert "pod shop/db-0 (it needs a node without taints" in str(reason)
+    assert "pod shop/db-0 (every other node has a taint" in str(reason)
 
 
 def test_a_broken_node_can_restart_while_the_others_are_broken_too() -> None:

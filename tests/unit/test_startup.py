@@ -78,7 +78,7 @@ def test_an_etcd_that_waits_gives_its_event_in_place_of_a_missing_file(talos: An
     talosctl = talos({"etcd status": NO_CERTIFICATE, "service etcd": NO_TIME})
 
     assert etcd.unhealthy_reasons(talosctl, [NODE]) == [
-        "demo-cp-1: etcd does not run on demo-cp-1 (Waiting: Waiting for time sync)"
+        "demo-cp-1: etcd is not running on demo-cp-1 (Waiting: Waiting for time sync)"
     ]
 
 
@@ -92,7 +92,7 @@ def test_the_error_of_a_running_etcd_is_kept(talos: Answers) -> None:
 def test_a_kubelet_that_waits_gives_its_event(talos: Answers) -> None:
     obstacle = _obstacle(talos({"service kubelet": NO_TIME}), is_control_plane=False)
 
-    assert obstacle == "kubelet does not run on demo-cp-1 (Waiting: Waiting for time sync)"
+    assert obstacle == "kubelet is not running on demo-cp-1 (Waiting: Waiting for time sync)"
 
 
 def test_an_api_server_that_exits_gives_its_error_without_values(talos: Answers) -> None:

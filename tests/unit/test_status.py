@@ -320,7 +320,7 @@ class _Backups:
         (_Backups({"failed": 2}, {"active": 1}), None),
         (_Backups({"succeeded": 1}, {"failed": 1}, message="uploads\nno bucket\n"), "no bucket"),
         (_Backups({"conditions": [{"message": "was too long active"}]}), "was too long active"),
-        (_Backups({"failed": 1}), "no reason is known"),
+        (_Backups({"failed": 1}), "the cause is unknown"),
     ],
 )
 def test_the_reason_of_a_failed_backup(cluster: Any, reason: str | None) -> None:

@@ -113,7 +113,9 @@ def test_where_etcd_does_not_run_its_service_tells_instead_of_a_long_silence(
     ended = run(f'print({service!r}) if "service" in words else time.sleep(60)')
     begin = time.monotonic()
 
-    with pytest.raises(TalosError, match=r"etcd does not run on demo-cp-1 \(Finished: Service fin"):
+    with pytest.raises(
+        TalosError, match=r"etcd is not running on demo-cp-1 \(Finished: Service fin"
+    ):
         etcd.members(ended, NODE)
 
     assert time.monotonic() - begin < 5
