@@ -3,25 +3,24 @@
 import argparse
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
 
 from oxide_components.clients.hetzner_client import ERRORS, way_out
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 
 from .access import NO_ACCESS, access, secrets
+from .command_line import command_line
 from .recovery.recover import recover
 from .stack import PulumiCli
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command; returns its exit code."""
+    """Run the command, and return its exit code."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 1
     try:
-        code = _run(_parser().parse_args(given))
+        code = _run(command_line().parse_args(given))
     except SystemExit as end:
-        # Of argparse: the help, or what is wrong with the arguments.
+        # argparse has printed the help, or a usage error.
         code = int(end.code or 0)
     except ERRORS as error:
         print(f"oxide: Hetzner: {error}; {way_out(error)}", file=sys.stderr)
@@ -35,43 +34,60 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _run(given: argparse.Namespace) -> int:
+    """Run one command. Those that are slow to import are imported only when they run."""
     if given.command == "move-in":
         from .move_in import move_in
 
         print(move_in(given.file, given.node))
         return 0
-    pulumi = PulumiCli(given.stack, getattr(given, "cluster", None))
-    match given.command:
-        case "plan":
-            # It knows the life cycles, whose import takes longer than the other commands.
-            from .plan import plan
-
-            detailed = given.detailed_exitcode
-            return plan(
-                pulumi,
-                markdown=given.markdown,
-                as_json=given.json,
-                detailed=detailed,
-                refresh=given.refresh,
-            )
-        case "recover":
-            return recover(pulumi, confirmed=given.yes)
-        case "replace":
-            return _replace(pulumi, given)
-        case "status" | "diagnose":
-            return _check(pulumi, given)
-        case "secrets":
-            print(secrets(pulumi, given.patch))
-        case "access":
-            _access(pulumi)
-    return 0
+    commands = {
+        "access": _access,
+        "status": _check,
+        "diagnose": _check,
+        "plan": _plan,
+        "config": _config,
+        "secrets": _secrets,
+        "recover": _recover,
+        "replace": _replace,
+    }
+    return commands[given.command](PulumiCli(given.stack, getattr(given, "cluster", None)), given)
 
 
-def _access(pulumi: PulumiCli) -> None:
+def _access(pulumi: PulumiCli, _given: argparse.Namespace) -> int:
     print(access(pulumi))
     if sys.stdout.isatty():
         hint = '# To run these lines in this shell: eval "$(bin/oxide access)"'
         print(hint, file=sys.stderr)
+    return 0
+
+
+def _plan(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .plan import plan
+
+    return plan(
+        pulumi,
+        markdown=given.markdown,
+        as_json=given.json,
+        detailed=given.detailed_exitcode,
+        refresh=given.refresh,
+    )
+
+
+def _config(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    from .config import config
+
+    return config(
+        pulumi, given.node, diff=given.diff, out=given.out, show_secrets=given.show_secrets
+    )
+
+
+def _secrets(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    print(secrets(pulumi, given.patch))
+    return 0
+
+
+def _recover(pulumi: PulumiCli, given: argparse.Namespace) -> int:
+    return recover(pulumi, confirmed=given.yes)
 
 
 def _check(pulumi: PulumiCli, given: argparse.Namespace) -> int:
@@ -94,113 +110,6 @@ def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:
         ignore_stock=given.ignore_stock,
     )
     return replace_node(pulumi, request)
-
-
-class _Version(argparse.Action):
-    def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
-        """Import what knows the version only where somebody asks."""
-        from oxide_components.plugin import VERSION
-
-        print(f"oxide {VERSION}")
-        parser.exit()
-
-
-def _seconds(text: str) -> float:
-    with suppress(ValueError):
-        if 0 < float(text) <= 600:
-            return float(text)
-    raise argparse.ArgumentTypeError(f"{text} is not a number of seconds above 0 and up to 600")
-
-
-def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
-        prog="oxide",
-        description="What an operator runs beside `pulumi`, in the project's directory.",
-    )
-    parser.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
-    commands = parser.add_subparsers(dest="command", required=True)
-
-    def command(name: str, summary: str, more: str) -> argparse.ArgumentParser:
-        found = commands.add_parser(name, help=summary, description=f"{summary}. {more}")
-        found.add_argument("--stack", help="name of the stack; default: the selected one")
-        return found
-
-    entry = command(
-        "access",
-        'access to the cluster: eval "$(oxide access)"',
-        "Writes kubeconfig and talosconfig below ~/.oxide/<organization>/<project>/<stack>, readable by you alone, and prints the lines "
-        "that set KUBECONFIG and TALOSCONFIG.",
-    )
-    view = command(
-        "status",
-        "nodes, workloads, drift, dates and cost of the cluster",
-        "Changes nothing. The exit code is 1 if something is wrong or could not be checked.",
-    )
-    view.add_argument("--json", action="store_true", help="print JSON")
-    view.add_argument(
-        "--timeout",
-        type=_seconds,
-        metavar="SECONDS",
-        help="how long to wait for a first answer; default: 2 to 5, by the number of nodes",
-    )
-    check = command(
-        "diagnose",
-        "what is wrong with the cluster, and what to do",
-        "Changes nothing. The exit code is 1 if something is wrong or could not be checked.",
-    )
-    check.add_argument("--json", action="store_true", help="print JSON")
-    keep = command(
-        "secrets",
-        "the cluster's keys, to be kept for the day when the state is lost",
-        "Prints them in plain text and writes no file.",
-    )
-    keep.add_argument(
-        "--patch",
-        choices=(ROLE_CONTROL_PLANE, ROLE_WORKER),
-        help="print a machine config patch that restores these secrets on a node of this role",
-    )
-    which = "name of the cluster, if the stack has several: that of its output"
-    for one in (entry, view, check, keep):
-        one.add_argument("--cluster", help=which)
-    ahead = command("plan", "what the next `pulumi up` does to each node", "Changes nothing.")
-    form = ahead.add_mutually_exclusive_group()
-    form.add_argument("--markdown", action="store_true", help="for a pull request")
-    form.add_argument("--json", action="store_true", help="for machines")
-    ahead.add_argument("--detailed-exitcode", action="store_true", help="2 where something changes")
-    ahead.add_argument(
-        "--refresh",
-        action="store_true",
-        help="compare with the running cluster; exit code 1 if a part of it does not answer",
-    )
-    finish = command(
-        "recover",
-        "finish what a killed `pulumi up` left",
-        "Nothing is created twice. Asks before it breaks the stack's lock, and before each change.",
-    )
-    finish.add_argument("--yes", action="store_true", help="do not ask")
-    renew = command(
-        "replace",
-        "give one node a new system",
-        "Drains the node and rebuilds its server with the image and config of the last `pulumi up`. "
-        "The server keeps its addresses and volumes. After an interruption, run it again.",
-    )
-    renew.add_argument("node", metavar="NODE", help="name of the node, such as prod-worker-2")
-    for flag, meaning in {
-        "--yes": "do not ask",
-        "--new-server": "delete the server, and order a new one with `pulumi up --refresh`",
-        "--ignore-stock": "with --new-server: continue even if the server type looks sold out",
-        "--erase-local-volumes": "with --yes: continue even if the node has local PersistentVolumes",
-    }.items():
-        renew.add_argument(flag, action="store_true", help=meaning)
-    arrival = commands.add_parser(
-        "move-in",
-        help="save what a new stack needs to take over a Talos cluster of another tool",
-        description="Saves the cluster's keys and a snapshot of etcd in this directory, and prints what will differ and the settings "
-        "of the new stack (docs/move-in.md). Changes nothing in the cluster.",
-    )
-    arrival.add_argument("file", help="its talosconfig, or the machine config of a control plane")
-    arrival.add_argument("--node", help="address of a control plane that this machine reaches")
-    return parser
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 """Arguments shared by control planes and workers, and helpers to declare a node from them."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NotRequired
 
 import pulumi
@@ -10,7 +11,7 @@ from oxide_components.engine.component import apply_all, computed
 from oxide_components.engine.properties import dump, load
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.server import ServerPool
-from oxide_components.talos import provider_functions
+from oxide_components.talos import dry_run, provider_functions
 from oxide_components.talos.machine_config import (
     ClusterFacts,
     NodeFacts,
@@ -21,6 +22,7 @@ from oxide_components.talos.machine_config import (
 )
 from oxide_components.talos.provider_functions import MachineSecrets
 
+from .config_report import reported
 from .node_info import NodeInfo
 
 
@@ -56,6 +58,21 @@ def machine_configuration(
 
     `node` may contain outputs. `patches` are applied after the cluster-wide patches.
     """
+    generate = partial(_generated, machine_type, parent)
+    if dry_run.is_requested():
+        # A `join` has more keys, and some of them wait for nodes.
+        args = {key: one for key, one in cluster.items() if key in ClusterArgs.__annotations__}
+        return reported(generate, machine_type, args, node, patches)
+    return generate(cluster, node, patches)
+
+
+def _generated(
+    machine_type: str,
+    parent: pulumi.Resource,
+    cluster: ClusterArgs,
+    node: NodeFacts,
+    patches: Sequence[pulumi.Input[str]],
+) -> pulumi.Output[str]:
     documents = worker_documents if machine_type == "worker" else control_plane_documents
     # Pass on only the fields that the documents use, to avoid copying the secrets.
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}

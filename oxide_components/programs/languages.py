@@ -26,6 +26,7 @@ from oxide_components.settings.schema.declaration import (
 )
 from oxide_components.settings.schema.kinds import ImageReference, PortRange
 from oxide_components.settings.schema.settings import Patch, Settings, WorkerPoolConfig
+from oxide_components.talos import dry_run
 
 _ANY: Final = {"$ref": "pulumi.json#/Any"}
 _TEXT: Final = {"type": "string"}
@@ -51,6 +52,9 @@ def construct(
 ) -> ConstructResult:
     """Create a component with the code, types and names that a Python program gets."""
     plain_args = _whole(given.plain)
+    if dry_run.is_requested():
+        # The components get these values without Pulumi's secret marks.
+        dry_run.send(secrets=[plain_args[key] for key in given.secret_keys - {"join"}])
     if type_token == naming.TYPE_WORKER_POOL:
         args = {re.sub("([A-Z])", r"_\1", key).lower(): one for key, one in plain_args.items()}
         # The pool's resources have to go before those of the cluster.

@@ -67,6 +67,8 @@ NOT_RUN = {
     r"helm .* rollback ": "test_interruptions.py::test_the_revision_before_can_be_taken_back_with_helm",
     r"bin/oxide secrets|age |pulumi config set .*secretsFile": "test_restore.py::test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost",
     r"bin/oxide plan --refresh": "test_other_hands.py::test_a_deleted_daemon_set_is_found_and_restored",
+    r"bin/oxide config --out": "test_first_config.py::test_the_files_with_secrets_are_valid_and_the_only_copies",
+    r"bin/oxide config": "test_living_nodes.py::test_oxide_config_shows_what_the_node_gets_without_its_secrets",
     r"bin/oxide move-in": "test_move_in.py::test_a_cluster_moves_in_with_all_its_objects",
     r"bin/oxide recover": "test_killed_engine.py::test_growing_and_shrinking_that_were_killed_are_finished",
 }

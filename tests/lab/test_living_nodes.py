@@ -8,6 +8,8 @@ from itertools import pairwise
 import pytest
 
 from lab.api import clear_faults, plan_fault
+from oxide_components.formats import go_yaml
+from tests.planted_patches import PLANTED, STORED_AS_SECRET, WITHOUT_REBOOT
 
 from . import node_events
 from .availability import run_application, watched
@@ -15,6 +17,7 @@ from .stacks import TRACEBACK, Stack, typed
 from .talos_support import PATIENCE, eventually
 
 BUDGET = 3
+MASK = "[secret]"
 NEEDS_REBOOT = 'machine: {udev: {rules: ["SUBSYSTEM==\\"block\\""]}}'
 LOCATION = "csi.hetzner.cloud/location"
 WORKERS = ["live-worker-1", "live-worker-2", "live-worker-3"]
@@ -110,6 +113,40 @@ def test_labels_and_taints_of_one_pool_reach_its_nodes_and_nobody_else(live: Sta
     assert [t["key"] for t in node["spec"]["taints"]] == ["keep"]
     applied = node_events.of_stack(live, "apply", "reboot-begin", after=before)
     assert {(e.node, e.kind) for e in applied} == {("live-extra-1", "apply")}
+
+
+def test_oxide_config_shows_what_the_node_gets_without_its_secrets(live: Stack) -> None:
+    patches = "workerPools[0].configPatches"
+    live.set(f"{patches}[0]", WITHOUT_REBOOT)
+    live.ok("config", "set", "--secret", "--path", f"{patches}[1]", STORED_AS_SECRET)
+    masked, plain, diff = (
+        _config(live, *options) for options in (["extra"], ["extra", "--show-secrets"], ["--diff"])
+    )
+    live.up()
+
+    address = next(one for one in live.outputs()["nodes"] if one["pool"] == "extra")
+    get = ("get", "machineconfig", "v1alpha1", "-o", "yaml")
+    running = go_yaml.load(live.talosctl("-n", address["privateAddress"], *get))["spec"]
+    assert go_yaml.load_all(plain) == go_yaml.load_all(running)
+    pairs = zip(go_yaml.scalars(masked), go_yaml.scalars(running), strict=True)
+    assert {one.value for (_, one, _), (_, real, _) in pairs if one.value != real.value} == {MASK}
+    (live.project / "worker.yaml").write_text(plain)
+    live.talosctl("validate", "--mode=cloud", f"--config={live.project / 'worker.yaml'}")
+    assert "+++ live-cp-1, live-worker-1..3 (next `pulumi up`)\n# No changes.\n" in diff
+    assert re.search(r"^\+ +vm.max_map_count: '262144'$", diff, re.MULTILINE)
+
+    live.unset(patches)
+    reverted = _config(live, "live-extra-1", "--diff")
+    live.up()
+    assert f"-password: '{MASK}'" in reverted
+    token = go_yaml.load_all(running)[0]["machine"]["token"]
+    assert not re.search(f"{PLANTED}|{token}", masked + diff + reverted)
+
+
+def _config(stack: Stack, *options: str) -> str:
+    run = stack.oxide("config", *options)
+    assert (run.returncode, run.stderr) == (0, "")
+    return run.stdout
 
 
 def test_a_failing_node_stops_the_roll_out_and_the_next_run_goes_on_there(live: Stack) -> None:

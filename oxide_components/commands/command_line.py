@@ -1,0 +1,182 @@
+"""The commands, flags and help texts of `oxide`. docs/cli.md describes the same."""
+
+import argparse
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
+
+_Add = Callable[..., argparse.ArgumentParser]
+"""Adds a command by its name, summary and details."""
+
+_READ_ONLY = "Changes nothing. Exits with 1 if it finds a problem or cannot complete a check."
+_NO_PROMPTS = "do not ask for confirmation"
+
+
+def command_line() -> argparse.ArgumentParser:
+    """Return the parser of all commands."""
+    parser = argparse.ArgumentParser(
+        prog="oxide",
+        description="Inspect and repair the cluster of a Pulumi stack. "
+        "Run it in the project directory.",
+        epilog="Run `oxide COMMAND --help` for the flags of a command.",
+    )
+    parser.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
+    commands = parser.add_subparsers(dest="command", required=True)
+
+    def add(
+        name: str, summary: str, details: str, *, stack: bool = True, cluster: bool = False
+    ) -> argparse.ArgumentParser:
+        description = f"{summary[0].upper()}{summary[1:]}. {details}"
+        command = commands.add_parser(name, help=summary, description=description)
+        if stack:
+            command.add_argument("--stack", help="stack to use (default: the selected stack)")
+        if cluster:
+            command.add_argument("--cluster", help="cluster to use, if the stack has several")
+        return command
+
+    for declare in (_access, _checks, _plan, _config, _secrets, _recover, _replace, _move_in):
+        declare(add)
+    return parser
+
+
+def _access(add: _Add) -> None:
+    add(
+        "access",
+        "set up kubectl and talosctl for the cluster",
+        "Writes the kubeconfig and the talosconfig below ~/.oxide with mode 600, and prints shell "
+        'commands that set KUBECONFIG and TALOSCONFIG. Use it as: eval "$(oxide access)"',
+        cluster=True,
+    )
+
+
+def _checks(add: _Add) -> None:
+    summary = "show nodes, workloads, drift, expiry dates and cost"
+    status = add("status", summary, _READ_ONLY, cluster=True)
+    status.add_argument("--json", action="store_true", help="print JSON")
+    status.add_argument(
+        "--timeout",
+        type=_seconds,
+        metavar="SECONDS",
+        help="time to wait for the first response (default: 2 to 5, by the number of nodes)",
+    )
+    summary = "list the cluster's problems and how to fix them"
+    diagnose = add("diagnose", summary, _READ_ONLY, cluster=True)
+    diagnose.add_argument("--json", action="store_true", help="print JSON")
+
+
+def _plan(add: _Add) -> None:
+    plan = add(
+        "plan",
+        "show what the next `pulumi up` would do to each node",
+        "Changes nothing. Exits with 1 if the update would be rejected.",
+    )
+    form = plan.add_mutually_exclusive_group()
+    form.add_argument("--markdown", action="store_true", help="print Markdown for a pull request")
+    form.add_argument("--json", action="store_true", help="print JSON")
+    plan.add_argument(
+        "--detailed-exitcode", action="store_true", help="exit with 2 if there are changes"
+    )
+    plan.add_argument(
+        "--refresh",
+        action="store_true",
+        help="compare with the running cluster; exit with 1 if a part of it is unreachable",
+    )
+
+
+def _config(add: _Add) -> None:
+    config = add(
+        "config",
+        "show the machine config that the next `pulumi up` would apply",
+        "Masks secrets, and does not change the cluster. Also works before the cluster exists.",
+        cluster=True,
+    )
+    config.add_argument(
+        "node",
+        metavar="NODE",
+        nargs="?",
+        help="name of a node or pool (default: the first control plane; with --diff or --out, all)",
+    )
+    form = config.add_mutually_exclusive_group()
+    form.add_argument("--diff", action="store_true", help="compare with the running nodes")
+    form.add_argument(
+        "--out",
+        type=Path,
+        metavar="DIR",
+        help="write controlplane.yaml, worker.yaml and worker-POOL.yaml to DIR, with mode 600",
+    )
+    config.add_argument("--show-secrets", action="store_true", help="do not mask secrets")
+
+
+def _secrets(add: _Add) -> None:
+    secrets = add(
+        "secrets",
+        "print the cluster's CAs, keys and tokens as a Talos secrets.yaml",
+        "The output is not encrypted. Store it safely: you need it if the stack's state is lost.",
+        cluster=True,
+    )
+    secrets.add_argument(
+        "--patch",
+        choices=(ROLE_CONTROL_PLANE, ROLE_WORKER),
+        help="print a machine config patch that restores these secrets on a node of this role",
+    )
+
+
+def _recover(add: _Add) -> None:
+    recover = add(
+        "recover",
+        "finish a `pulumi up` that was killed",
+        "Removes the stack's lock, adds the resources that the killed run created to the state, "
+        "and runs `pulumi refresh` and `pulumi up`. Make sure that no other update is running.",
+    )
+    recover.add_argument("--yes", action="store_true", help=_NO_PROMPTS)
+
+
+def _replace(add: _Add) -> None:
+    replace = add(
+        "replace",
+        "reinstall one node",
+        "Drains the node, erases its disk, and rebuilds its server with the image and config of "
+        "the last `pulumi up`. The server keeps its IP addresses and Hetzner volumes. If the "
+        "command is interrupted, run it again.",
+    )
+    replace.add_argument("node", metavar="NODE", help="name of the node, such as prod-worker-2")
+    for flag, meaning in {
+        "--yes": _NO_PROMPTS,
+        "--new-server": "delete the server, and create a new one with `pulumi up --refresh`",
+        "--ignore-stock": "with --new-server: continue even if the server type looks sold out",
+        "--erase-local-volumes": "with --yes: continue even if the node has local PersistentVolumes",
+    }.items():
+        replace.add_argument(flag, action="store_true", help=meaning)
+
+
+def _move_in(add: _Add) -> None:
+    move_in = add(
+        "move-in",
+        "prepare the migration of an existing Talos cluster to a new stack",
+        "Saves the cluster's secrets and an etcd snapshot in the current directory. Prints what "
+        "will differ, and the commands that configure the new stack (docs/move-in.md). Does not "
+        "change the cluster.",
+        stack=False,
+    )
+    move_in.add_argument(
+        "file", help="talosconfig of the cluster, or machine config of a control plane"
+    )
+    move_in.add_argument("--node", help="address of a control plane that this machine can reach")
+
+
+class _Version(argparse.Action):
+    def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
+        # Importing the plugin is slow.
+        from oxide_components.plugin import VERSION
+
+        print(f"oxide {VERSION}")
+        parser.exit()
+
+
+def _seconds(text: str) -> float:
+    with suppress(ValueError):
+        if 0 < float(text) <= 600:
+            return float(text)
+    raise argparse.ArgumentTypeError(f"{text} is not a number of seconds above 0 and up to 600")

@@ -1,0 +1,86 @@
+"""Reports each machine config of a preview to `oxide config`, even before the cluster exists."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+import pulumi
+
+from oxide_components.engine.properties import dump
+from oxide_components.formats.secret_patches import SecretPatch
+from oxide_components.talos import dry_run
+from oxide_components.talos.machine_config import NodeFacts
+from oxide_components.talos.throwaway_secrets import throwaway_secrets
+
+Generate = Callable[[Any, NodeFacts, Sequence[pulumi.Input[str]]], pulumi.Output[str]]
+"""Generates a config from a cluster's arguments, a node's facts and the node's patches."""
+
+
+def reported(
+    generate: Generate,
+    machine_type: str,
+    cluster: Mapping[str, Any],
+    node: NodeFacts,
+    patches: Sequence[pulumi.Input[str]],
+) -> pulumi.Output[str]:
+    """Return the result of `generate`, which resolves once the config has been reported."""
+    config = generate(cluster, node, patches)
+
+    async def report() -> None:
+        inputs = _Inputs()
+        known = {
+            key: await inputs.resolved(value, is_masked=key != "machine_secrets")
+            for key, value in cluster.items()
+        }
+        facts = {key: await inputs.resolved(value) for key, value in dump(node).items()}
+        shared = known.get("config_patches") or []
+        # A list that is unknown as a whole counts as one patch.
+        given = [
+            await inputs.resolved(one)
+            for one in (*(shared if isinstance(shared, list) else [shared]), *patches)
+        ]
+        texts = [one for one in given if isinstance(one, str)]
+        inputs.secrets += [one for one in texts if isinstance(one, SecretPatch)]
+        is_new = isinstance(known["machine_secrets"], pulumi.Output)
+        if (text := await config.future()) is None:
+            # Pulumi calls no function with the outputs of a new resource, even if they are known.
+            secrets = throwaway_secrets() if is_new else known["machine_secrets"]
+            plain = {**known, "machine_secrets": secrets, "config_patches": []}
+            text = await generate(plain, replace(node, **facts), texts).future()
+        desired = dry_run.DesiredConfig(
+            cluster=_text(known["name"]),
+            node=_text(facts["name"]),
+            pool=node.pool,
+            machine_type=machine_type,
+            text=text or "",
+            has_placeholder_secrets=is_new,
+            unknown_patches=len(given) - len(texts),
+        )
+        dry_run.send(config=desired, secrets=inputs.secrets)
+
+    # A component's plugin waits only for the outputs that resources use.
+    done: pulumi.Output[None] = pulumi.Output.from_input(report())
+    return pulumi.Output.secret(done.apply(lambda _: config))
+
+
+class _Inputs:
+    """Resolves inputs, and collects the values of the secret ones."""
+
+    def __init__(self) -> None:
+        self.secrets: list[Any] = []
+
+    async def resolved(self, value: Any, *, is_masked: bool = True) -> Any:
+        """Return the plain value, or an output if it is unknown. Lists resolve entry by entry."""
+        if isinstance(value, list | tuple):
+            return [await self.resolved(one) for one in value]
+        output: pulumi.Output[Any] = pulumi.Output.from_input(value)
+        if not await output.is_known():
+            return output
+        plain = await output.future()
+        if is_masked and await output.is_secret():
+            self.secrets.append(plain)
+        return plain
+
+
+def _text(value: object) -> str:
+    return value if isinstance(value, str) else ""

@@ -1,0 +1,196 @@
+"""Machine configs and their differences as text without secrets."""
+
+import difflib
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import Any, Final
+
+from oxide_components.errors import SECRET_TEXT, without_credentials
+from oxide_components.formats import go_yaml
+from oxide_components.settings.checks.machine_config_patches import SECRET_PATHS
+
+from .config_diff import documents_by_name, load_documents
+
+Path = tuple[str, ...]
+"""The kind of a document (empty for the main one), and the keys down to a value."""
+
+_ENTRY: Final = "[]"
+"""The key of every list entry in a path."""
+
+_MACHINE_SECRETS: Final = {("", *path.split(".")) for path in SECRET_PATHS}
+
+_FREE_FORM: Final = frozenset(
+    {
+        *("content", "contents", "manifest"),
+        *("env", "environment", "variables"),
+        *("args", "command", "entrypoint"),
+        *("auth", "headers", "extraManifestHeaders", "extraTags"),
+    }
+)
+"""Keys below which Talos accepts any text, so that secrets cannot be recognized."""
+
+_SECRET_WORD: Final = r"pass(?:w|phrase|\b)|pwd|token|secret|(?:auth|credentials?|key|psk)\b"
+_SECRET_KEY: Final = re.compile(rf"(?i)(?!.*publickey$).*(?:{_SECRET_WORD}|username$)")
+_SECRET_VALUE: Final = re.compile(
+    # Several lines: a script, a manifest or a PEM block.
+    r"\n."
+    # An assignment, such as a kernel argument.
+    rf"|(?i:(?:{_SECRET_WORD}|talos\.environment|talos\.config)[\w.\"'-]*\s*[=:]|bearer\s)"
+    # A random string. Digests and schematic ids have no capital letters.
+    r"|(?<![\w+=-])(?=[\w+=-]*[a-z])(?=[\w+=-]*[A-Z])(?=[\w+=-]*\d)[\w+=-]{24}"
+)
+_TAINTS: Final = frozenset({"registerWithTaints", "tolerations"})
+"""Lists whose entries have a `key` that is not a secret."""
+
+_FIELD_NAME: Final = re.compile(r"[a-z][A-Za-z]*")
+_SHORTEST_PART: Final = 6
+"""A shorter secret is masked where it is a whole value, and not inside of other values."""
+
+_PLACEHOLDER: Final = re.compile(r"oxide-masked-\d+-")
+
+
+class Masks:
+    """Masks the values that are secret by their path, by their form, or by their origin."""
+
+    def __init__(self, secrets: Iterable[str]) -> None:
+        """`secrets` are the patches and other strings that Pulumi treats as secrets."""
+        self._values: set[str] = set()
+        self._paths: set[Path] = set()
+        for secret in secrets:
+            self._values |= {secret.strip(), *go_yaml.values(secret)} - {""}
+            with suppress(go_yaml.YAMLError):
+                # Talos rewrites some values of a patch, such as durations. Their paths stay.
+                self._paths |= {_keys(path) for path, _ in _leaves(go_yaml.load_all(secret))}
+        self._parts = [one for one in self._values if len(one) >= _SHORTEST_PART]
+        self._branches = {path[:end] for path in self._paths for end in range(2, len(path) + 1)}
+        self._numbers: dict[str, int] = {}
+
+    def config(self, text: str) -> str:
+        """Return a machine config with `[secret]` in place of each secret."""
+        return _finished(self._masked(load_documents(text), self._is_secret, self._is_secret_key))
+
+    def diff(self, live: str, desired: str, earlier: "Masks") -> list[str]:
+        """
+        Return the hunks of a unified diff. A changed secret is a changed line.
+
+        `earlier` has the secrets of the last update, as far as they are known. Because they may be
+        incomplete, a value that only the node has is shown only if a visible value replaces it.
+        """
+        old, new = map(_comparable, (live, desired))
+        leaves = _leaves(new)
+        kept = {(path, repr(value)) for path, value in leaves}
+        kept_keys = {path[:end] for path, _ in leaves for end in range(2, len(path) + 1)}
+        visible = {path for path, value in leaves if not self._is_secret(path, value)}
+
+        def was_secret(path: Path, value: Any) -> bool:
+            if self._is_secret(path, value):
+                return True
+            is_replaced = path in visible and _ENTRY not in path
+            is_unknown = not is_replaced or earlier._is_secret(path, value)
+            return is_unknown and (path, repr(value)) not in kept
+
+        def was_secret_key(path: Path) -> bool:
+            was = path not in kept_keys and earlier._is_secret_key(path)
+            return was or self._is_secret_key(path)
+
+        before = self._masked(old, was_secret, was_secret_key)
+        after = self._masked(new, self._is_secret, self._is_secret_key)
+        return list(map(_finished, _hunks(before, after)))
+
+    def _is_secret(self, path: Path, value: Any) -> bool:
+        keys, text = _keys(path), str(value)
+        above = {keys[:end] for end in range(2, len(keys) + 1)}
+        if above & (_MACHINE_SECRETS | self._paths) or not _FREE_FORM.isdisjoint(keys):
+            return True
+        if _SECRET_KEY.match(keys[-1]) and not (keys[-1] == "key" and keys[-2] in _TAINTS):
+            return True
+        if _SECRET_VALUE.search(text) or without_credentials(text) != text:
+            return True
+        return (isinstance(value, str) and value in self._values) or self._has_secret(text)
+
+    def _is_secret_key(self, path: Path) -> bool:
+        """Whether a key comes from a secret, such as the name of a label in a secret patch."""
+        key = path[-1]
+        if _FIELD_NAME.fullmatch(key):
+            return False
+        is_chosen = _keys(path) in self._branches or self._has_secret(key)
+        return is_chosen or without_credentials(key) != key
+
+    def _has_secret(self, text: str) -> bool:
+        return any(part in text for part in self._parts)
+
+    def _masked(
+        self,
+        documents: list[Any],
+        is_secret: Callable[[Path, Any], bool],
+        is_secret_key: Callable[[Path], bool],
+    ) -> str:
+        """Return the text with a numbered placeholder for each secret."""
+
+        def walk(path: Path, value: Any) -> Any:
+            if isinstance(value, list):
+                return [walk((*path, _ENTRY), one) for one in value]
+            if isinstance(value, dict):
+                return dict(entry((*path, str(key)), key, one) for key, one in value.items())
+            is_masked = _can_be_secret(path, value) and is_secret(path, value)
+            return self._placeholder(value) if is_masked else value
+
+        def entry(path: Path, key: Any, value: Any) -> tuple[Any, Any]:
+            return self._placeholder(key) if is_secret_key(path) else key, walk(path, value)
+
+        return go_yaml.dump_all(walk((_kind(one),), one) for one in documents if one)
+
+    def _placeholder(self, value: Any) -> str:
+        return f"oxide-masked-{self._numbers.setdefault(repr(value), len(self._numbers))}-"
+
+
+def plain_diff(live: str, desired: str) -> list[str]:
+    """Return the hunks of a unified diff, with secrets."""
+    return _hunks(*(go_yaml.dump_all(_comparable(one)) for one in (live, desired)))
+
+
+def _hunks(before: str, after: str) -> list[str]:
+    return list(difflib.unified_diff(before.splitlines(), after.splitlines(), lineterm=""))[2:]
+
+
+def _finished(text: str) -> str:
+    return _PLACEHOLDER.sub(f"'{SECRET_TEXT}'", text)
+
+
+def _can_be_secret(path: Path, value: Any) -> bool:
+    is_identity = path[1:] in (("apiVersion",), ("kind",), ("version",), ("machine", "type"))
+    return not (is_identity or isinstance(value, bool) or value in (None, ""))
+
+
+def _comparable(config: str) -> list[Any]:
+    """Return the documents in an order that does not depend on who has written them."""
+    documents = documents_by_name(config)
+    return go_yaml.load_all(
+        go_yaml.dump_all((documents[name] for name in sorted(documents)), sort_keys=True)
+    )
+
+
+def _leaves(documents: Iterable[Any]) -> list[tuple[Path, Any]]:
+    mappings = (one for one in documents if isinstance(one, dict))
+    return [leaf for one in mappings for leaf in _leaves_below((_kind(one),), one)]
+
+
+def _leaves_below(path: Path, value: Any) -> Iterator[tuple[Path, Any]]:
+    if isinstance(value, dict):
+        for key, one in value.items():
+            yield from _leaves_below((*path, str(key)), one)
+    elif isinstance(value, list):
+        for one in value:
+            yield from _leaves_below((*path, _ENTRY), one)
+    elif value is not None:
+        yield path, value
+
+
+def _kind(document: Any) -> str:
+    return str(document.get("kind", "")) if isinstance(document, dict) else ""
+
+
+def _keys(path: Path) -> Path:
+    """Return a path without list entries. Talos accepts some values with and without a list."""
+    return tuple(key for key in path if key != _ENTRY)

@@ -1,0 +1,109 @@
+"""
+The channel through which a preview gives its machine configs to `oxide config`.
+
+It is a Unix socket in a private directory. Pulumi's logs, events and outputs are not used, because
+a backend may store them.
+"""
+
+import json
+import os
+import socket
+import socketserver
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass, field
+from typing import Any, Final
+
+import pulumi
+
+from oxide_components.engine.private_files import scratch_directory
+from oxide_components.errors import OxideError
+
+SOCKET: Final = "OXIDE_CONFIG_SOCKET"
+"""The environment variable with the socket's path. Programs and plugins inherit it."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class DesiredConfig:
+    """The machine config of one node, or of all nodes of an autoscaled pool."""
+
+    cluster: str
+    """Empty if the preview does not know it."""
+    node: str
+    """Empty for an autoscaled pool, and if the preview does not know it."""
+    pool: str
+    machine_type: str
+    """`controlplane` or `worker`."""
+    text: str = field(repr=False)
+    """Empty if it depends on a resource that does not exist yet."""
+    has_placeholder_secrets: bool = False
+    unknown_patches: int = 0
+    """The number of patches that are left out, because the preview does not know them."""
+
+    @property
+    def name(self) -> str:
+        return self.node or "-".join(filter(None, (self.cluster, self.pool)))
+
+
+@dataclass
+class Received:
+    """The configs and secrets that the program and its plugins have sent."""
+
+    configs: list[DesiredConfig] = field(default_factory=list)
+    secrets: set[str] = field(default_factory=set, repr=False)
+    """Patches and other strings that Pulumi treats as secrets."""
+
+
+def is_requested() -> bool:
+    """Whether this is a preview that `oxide config` has started."""
+    return SOCKET in os.environ and pulumi.runtime.is_dry_run()
+
+
+def send(*, config: DesiredConfig | None = None, secrets: Sequence[Any] = ()) -> None:
+    """Send a config, and values whose strings must be masked. Returns once they have arrived."""
+    message = {"config": config and asdict(config), "secrets": list(strings_in(secrets))}
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(os.environ[SOCKET])
+        connection.sendall(json.dumps(message).encode() + b"\n")
+        connection.recv(1)
+
+
+@contextmanager
+def receiving() -> Iterator[Received]:
+    """Collect what the previews send that this process starts in the block."""
+    received = Received()
+
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self) -> None:
+            # The line is incomplete if the preview was interrupted.
+            if (line := self.rfile.readline()).endswith(b"\n"):
+                message = json.loads(line)
+                received.secrets.update(message["secrets"])
+                if message["config"]:
+                    received.configs.append(DesiredConfig(**message["config"]))
+
+    with scratch_directory() as directory:
+        path = str(directory / "socket")
+        try:
+            server = socketserver.UnixStreamServer(path, Handler)
+        except OSError as error:
+            fix = "set TMPDIR to a local directory with a short path, such as /tmp"
+            raise OxideError(f"cannot create the socket {path}: {error}; {fix}") from None
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        os.environ[SOCKET] = path
+        try:
+            yield received
+        finally:
+            del os.environ[SOCKET]
+            server.shutdown()
+            server.server_close()
+
+
+def strings_in(value: Any) -> Iterator[str]:
+    """Yield the strings of a structure, without its keys."""
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, dict | list | tuple):
+        for one in value.values() if isinstance(value, dict) else value:
+            yield from strings_in(one)

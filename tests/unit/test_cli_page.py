@@ -1,0 +1,71 @@
+"""docs/cli.md has the commands, flags and exit codes that `oxide` has."""
+
+import argparse
+import re
+from pathlib import Path
+
+import pytest
+
+from oxide_components.commands import __main__ as entry
+from oxide_components.commands import plan
+from oxide_components.commands.command_line import command_line
+from oxide_components.errors import OxideError
+
+HEAD, *_SECTIONS = (Path(__file__).parents[2] / "docs" / "cli.md").read_text().split("\n## oxide ")
+SECTIONS = dict(one.split("\n", 1) for one in _SECTIONS)
+
+PARSER = command_line()
+COMMANDS = next(one.choices for one in PARSER._actions if one.dest == "command")
+COMMON = {"--help", "--version", "--stack", "--cluster"}
+
+
+def _rows(text: str, column: str) -> dict[str, str]:
+    """Return the meaning of each row of the table whose head contains `column`."""
+    table = re.search(rf"^\| [^|]*{column} \|.*\n((?:\|.*\n)+)", text, re.MULTILINE | re.IGNORECASE)
+    return dict(re.findall(r"^\| `?([\w-]+)[^|]*\| (.*) \|$", table[1] if table else "", re.M))
+
+
+def _names(parser: argparse.ArgumentParser) -> set[str]:
+    return {(one.option_strings or [one.metavar or one.dest])[-1] for one in parser._actions}
+
+
+def test_the_page_has_every_command_in_the_order_of_the_help() -> None:
+    assert list(SECTIONS) == list(COMMANDS)
+    assert re.findall(r"^\| \[`([\w-]+)`\]", HEAD, re.MULTILINE) == list(COMMANDS)
+    assert _rows(HEAD, "flag").keys() == COMMON >= _names(PARSER) - {"command"}
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_a_section_has_the_usage_and_every_argument(name: str) -> None:
+    usage = " ".join(COMMANDS[name].format_usage().split()[1:]).replace(" [-h]", "")
+
+    assert f"```text\n{usage}\n```" in SECTIONS[name]
+    assert _rows(SECTIONS[name], "flag").keys() == _names(COMMANDS[name]) - COMMON
+    assert all(one.help for one in COMMANDS[name]._actions)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error", "meaning"),
+    [
+        (["--help"], None, "Success"),
+        (["status"], OxideError("failed"), "An error occurred"),
+        (["status", "--timeout=0"], None, "The command line is invalid"),
+        (["status"], KeyboardInterrupt(), "Ctrl-C"),
+    ],
+)
+def test_the_common_exit_codes(
+    arguments: list[str], error: BaseException, meaning: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise error
+
+    monkeypatch.setattr(entry, "PulumiCli", fail)
+
+    assert meaning in _rows(HEAD, "exit code")[str(entry.main(arguments))]
+
+
+def test_the_exit_codes_of_plan() -> None:
+    codes = _rows(SECTIONS["plan"], "exit code")
+
+    assert "rejected" in codes[str(plan.REFUSED)]
+    assert "there are changes" in codes[str(plan.CHANGED)]
