@@ -42,7 +42,12 @@ func (k *Kubelet) base() *rest.Config {
 func (k *Kubelet) credentials(ctx context.Context) (*rest.Config, error) {
 	certFile, keyFile := filepath.Join(k.Dir, "kubelet-client.crt"), filepath.Join(k.Dir, "kubelet-client.key")
 
-	if !usable(certFile, keyFile, k.Settings().NodeName) {
+	if !usable(certFile, keyFile, k.Settings().NodeName, k.Access.CA) {
+		// Talos removes the serving certificate with it.
+		if err := os.RemoveAll(filepath.Join(k.Dir, servingAsked)); err != nil {
+			return nil, err
+		}
+
 		cert, key, err := k.bootstrap(ctx)
 		if err != nil {
 			return nil, err
@@ -59,15 +64,24 @@ func (k *Kubelet) credentials(ctx context.Context) (*rest.Config, error) {
 	return config, nil
 }
 
-func usable(certFile, keyFile, node string) bool {
+// usable tells whether a certificate is valid, belongs to this node and comes from an accepted CA.
+func usable(certFile, keyFile, node string, accepted []byte) bool {
 	pair, err := tls.LoadX509KeyPair(certFile, keyFile)
 	if err != nil {
 		return false
 	}
 
 	leaf, err := x509.ParseCertificate(pair.Certificate[0])
+	if err != nil {
+		return false
+	}
 
-	return err == nil && time.Now().Before(leaf.NotAfter) && leaf.Subject.CommonName == "system:node:"+node
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(accepted)
+
+	_, err = leaf.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
+
+	return err == nil && leaf.Subject.CommonName == "system:node:"+node
 }
 
 func (k *Kubelet) bootstrap(ctx context.Context) (cert, keyPEM []byte, err error) {

@@ -16,11 +16,14 @@ import (
 	"k8s.io/client-go/util/certificate/csr"
 )
 
+// servingAsked names the file that stands for the serving certificate.
+const servingAsked = "serving-certificate-asked"
+
 // askForServingCertificate asks once for the certificate with which a kubelet serves logs and metrics. As on real nodes nobody
 // signs it before somebody approves it, and the node is Ready without.
 func (k *Kubelet) askForServingCertificate(ctx context.Context) error {
 	s := k.Settings()
-	asked := filepath.Join(k.Dir, "serving-certificate-asked")
+	asked := filepath.Join(k.Dir, servingAsked)
 
 	if _, err := os.Stat(asked); err == nil || !s.ServingCertificate {
 		return nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	siderox509 "github.com/siderolabs/crypto/x509"
+	"github.com/siderolabs/talos/pkg/machinery/config/config"
 	"github.com/siderolabs/talos/pkg/machinery/constants"
 
 	"oxide.lab/node/internal/fabric"
@@ -27,6 +28,24 @@ type apiCerts struct {
 	key         string
 	certificate *tls.Certificate
 	pool        *x509.CertPool
+	// issuer has signed the certificate, and accepted is the bundle in pool. A worker keeps what trustd has answered
+	// until its own CAs or names change.
+	issuer, accepted string
+}
+
+// AcceptsAPI tells whether the node's Talos API and that of a peer accept each other's certificates.
+func (b *Boot) AcceptsAPI(peer *Boot) bool {
+	issuer, accepted := b.apiTrust()
+	peerIssuer, peerAccepted := peer.apiTrust()
+
+	return issuer != "" && peerIssuer != "" && strings.Contains(accepted, peerIssuer) && strings.Contains(peerAccepted, issuer)
+}
+
+func (b *Boot) apiTrust() (issuer, accepted string) {
+	b.certs.mu.Lock()
+	defer b.certs.mu.Unlock()
+
+	return b.certs.issuer, b.certs.accepted
 }
 
 // AdmitsPods tells whether pods may use the node's API, under the name of a Service.
@@ -60,16 +79,16 @@ func (b *Boot) apiNames() (names []string, ips []net.IP) {
 	return names, ips
 }
 
-// issuer is the CA that signs the node's certificate: its own on a control plane; on a worker that of a control plane
-// behind the cluster endpoint whose trustd accepts the worker's token.
-func (b *Boot) issuer() (*siderox509.PEMEncodedCertificateAndKey, error) {
+// issuer is the config whose CA signs the node's certificate: its own on a control plane; on a worker that of a control
+// plane behind the cluster endpoint whose trustd accepts the worker's token.
+func (b *Boot) issuer() (config.Config, error) {
 	security := b.Config().Machine().Security()
 	if machineconfig.IsControlPlane(b.Config()) {
 		if !machineconfig.HasKey(security.IssuingCA()) {
 			return nil, errors.New("machine.ca has no key in the machine config")
 		}
 
-		return security.IssuingCA(), nil
+		return b.Config(), nil
 	}
 
 	machines, err := b.routes(fabric.PortTrustd)
@@ -92,7 +111,7 @@ func (b *Boot) issuer() (*siderox509.PEMEncodedCertificateAndKey, error) {
 		case offered.Token() != security.Token():
 			err = errors.New("rpc error: code = Unauthenticated desc = invalid token (machine.token differs)")
 		default:
-			return ca, nil
+			return boot.Config(), nil
 		}
 
 		err = fmt.Errorf("failed to sign API server CSR: trustd of %s: %w", boot.Hostname(), err)
@@ -113,10 +132,12 @@ func (b *Boot) mintAPI() error {
 		return nil
 	}
 
-	ca, err := b.issuer()
+	issuer, err := b.issuer()
 	if err != nil {
 		return err
 	}
+
+	ca, accepted := issuer.Machine().Security().IssuingCA(), machineconfig.AcceptedCAs(issuer)
 
 	authority, err := siderox509.NewCertificateAuthorityFromCertificateAndKey(ca)
 	if err != nil {
@@ -133,9 +154,10 @@ func (b *Boot) mintAPI() error {
 	}
 
 	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(machineconfig.AcceptedCAs(b.Config()))
+	pool.AppendCertsFromPEM(accepted)
 
 	b.certs.key, b.certs.certificate, b.certs.pool = key, pair.Certificate, pool
+	b.certs.issuer, b.certs.accepted = string(ca.Crt), string(accepted)
 
 	return nil
 }

@@ -103,13 +103,18 @@ func (c *Clusters) planes() map[plane]config.Provider {
 	return found
 }
 
+// issuerKey groups API servers by the CA that issues their certificates. After a rotation, the clients start anew.
+func issuerKey(cfg config.Config) string {
+	return string(machineconfig.IssuingCA(cfg).Crt)
+}
+
 func (c *Clusters) reconcile(ctx context.Context) {
 	wanted := map[string]config.Provider{}
 	proxies := map[string]string{}
 
 	for one, cfg := range c.planes() {
-		wanted[clusterKey(cfg)] = cfg
-		proxies[clusterKey(cfg)] = c.proxy(one.Hardware())
+		wanted[issuerKey(cfg)] = cfg
+		proxies[issuerKey(cfg)] = c.proxy(one.Hardware())
 	}
 
 	c.stopExcept(wanted)
@@ -226,7 +231,7 @@ func (c *Clusters) dial(ctx context.Context, key string) (net.Conn, error) {
 	failure := errors.New("no live API server")
 
 	for one, cfg := range c.planes() {
-		if clusterKey(cfg) != key {
+		if issuerKey(cfg) != key {
 			continue
 		}
 

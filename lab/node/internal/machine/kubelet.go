@@ -21,14 +21,13 @@ import (
 // kubeletStart is how long a kubelet takes to start anew.
 const kubeletStart = time.Second
 
-// clusterKey tells Kubernetes clusters apart: by their CA.
+// clusterKey tells Kubernetes clusters apart by their ID, which outlasts a rotation of the CAs.
 func clusterKey(cfg config.Config) string {
-	if cfg == nil || cfg.K8sAPIServerCAConfig() == nil || len(cfg.K8sAPIServerCAConfig().AcceptedCAs()) == 0 {
+	if cfg == nil || cfg.DiscoveryIdentityConfig() == nil {
 		return ""
 	}
 
-	// The first is the one that issues, on workers too.
-	return string(cfg.K8sAPIServerCAConfig().AcceptedCAs()[0].Crt)
+	return cfg.DiscoveryIdentityConfig().ClusterID()
 }
 
 // runKubelet runs a kubelet and starts it anew when the config changes what it cannot change live.

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -221,7 +222,7 @@ func (b *Boot) adminAccess() (*rest.Config, error) {
 	return &rest.Config{
 		Host: "https://" + b.Wire() + ":6443",
 		TLSClientConfig: rest.TLSClientConfig{
-			ServerName: "localhost", CAData: ca.Crt, CertData: client.Crt, KeyData: client.Key,
+			ServerName: "localhost", CAData: machineconfig.ClusterCAs(b.Config()), CertData: client.Crt, KeyData: client.Key,
 		},
 		Timeout: 20 * time.Second,
 		QPS:     50,
@@ -243,21 +244,27 @@ func (b *Boot) clusterAccess() (*rest.Config, error) {
 
 // checkPlane watches the readiness of kube-apiserver and applies the bootstrap manifests once it is there.
 func (b *Boot) checkPlane(ctx context.Context) {
-	access, err := b.adminAccess()
-	if err != nil {
-		b.waitsFor("static pods", err.Error())
-
-		return
-	}
-
-	client, err := rest.HTTPClientFor(access)
-	if err != nil {
-		return
-	}
-
-	var applied *[]manifests.Manifest
+	var (
+		access  *rest.Config
+		client  *http.Client
+		applied *[]manifests.Manifest
+	)
 
 	for pause(ctx, time.Second) {
+		if access == nil || !bytes.Equal(access.CAData, machineconfig.ClusterCAs(b.Config())) {
+			var err error
+
+			if access, err = b.adminAccess(); err != nil {
+				b.waitsFor("static pods", err.Error())
+
+				return
+			}
+
+			if client, err = rest.HTTPClientFor(access); err != nil {
+				return
+			}
+		}
+
 		if !b.plane.isRunning() {
 			continue
 		}

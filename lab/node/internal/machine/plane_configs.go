@@ -2,6 +2,8 @@ package machine
 
 import (
 	"context"
+	"fmt"
+	"hash/crc32"
 
 	"github.com/cosi-project/runtime/pkg/resource"
 	"github.com/siderolabs/talos/pkg/machinery/config/config"
@@ -158,7 +160,9 @@ func resources(wanted config.Resources) k8s.Resources {
 // podVersions are the annotations by which the kubelet tells revisions of a component's pod apart. As in Talos, only
 // kube-apiserver follows the version of the files, and secrets change with the cluster's authorities alone.
 func (b *Boot) podVersions(component string) map[string]string {
-	versions := map[string]string{constants.AnnotationStaticPodSecretsVersion: "1"}
+	// Talos counts the changes of the CAs, and restarts all three pods for each.
+	secrets := fmt.Sprint(crc32.ChecksumIEEE(machineconfig.ClusterCAs(b.Config())))
+	versions := map[string]string{constants.AnnotationStaticPodSecretsVersion: secrets}
 	scheduler := b.versionOf(k8s.NewSchedulerConfig(k8s.SchedulerConfigID))
 
 	switch component {

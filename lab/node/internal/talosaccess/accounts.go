@@ -3,7 +3,9 @@
 package talosaccess
 
 import (
+	"bytes"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"slices"
 	"time"
@@ -111,11 +113,14 @@ func syncSecret(ctx context.Context, client kubernetes.Interface, cfg config.Con
 		return reason, nil
 	}
 
-	if issued, err := time.Parse(time.RFC3339, secret.Annotations[issuedAt]); !missing && err == nil && time.Since(issued) < renewal {
+	ca := cfg.Machine().Security().IssuingCA()
+	current := !missing && bytes.Contains(secret.Data[constants.TalosconfigFilename], base64.StdEncoding.AppendEncode(nil, ca.Crt))
+
+	if issued, err := time.Parse(time.RFC3339, secret.Annotations[issuedAt]); current && err == nil && time.Since(issued) < renewal {
 		return "", nil
 	}
 
-	data, err := talosconfig(cfg.Machine().Security().IssuingCA(), roles)
+	data, err := talosconfig(ca, roles)
 	if err != nil {
 		return "", err
 	}

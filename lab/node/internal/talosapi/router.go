@@ -161,8 +161,7 @@ func (r *router) connect(ctx context.Context, target string) (*grpc.ClientConn, 
 	}
 
 	// Between nodes both sides show certificates of the cluster's CA.
-	own := r.boot.Config().Machine().Security().IssuingCA()
-	if remote.Config() == nil || own == nil || !strings.Contains(string(machineconfig.AcceptedCAs(remote.Config())), string(own.Crt)) {
+	if !r.boot.AcceptsAPI(remote) {
 		return refuse("authentication handshake failed: tls: failed to verify certificate: x509: certificate signed by unknown authority")
 	}
 
