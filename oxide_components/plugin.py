@@ -29,10 +29,12 @@ from .engine.watchdog import watch_engine
 from .hetzner import deletion, server_types, ssh_key, talos_image
 from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
 from .rollout import autoscaled_pool, kubernetes_version, node, node_config, repairs
+from .rotation import authorities, rotation_pass
 from .teardown import cloud_cleanup, destroy_guard
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     api_gate.ApiGate,
+    authorities.Authorities,
     autoscaled_pool.AutoscaledPool,
     bootstrap.Bootstrap,
     cloud_cleanup.CloudCleanup,
@@ -51,6 +53,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     release_drift.ReleaseDrift,
     replaced_workers.ReplacedWorkers,
     roster.Roster,
+    rotation_pass.RotationPass,
     server_types.ServerTypes,
     running_kubernetes.RunningKubernetes,
     running_versions.RunningVersions,

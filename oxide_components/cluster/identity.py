@@ -109,6 +109,8 @@ class IdentityProps(ValidatedProps):
     untested_versions: bool = False
     detect_admin_cidrs: bool = False
     allows_current: bool = False
+    generation: int | None = None
+    first_generation: int | None = None
     secrets_file: str | None = None
     fixed_addresses: Mapping[str, str] | None = None
     gateway_api: str | None = None
@@ -146,6 +148,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             cilium_version=cilium,
             kubernetes_version=kubernetes,
             contract=(olds and olds.contract) or contract_of(talos),
+            first_generation=olds.first_generation if olds else news.generation,
         )
         return with_validation_state(olds, filled)
 
@@ -153,7 +156,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         """Refuse a changed identity, incompatible versions, a taken name and invalid configs."""
         if olds and olds.uid:
             news.run.cluster(news.cluster_name).uid = olds.uid
-        reasons = [_change_refusal(olds, news)] if olds else []
+        reasons = [_change_refusal(olds, news), _lower_generation(olds, news)] if olds else []
         if too_old := _too_old(news):
             reasons.append(too_old)
         elif olds is None or olds.versions != news.versions:
@@ -224,6 +227,8 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     """Version of Cilium that the cluster is meant to run."""
     admin_cidrs: pulumi.Output[list[str]]
     """Detected addresses of the operator; empty where none were asked for."""
+    first_generation: pulumi.Output[float | None]
+    """The generation of the CAs that the cluster was created with. None for 1."""
     uid: pulumi.Output[str]
     """Text that no other cluster has. All of the cluster's objects at Hetzner carry it."""
 
@@ -279,6 +284,17 @@ def _change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
         "clusterName) and move the workloads: docs/operations.md, 'Moving to a new cluster'."
     )
     return "\n  ".join([head, *changed, fix]) if changed else None
+
+
+def _lower_generation(olds: IdentityProps, news: IdentityProps) -> str | None:
+    before, after = olds.generation or 1, news.generation or 1
+    if after >= before:
+        return None
+    return (
+        f"oxide:credentials.generation: {after} is lower than the cluster's {before}. A rotation "
+        "of the CAs cannot be undone, and the setting has to stay. Run "
+        f"`pulumi config set --path credentials.generation {before}`"
+    )
 
 
 def _too_old(news: IdentityProps) -> str | None:

@@ -16,7 +16,8 @@ from oxide_components.formats import go_yaml
 from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
 
-from .stack import PulumiCli, exported, for_stack, identities_of
+from .rotated import current_outputs, keyring_of, with_keyrings
+from .stack import PulumiCli, for_stack, identities_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """Outputs of the stack, and the variables by which kubectl and talosctl find their files."""
@@ -35,10 +36,11 @@ def access(pulumi: PulumiCli) -> str:
     Each cluster has a folder of its own: a later call for another one changes nothing for open terminals. Scripts may know the paths above
     it, which have the stack's name alone. They lead to the stack's cluster, unless stacks in several backends have that name.
     """
-    outputs = pulumi.outputs(*_FILES)
+    recorded, state = pulumi.outputs(*_FILES), with_keyrings(pulumi)
+    outputs = current_outputs(state, recorded)
     _check_dates({name: outputs[name] for name in _FILES}, pulumi.stack)
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")
-    own = stack / _identity(pulumi, outputs)
+    own = stack / _identity(state, outputs)
     files = {**{name: outputs[name] for name in _FILES}, _BACKEND: _backend(pulumi)}
     for folder in (stack, own):
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -69,10 +71,10 @@ def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
         print(f"oxide: warning: {text}", file=sys.stderr)
 
 
-def _identity(pulumi: PulumiCli, outputs: Mapping[str, Any]) -> str:
+def _identity(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> str:
     """The cluster's uid. One that an earlier release has made may have none yet, but it has a certificate authority."""
     cluster = (outputs.get("join") or {}).get("name")
-    identities = (one.get("outputs") or {} for one in identities_of(exported(pulumi)))
+    identities = (one.get("outputs") or {} for one in identities_of(state))
     uid = next((one.get("uid") for one in identities if one.get("cluster_name") == cluster), None)
     return uid or _digest(_authority(outputs["kubeconfig"]))
 
@@ -118,7 +120,15 @@ def _digest(text: str) -> str:
 
 def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
     """The secrets as a secrets.yaml of Talos, or as a machine config patch for nodes of a role."""
-    recorded = pulumi.outputs("join")["join"]["machine_secrets"]
+    outputs = pulumi.outputs("join")
+    recorded = outputs["join"]["machine_secrets"]
+    if keyring := keyring_of(with_keyrings(pulumi), outputs):
+        if patch_for and keyring.stage.is_rotating:
+            raise OxideError(
+                "the CAs are being rotated, and a patch could cut a node off. Finish the rotation "
+                "with `pulumi up`, or give the node a new system with `oxide replace`"
+            )
+        recorded = keyring.lasting_secrets(recorded)
     if patch_for:
         return secrets_patch(recorded, patch_for)
     return go_yaml.dump(_as_talos_writes(recorded))

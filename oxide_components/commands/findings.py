@@ -14,6 +14,7 @@ from oxide_components.facts.certificates import (
     has_expired,
 )
 from oxide_components.facts.naming import ETCD_BACKUP
+from oxide_components.facts.rotation import PAGE as ROTATION_PAGE
 from oxide_components.settings.checks.upgrade_steps import deadline
 
 from .finding import Finding, Severity
@@ -82,7 +83,7 @@ def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
     end = min(filter(None, map(authority_expiry, configs.values())), default=None)
     # A migration takes longer than a renewal.
     if end and end < datetime.now(UTC) + 6 * NOTICE:
-        step = "move to a new cluster (docs/operations.md)"
+        step = f"rotate them ({ROTATION_PAGE}), or move to a new cluster, which renews etcd's too"
         yield Finding("CAs", f"are valid until {end:%Y-%m-%d}", step, Severity.WARNING)
 
 
@@ -104,6 +105,10 @@ def _unfinished(cluster: RecordedCluster) -> Iterator[Finding]:
     for name, error in cluster.unfinished():
         step = "fix the cause or revert the setting, then run `pulumi up`"
         yield Finding("last update", f"failed at {name}: {error}", step)
+    if cluster.keyring and cluster.is_rotating:
+        generation, last_pass = cluster.keyring.stage
+        problem = f"the rotation to generation {generation} is not finished: it is at {last_pass}"
+        yield Finding("CAs", problem, f"run `pulumi up` ({ROTATION_PAGE})", Severity.WARNING)
 
 
 def _components(survey: Survey) -> Iterator[Finding]:

@@ -105,7 +105,9 @@ def secret_findings(survey: Survey) -> Iterator[Finding]:
         # Parsing is slow, and a config that is as wanted has the right secrets.
         if not (secrets and own and live) or (own.wanted and "config" not in one.drift):
             continue
-        if problem := drift(live, secrets_patch(secrets, own.role)):
+        # During a rotation, the outputs can be a pass behind.
+        wanted = own.wanted.config if cluster.keyring and own.wanted else ""
+        if problem := drift(live, wanted or secrets_patch(secrets, own.role)):
             fix = drift_fix(own.role, one.address, cluster.name, cluster.stack or "")
             yield Finding(one.name, problem, fix)
 

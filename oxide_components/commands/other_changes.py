@@ -12,6 +12,7 @@ from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.ssh_key import SshKey
 from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.nodes.bootstrap import Bootstrap
+from oxide_components.rotation.authorities import Authorities
 
 from .preview import Step
 
@@ -44,6 +45,8 @@ def _phrases(changed: Mapping[str, Step]) -> Iterator[str]:
             yield "restore etcd if it has no data"
         elif (step.kind, step.op) == (ReleaseDrift.type_token, "update"):
             yield "recreate missing objects of Helm releases"
+        elif step.kind == Authorities.type_token and step.op != "delete":
+            yield "rotate the CAs, or renew their client certificates"
         elif noun := _noun(step.kind):
             verb = "replace" if step.op in _REPLACEMENTS else step.op
             yield f"{verb} {noun} {_name(urn, step)}".rstrip()

@@ -16,6 +16,7 @@ from oxide_components.hetzner.api import SERVER
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .accounts import Accounts, stack_account
+from .rotated import current_outputs, keyring_of
 from .stack import PulumiCli, exported, identities_of, outputs_of, resources_of
 
 Resource = Mapping[str, Any]
@@ -51,10 +52,12 @@ class RecordedCluster:
     """The cluster of a stack. The outputs can be older than the resources after a failed run."""
 
     def __init__(self, outputs: Mapping[str, Any], state: "_State") -> None:
-        self.outputs, self.stack = outputs, state.stack
+        self.outputs, self.stack = current_outputs(state.deployment, outputs), state.stack
         self.deployment, self.accounts = state.deployment, state.accounts
         self.join: Mapping[str, Any] = outputs.get("join") or {}
         self.name: str = self.join.get("name") or next(iter(state.names), "")
+        self.keyring = keyring_of(state.deployment, outputs)
+        """None unless the cluster has rotated its CAs."""
         self._resources = list(_of_cluster(state, self.name))
         self.identity: Mapping[str, Any] = next(
             iter(self._properties("ClusterIdentity", "outputs")), {}
@@ -94,6 +97,14 @@ class RecordedCluster:
     def inputs(self, kind: str) -> list[dict[str, Any]]:
         """Return the inputs of the resources of a type. Oxide's own need no prefix."""
         return self._properties(kind, "inputs")
+
+    @property
+    def is_rotating(self) -> bool:
+        """Whether a rotation of the CAs has started and is not complete."""
+        last = next(iter(self._properties("RotationPass", "outputs")), {})
+        return self.keyring is not None and not (
+            last.get("is_complete") and last.get("stage") == str(self.keyring.stage)
+        )
 
     def unfinished(self) -> Iterator[tuple[str, str]]:
         """Yield the name of each resource whose last change has failed, and the reason."""

@@ -56,7 +56,7 @@ class Health:
             return "its kubelet has not reported since the restart"
         if node.no_network_reason or name not in self._control_planes:
             return node.no_network_reason
-        return self.api_reason(name) or self._outdated_reason(name) or self.etcd_reason(name)
+        return self.api_reason(name) or self.outdated_reason(name) or self.etcd_reason(name)
 
     def api_reason(self, name: str) -> str | None:
         """Return why a control plane's API server is not ready, or None if it is."""
@@ -94,7 +94,7 @@ class Health:
 
         return reason
 
-    def _outdated_reason(self, name: str) -> str | None:
+    def outdated_reason(self, name: str) -> str | None:
         """Return why a static pod is not ready or runs an outdated config, or None."""
         node = self._control_planes[name]
         listing = ask(self._talosctl, node, "get", "staticpods", "-o", "yaml", timeout=30)

@@ -20,7 +20,7 @@ from oxide_components.hetzner.user_data import user_data
 from oxide_components.talos import etcd
 from oxide_components.talos.config_diff import with_versions_of
 from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.secret_drift import drift, drift_fix
+from oxide_components.talos.secret_drift import drift, drift_fix, outdated_reason
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from .cluster_node import ClusterNode
@@ -172,6 +172,8 @@ def _matched(
     model = healthy[0]
     live = TalosNode(talosctl, model.name, model.private_address, healthy).config()
     # Do not restore a CA that has been rotated outside Oxide.
+    if reason := outdated_reason(live, config):
+        raise OxideError(f"{model.name} {reason}")
     if is_control_plane and (problem := drift(live, config)):
         fix = drift_fix(ROLE_CONTROL_PLANE, model.private_address)
         raise OxideError(f"{model.name} {problem}; {fix}")

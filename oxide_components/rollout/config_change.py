@@ -18,7 +18,7 @@ from oxide_components.talos.config_diff import (
     summary,
 )
 from oxide_components.talos.node_api import TalosNode
-from oxide_components.talos.secret_drift import drift, drift_fix
+from oxide_components.talos.secret_drift import drift, drift_fix, outdated_reason
 from oxide_components.talos.talosctl import Talosctl
 from oxide_components.talos.volume_changes import (
     encrypted_volumes,
@@ -40,6 +40,8 @@ _OF_THE_NODE_OBJECT = ("machine.nodeLabels", "machine.nodeAnnotations", "machine
 
 _OF_THE_KUBELET = (
     "machine.kubelet",
+    "cluster.ca",
+    "cluster.acceptedCAs",
     "cluster.network",
     "cluster.externalCloudProvider",
     "cluster.allowSchedulingOnControlPlanes",
@@ -47,6 +49,7 @@ _OF_THE_KUBELET = (
 _OF_THE_API_SERVER = (
     "cluster.apiServer",
     "cluster.ca",
+    "cluster.acceptedCAs",
     "cluster.aggregatorCA",
     "cluster.serviceAccount",
 )
@@ -155,6 +158,8 @@ def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: s
 
 def refuse(node: NodeInputs, live: str, wanted: str) -> None:
     """Raise if the config would restore a rotated CA or token, or erase the node's data."""
+    if reason := outdated_reason(live, wanted):
+        raise OxideError(f"{node.node_name} {reason}")
     _refuse_other_secrets(node, live, wanted)
     refuse_fixed_changes(node, live, wanted)
 

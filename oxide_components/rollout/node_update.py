@@ -15,6 +15,7 @@ from oxide_components.nodes.observation import Observed
 from .changing_node import ChangingNode
 from .inputs import failure
 from .mark import digest
+from .new_authorities import follow_up
 from .node_props import NodeProps, needs_new_type, upgrade_text
 from .repairs import in_turn, repair_others
 from .steps import config_changes
@@ -41,6 +42,7 @@ def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
             node = ChangingNode(talosctl, news, is_new=had is None, yields=yields)
             turn = Turn(node, _planned(news, had), _history(news, olds, had))
             turn.take()
+            follow_up(node, turn.planned.config, is_resumed=turn.wanted.is_unfinished)
             if not turn.is_unnoticed:
                 node.finish()
     except OxideError as error:

@@ -16,6 +16,8 @@ from oxide_components.engine.component import computed, with_explanation, withou
 from oxide_components.engine.dependencies import fact
 from oxide_components.formats.newer_documents import split_patches, with_documents
 
+from .keyring import rotation_patches, without_rotation
+
 MachineSecrets = Mapping[str, Any]
 """Machine secrets as TalosSecrets returns them."""
 
@@ -38,19 +40,19 @@ def machine_configuration(
     known: list[str] = []
     newer: list[str] = []
 
-    def for_provider(texts: Sequence[str]) -> Sequence[str]:
+    def for_provider(texts: Sequence[str], secrets: MachineSecrets) -> Sequence[str]:
         known[:] = texts
         older, newer[:] = split_patches(texts)
-        return older
+        return [*older, *rotation_patches(secrets, is_worker=machine_type == "worker")]
 
     generated = machine.get_configuration_output(
         cluster_name=cluster_name,
         cluster_endpoint=cluster_endpoint,
         machine_type=machine_type,
-        machine_secrets=computed(_with_provider_names, machine_secrets),
+        machine_secrets=computed(_for_functions, machine_secrets),
         talos_version=config_contract,
         kubernetes_version=kubernetes_version,
-        config_patches=computed(for_provider, patches),
+        config_patches=computed(for_provider, patches, machine_secrets),
         # Comments would only use up Hetzner's 32 KiB of user_data.
         docs=False,
         examples=False,
@@ -79,13 +81,17 @@ def talosconfig(
     """
     result = client.get_configuration_output(
         cluster_name=cluster_name,
-        client_configuration=computed(_with_provider_names, client_configuration),
+        client_configuration=computed(_for_functions, client_configuration),
         # The result of a function is unknown if an argument depends on a skipped resource.
         endpoints=fact(without_skipped(endpoints)),
         nodes=list(nodes),
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )
     return pulumi.Output.secret(result.talos_config)
+
+
+def _for_functions(value: Mapping[str, Any]) -> Any:
+    return _with_provider_names(without_rotation(value))
 
 
 def _with_provider_names(value: Any) -> Any:

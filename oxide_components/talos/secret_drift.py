@@ -2,20 +2,45 @@
 
 import shlex
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.facts.rotation import ANNOTATION, Stage
 from oxide_components.formats import go_yaml
 from oxide_components.formats.paths import value_at
 from oxide_components.settings.checks.machine_config_patches import SECRET_PATHS
 
 from .config_diff import documents_by_name
 
+_ROTATED: Final = ("machine.ca", "cluster.ca", "cluster.aggregatorCA")
+
+
+def stage_of(config: str) -> Stage:
+    """Return how far a machine config is in the rotations of its CAs."""
+    if ANNOTATION not in config:
+        return Stage()
+    annotations = value_at(documents_by_name(config).get("", {}), "machine.nodeAnnotations")
+    return Stage.parse((annotations or {}).get(ANNOTATION))
+
+
+def outdated_reason(live: str, wanted: str) -> str | None:
+    """Describe why a config would bring back CAs that a rotation has replaced."""
+    has, wants = stage_of(live), stage_of(wanted)
+    if has <= wants:
+        return None
+    return (
+        f"has newer CAs ({ANNOTATION}: {has}) than this stack ({wants}). If the cluster is in "
+        "another program, run `pulumi up` there and then here. Otherwise restore the stack's "
+        "latest state"
+    )
+
 
 def drift(live: str, wanted: str) -> str | None:
     """Describe which secrets differ between two machine configs, by path and without values."""
     one, other = (documents_by_name(config).get("", {}) for config in (live, wanted))
     paths = [path for path in SECRET_PATHS if _secret(one, path) != _secret(other, path)]
+    if paths and stage_of(live) != stage_of(wanted) and _accepts(one, other):
+        paths = [path for path in paths if path not in _ROTATED]
     if not paths:
         return None
     return f"has different secrets than the stack's state: {', '.join(paths)}"
@@ -58,6 +83,12 @@ def secrets_patch(machine_secrets: Mapping[str, Any], role: str) -> str:
             "etcd": {"ca": authority("etcd")},
         }
     return go_yaml.dump({"machine": machine, "cluster": cluster})
+
+
+def _accepts(document: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    """Whether a config accepts the Talos CA that another one issues with."""
+    accepted = value_at(document, "machine.acceptedCAs") or ()
+    return any(one.get("crt") == value_at(other, "machine.ca.crt") for one in accepted)
 
 
 def _secret(document: Mapping[str, Any], path: str) -> object:

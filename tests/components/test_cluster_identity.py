@@ -230,3 +230,13 @@ def test_definitions_that_cannot_be_had_are_refused_before_a_node_leaves(
         assert reasons({**recorded, "gateway_api": before}, wanted) == []
     assert reasons({**recorded, "gateway_api": None}, {**wanted, "cilium_version": "1.20.0"})
     assert reasons(recorded, BORN) == []
+
+
+@pytest.mark.parametrize("generation", [None, 2])
+def test_the_generation_of_the_cas_cannot_be_lowered_or_removed(generation: int | None) -> None:
+    raised = provider.check(_recorded(), {**BORN, "generation": 3})
+    (failure,) = provider.check(raised.inputs, {**BORN, "generation": generation}).failures
+
+    assert raised.failures == []
+    assert raised.inputs["first_generation"] is None
+    assert "`pulumi config set --path credentials.generation 3`" in str(failure)

@@ -1,0 +1,40 @@
+"""The credentials of a cluster that rotates its CAs. A failed run does not update the outputs."""
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from oxide_components.talos.keyring import Keyring, rotated_kubeconfig, rotated_talosconfig
+
+from .stack import PulumiCli, exported, identities_of, resources_of
+
+AUTHORITIES = "oxide:index:Authorities"
+
+
+def with_keyrings(pulumi: PulumiCli) -> dict[str, Any]:
+    """Return the stack's state, with plain secrets if it has rotated CAs."""
+    state = exported(pulumi)
+    has_rotated = any(one["type"] == AUTHORITIES for one in resources_of(state))
+    return exported(pulumi, "--show-secrets") if has_rotated else state
+
+
+def keyring_of(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Keyring | None:
+    """Return the keys of the cluster with these outputs, out of a state with plain secrets."""
+    name = (outputs.get("join") or {}).get("name")
+    is_only = name is None and len(identities_of(state)) == 1
+    for one in resources_of(state):
+        if one["type"] == AUTHORITIES and (is_only or one["inputs"]["cluster_name"] == name):
+            return Keyring.load(json.loads(one["outputs"]["keyring"]["plaintext"]))
+    return None
+
+
+def current_outputs(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a cluster's outputs with the credentials of the pass that has started last."""
+    if (keyring := keyring_of(state, outputs)) is None:
+        return outputs
+    client = keyring.client_configuration()
+    return {
+        **outputs,
+        "kubeconfig": rotated_kubeconfig(outputs["kubeconfig"], client),
+        "talosconfig": rotated_talosconfig(outputs["talosconfig"], client),
+    }

@@ -1,0 +1,79 @@
+"""
+Pods after a change of the Kubernetes CA.
+
+Talos gives pods only the CA that issues, and most programs read it once. So a pod that calls the
+API has to restart after the API servers have switched.
+"""
+
+import hashlib
+from collections.abc import Mapping
+from typing import Any, Final
+
+from oxide_components.errors import listed
+
+from .api import MERGE_PATCH, KubernetesApi
+from .helm_history import NAMESPACE
+
+_APPS: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}"
+_RESTARTED_FOR: Final = "oxide/restarted-for-ca"
+
+_AWAITED: Final = ("daemonsets/cilium", "deployments/cilium-operator", "deployments/coredns")
+"""Other pods need these. Any other workload may have been broken before, and holds nothing up."""
+
+_WITHOUT_API: Final = ("daemonsets/cilium-envoy",)
+"""It carries users' connections, and talks only to its agent."""
+
+
+def unpublished_reason(api: KubernetesApi, authority: str) -> str | None:
+    """None once new pods in kube-system get this CA."""
+    found = api.call("GET", f"/api/v1/namespaces/{NAMESPACE}/configmaps/kube-root-ca.crt") or {}
+    has_it = authority.strip() in (found.get("data") or {}).get("ca.crt", "")
+    return None if has_it else "the controller manager has not published it"
+
+
+def workloads(api: KubernetesApi) -> list[str]:
+    """Return the Deployments and DaemonSets in kube-system, in the order of their restarts."""
+    names = {
+        f"{kind}/{one['metadata']['name']}"
+        for kind in ("deployments", "daemonsets")
+        for one in api.items(f"{_APPS}/{kind}")
+    }
+    return [*(one for one in _AWAITED if one in names), *sorted(names - {*_AWAITED, *_WITHOUT_API})]
+
+
+def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
+    """Restart a workload, once for each CA. Return why the next one has to wait, or None."""
+    annotations = {_RESTARTED_FOR: hashlib.sha256(authority.encode()).hexdigest()[:16]}
+    patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
+    found = api.call("PATCH", f"{_APPS}/{name}", patch, MERGE_PATCH)
+    if found is None or name not in _AWAITED:
+        return None
+    status: Mapping[str, Any] = found.get("status") or {}
+    if status.get("observedGeneration", 0) < found["metadata"]["generation"]:
+        return "its controller has not seen the restart"
+    if name.startswith("daemonsets/"):
+        wanted = status.get("desiredNumberScheduled", 0)
+        ready = min(status.get("updatedNumberScheduled", 0), status.get("numberAvailable", 0))
+    else:
+        wanted = min(found["spec"].get("replicas", 1), 1)
+        old = status.get("replicas", 0) - status.get("updatedReplicas", 0)
+        ready = max(status.get("availableReplicas", 0) - old, 0)
+    return None if ready >= wanted else f"{ready} of {wanted} new pods are ready"
+
+
+def restart_advice(api: KubernetesApi) -> str | None:
+    """Name the other namespaces with pods that can call the API, and how to restart them."""
+    pods = api.items(f"/api/v1/pods?fieldSelector=metadata.namespace!%3D{NAMESPACE}")
+    namespaces = sorted({pod["metadata"]["namespace"] for pod in pods if _has_token(pod)})
+    if not namespaces:
+        return None
+    return (
+        f"Restart the pods that call the Kubernetes API in {listed(namespaces, 20)}, such as "
+        f"operators and ingress controllers: `kubectl -n {namespaces[0]} rollout restart deployment`"
+    )
+
+
+def _has_token(pod: Mapping[str, Any]) -> bool:
+    volumes = pod["spec"].get("volumes") or ()
+    is_running = pod["status"].get("phase") == "Running"
+    return is_running and any(one["name"].startswith("kube-api-access") for one in volumes)

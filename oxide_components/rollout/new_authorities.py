@@ -1,0 +1,71 @@
+"""What a node's turn has to do beyond applying its config, in a cluster that rotates its CAs."""
+
+import base64
+import time
+from functools import partial
+
+from oxide_components.engine.progress import log_warning
+from oxide_components.facts.rotation import Pass, Stage
+from oxide_components.formats import go_yaml
+from oxide_components.formats.paths import value_at
+from oxide_components.kubernetes import restarts
+from oxide_components.nodes.waiting import wait_for
+from oxide_components.talos.config_diff import documents_by_name, load_documents
+from oxide_components.talos.secret_drift import stage_of
+
+from .changing_node import ChangingNode
+
+SETTLE = 1.5
+"""Seconds that Talos gets to notice a changed config."""
+
+
+def follow_up(node: ChangingNode, config: str, *, is_resumed: bool) -> None:
+    """Call this after a node has got its config, while it has its mark. It can be repeated."""
+    if (stage := stage_of(config)) == Stage():
+        return
+    if not node.is_control_plane:
+        if node.is_new or is_resumed:
+            _request_certificate(node)
+    elif stage.last_pass == Pass.ISSUE and _is_last_control_plane(node):
+        _restart_system_pods(node, config)
+
+
+def _is_last_control_plane(node: ChangingNode) -> bool:
+    names = [one.name for one in node.props.control_planes]
+    return node.name == [name for name in names if name not in node.props.skip_nodes][-1]
+
+
+def _request_certificate(node: ChangingNode) -> None:
+    """
+    Have a worker ask the control planes again for its Talos certificate and the CAs to accept.
+
+    A new or repaired worker gets a pass before the control planes do, and keeps their outdated
+    answer for 12 hours. The next pass would lock them out of it. Only a changed config makes it ask.
+    """
+    node.say("renews its Talos certificate")
+    live, extra = node.machine.config(), "renewal.invalid"
+    documents = load_documents(live)
+    machine = next(one for one in documents if one and "kind" not in one)["machine"]
+    names = [name for name in machine.get("certSANs") or () if name != extra]
+    for value in ([*names, extra], names):
+        machine["certSANs"] = value
+        node.machine.apply(go_yaml.dump_all(documents))
+        time.sleep(SETTLE)
+
+
+def _restart_system_pods(node: ChangingNode, config: str) -> None:
+    """The last API server switches. Workers come next, and need Cilium and the CSR approver."""
+    api, timeout = node.api, node.props.node_timeout
+    authority = value_at(documents_by_name(config)[""], "cluster.ca.crt")
+    pem = base64.b64decode(str(authority)).decode()
+
+    def switching_reason() -> str | None:
+        return node.health.outdated_reason(node.name) or restarts.unpublished_reason(api, pem)
+
+    wait_for("the new CA", node.urn, timeout, switching_reason)
+    for name in restarts.workloads(api):
+        wait_for(
+            f"{name} in kube-system", node.urn, timeout, partial(restarts.restart, api, name, pem)
+        )
+    if advice := restarts.restart_advice(api):
+        log_warning(node.urn, f"The API servers have switched to the new CA. {advice}")
