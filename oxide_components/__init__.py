@@ -1,28 +1,183 @@
-"""Pulumi components that create and operate Talos Linux Kubernetes clusters on Hetzner Cloud."""
+"""
+Pulumi components that create and operate Talos Linux Kubernetes clusters on Hetzner Cloud.
 
-from importlib import util
+Create a cluster with one component:
+
+    import pulumi
+    import oxide_components as oxide
+
+    cluster = oxide.Cluster("prod", {"workers": 3})
+    pulumi.export("prod", cluster.outputs)
+
+Or compose the same cluster of its parts:
+
+    parts = {
+        "network": oxide.Network("network", {}),
+        "firewall": oxide.Firewall("firewall", {}),
+        "image": oxide.Image("image", {}),
+        "secrets": oxide.TalosSecrets("secrets", {}),
+    }
+    plane = oxide.ControlPlane("cp", {**parts, "cluster_name": "prod"})
+    oxide.WorkerPool("worker", {"control_plane": plane, "count": 3})
+    oxide.CiliumRelease("cilium", {"control_plane": plane})
+    pulumi.export("prod", plane.outputs)
+"""
+
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from .exports import *  # noqa: F403  # the list stands there
-else:
+    from .cluster.identity import ClusterIdentity, ClusterIdentityArgs
+    from .cluster.typed_arguments import (
+        AddonsDict,
+        ApiDict,
+        AutoscaleDict,
+        BackupDict,
+        CiliumDict,
+        CloudControllerDict,
+        ClusterDict,
+        CsiDict,
+        ExtraRuleDict,
+        FirewallDict,
+        MetadataAccessDict,
+        MetricsServerDict,
+        NetworkDict,
+        PatchDict,
+        RolloutDict,
+        SnapshotBucketDict,
+        TaintDict,
+        TalosDict,
+        WaitConditionDict,
+        WorkerPoolDict,
+    )
+    from .components.api_load_balancer import (
+        ApiLoadBalancer,
+        ApiLoadBalancerArgs,
+        LoadBalancerAccess,
+    )
+    from .components.cilium_release import CiliumRelease, CiliumReleaseArgs, CiliumReleaseSpec
+    from .components.cluster import Cluster
+    from .components.control_plane import ControlPlane, ControlPlaneSpec
+    from .components.control_plane_args import ControlPlaneArgs
+    from .components.firewall import Firewall, FirewallArgs
+    from .components.image import Image
+    from .components.network import Network, NetworkArgs
+    from .components.spec_types import FirewallSpec, ImageSpec, NetworkSpec, TalosSecretsSpec
+    from .components.talos_secrets import TalosSecrets, TalosSecretsArgs
+    from .components.worker_pool import WorkerPool, WorkerPoolSpec
+    from .errors import ConfigError, OxideError
+    from .nodes.cluster_args import ClusterArgs
+    from .nodes.join import JoinArgs
+    from .nodes.node_info import NodeInfo, RosterNode
+    from .nodes.workers import TaintArgs, WorkerPoolArgs
+    from .programs.program import load_config
+    from .settings.cilium_values import cilium_values
+    from .settings.cluster_config import ClusterConfig
+    from .settings.schema.charts import CiliumModes
+    from .settings.schema.settings import ExtraRule
+
+__all__ = [
+    "AddonsDict",
+    "ApiDict",
+    "ApiLoadBalancer",
+    "ApiLoadBalancerArgs",
+    "AutoscaleDict",
+    "BackupDict",
+    "CiliumDict",
+    "CiliumModes",
+    "CiliumRelease",
+    "CiliumReleaseArgs",
+    "CiliumReleaseSpec",
+    "CloudControllerDict",
+    "Cluster",
+    "ClusterArgs",
+    "ClusterConfig",
+    "ClusterDict",
+    "ClusterIdentity",
+    "ClusterIdentityArgs",
+    "ConfigError",
+    "ControlPlane",
+    "ControlPlaneArgs",
+    "ControlPlaneSpec",
+    "CsiDict",
+    "ExtraRule",
+    "ExtraRuleDict",
+    "Firewall",
+    "FirewallArgs",
+    "FirewallDict",
+    "FirewallSpec",
+    "Image",
+    "ImageSpec",
+    "JoinArgs",
+    "LoadBalancerAccess",
+    "MetadataAccessDict",
+    "MetricsServerDict",
+    "Network",
+    "NetworkArgs",
+    "NetworkDict",
+    "NetworkSpec",
+    "NodeInfo",
+    "OxideError",
+    "PatchDict",
+    "RolloutDict",
+    "RosterNode",
+    "SnapshotBucketDict",
+    "TaintArgs",
+    "TaintDict",
+    "TalosDict",
+    "TalosSecrets",
+    "TalosSecretsArgs",
+    "TalosSecretsSpec",
+    "WaitConditionDict",
+    "WorkerPool",
+    "WorkerPoolArgs",
+    "WorkerPoolDict",
+    "WorkerPoolSpec",
+    "cilium_values",
+    "load_config",
+]
+
+_MODULES = (
+    "errors",
+    "cluster.typed_arguments",
+    "cluster.identity",
+    "components.api_load_balancer",
+    "components.cilium_release",
+    "components.cluster",
+    "components.control_plane",
+    "components.control_plane_args",
+    "components.firewall",
+    "components.image",
+    "components.network",
+    "components.spec_types",
+    "components.talos_secrets",
+    "components.worker_pool",
+    "nodes.cluster_args",
+    "nodes.join",
+    "nodes.node_info",
+    "nodes.workers",
+    "programs.program",
+    "settings.cilium_values",
+    "settings.cluster_config",
+    "settings.schema.charts",
+    "settings.schema.settings",
+)
+"""Where `__getattr__` looks for the names above."""
+
+# Type checkers would accept any name from a module with `__getattr__`.
+if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> Any:
         """
-        An exported name. With the first of them everything that is exported gets imported, and not with the package.
+        Import an exported name on first use.
 
-        The engine starts the plugin in every run. It needs some modules of this package and would otherwise wait for all of them,
-        and for the SDKs that only a program uses.
+        Pulumi starts the plugin in every run. It is part of this package, and would otherwise wait
+        for the provider SDKs, which only programs need.
         """
-        if util.find_spec(f"{__name__}.{name}") is None:
-            from . import exports
-
-            if hasattr(exports, name):
-                return getattr(exports, name)
+        for module in _MODULES if name in __all__ else ():
+            if hasattr(imported := import_module(f".{module}", __name__), name):
+                return getattr(imported, name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
     def __dir__() -> list[str]:
-        """What there is, for people who look around."""
-        from . import exports
-
-        return sorted({*globals(), *exports.__all__})
+        return sorted({*globals(), *__all__})

@@ -65,13 +65,13 @@ def components() -> list[type]:
     return sorted(resources, key=lambda one: one.__name__ != "Cluster")
 
 
-def argument_type(component: type) -> type | None:
-    """Return the type of a component's `args`. None if they are the settings of a stack."""
+def argument_types(component: type) -> list[type]:
+    """Return the types of a component's `args`. Empty if they are the settings of a stack."""
     (args,) = (one for one in _constructor(component).args.args if one.arg == "args")
     kinds = [EXPORTED[name] for name in _exported_names(_type(args.annotation))]
     if any(map(_is_settings, kinds)):
-        return None
-    return next(filter(is_typeddict, kinds))
+        return []
+    return list(filter(is_typeddict, kinds))
 
 
 def fields(kind: type) -> list[Field]:
@@ -120,7 +120,7 @@ def outputs(component: type) -> list[Field]:
 
 def other_types() -> list[type]:
     """Return the exported types of fields that no component or setting has as its arguments."""
-    shown = set(map(argument_type, components()))
+    shown = {kind for one in components() for kind in argument_types(one)}
     kinds = (one for one in EXPORTED.values() if _has_fields(one) and not _is_settings(one))
     return [one for one in kinds if one not in shown]
 
@@ -131,9 +131,9 @@ def reference() -> str:
     blocks = [_HEAD, _table(("Component", "Description"), rows)]
     for component in components():
         blocks += [f"## {component.__name__}", _prose(component)]
-        if kind := argument_type(component):
-            blocks += [f"### {kind.__name__}", _inputs("Argument", fields(kind))]
-        else:
+        for kind in argument_types(component):
+            blocks += [f"### {kind.__name__}", _prose(kind), _inputs("Argument", fields(kind))]
+        if not argument_types(component):
             blocks.append(textwrap.fill(_SETTINGS, 100))
         blocks.append(_inputs("Keyword argument", list(keyword_arguments(component))))
         cells = [(f"`{one.name}`", _linked(one.type), one.meaning) for one in outputs(component)]
@@ -159,7 +159,8 @@ def _constructor(component: type) -> ast.FunctionDef:
 def _annotated(kind: type) -> Iterator[tuple[ast.AnnAssign, str]]:
     for node, below in pairwise([*_definition(kind).body, None]):
         if isinstance(node, ast.AnnAssign):
-            yield node, str(ast.literal_eval(below.value)) if isinstance(below, ast.Expr) else ""
+            text = ast.literal_eval(below.value) if isinstance(below, ast.Expr) else ""
+            yield node, " ".join(text.split())
 
 
 def _is_optional(kind: Any, node: ast.AnnAssign) -> bool:

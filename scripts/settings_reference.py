@@ -16,7 +16,7 @@ import yaml
 
 from oxide_components.settings.schema.declaration import Setting, meanings, settings_of
 from oxide_components.settings.schema.settings import Settings
-from scripts import typed_arguments
+from scripts import spec_types, typed_arguments
 
 ROOT = Path(__file__).parents[1]
 PROJECT = ROOT / "Pulumi.yaml"
@@ -91,3 +91,4 @@ if __name__ == "__main__":
     PROJECT.write_text(project_with_settings(PROJECT.read_text()))
     DOCUMENT.write_text(document_with_settings(DOCUMENT.read_text()))
     typed_arguments.MODULE.write_text(typed_arguments.typed_arguments())
+    spec_types.MODULE.write_text(spec_types.spec_types())

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import oxide_components
-from oxide_components import exports
 from oxide_components.commands.__main__ import main as oxide
 from oxide_components.programs.languages import package_schema
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
@@ -27,7 +26,9 @@ def surface() -> dict[str, Any]:
     commands = sorted(re.findall(r"^    ([a-z][a-z-]*) ", _help(), re.MULTILINE))
     schema = package_schema("0")
     return {
-        "names": {name: _names_of(getattr(oxide_components, name)) for name in exports.__all__},
+        "names": {
+            name: _names_of(getattr(oxide_components, name)) for name in oxide_components.__all__
+        },
         "other languages": {
             name: {
                 "required": sorted(one.get("requiredInputs", one.get("required", ()))),

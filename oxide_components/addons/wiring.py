@@ -201,7 +201,7 @@ def destroy_guard(
         scope.name("destroy-guard"),
         DestroyGuardProps(
             **vars(_network(config, network_id)),
-            pools=[naming.CONTROL_PLANE_POOL, *(pool.name for pool in config.pools)],
+            pools=[naming.CONTROL_PLANE_POOL, *{pool.name: None for pool in config.pools}],
             stack=stack_label(),
             own_network=config.network.id is None,
             delete_volumes=config.delete_volumes,

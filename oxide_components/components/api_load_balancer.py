@@ -6,7 +6,14 @@ from typing import NotRequired, TypedDict
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import child_options, unknown_if_skipped, without_skipped
+from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.component import (
+    child_options,
+    unknown_if_skipped,
+    with_run_error,
+    without_skipped,
+)
+from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.facts.ports import KUBERNETES_API_PORT
 
@@ -59,6 +66,7 @@ class ApiLoadBalancer(pulumi.ComponentResource):
     def __init__(
         self, name: str, args: ApiLoadBalancerArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
+        with_run_error(refuse)(f"ApiLoadBalancer {name}", key_problems(args, ApiLoadBalancerArgs))
         super().__init__(naming.TYPE_API_LOAD_BALANCER, name, {}, opts)
         self.load_balancer_name = naming.api_load_balancer_name(args["cluster_name"])
         self.private_address = args["private_address"]

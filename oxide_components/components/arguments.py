@@ -15,13 +15,14 @@ from oxide_components.hetzner.images import image_for
 from oxide_components.kubernetes.helm_history import NAMESPACE
 from oxide_components.nodes.cluster_args import ClusterArgs
 from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.workers import PlannedPool, worker_facts
+from oxide_components.nodes.workers import PlannedPool, planned_workers, worker_facts
 from oxide_components.rollout.inputs import ChangeInputs, WantedSystem
 from oxide_components.rollout.stored_snapshot import snapshot_file
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, node_profiles
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
+from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.config_validation import packed_profiles
 from oxide_components.talos.machine_config import (
     NodeFacts,
@@ -30,7 +31,8 @@ from oxide_components.talos.machine_config import (
     with_own_patch,
 )
 
-from .control_plane import ControlPlane, ControlPlaneArgs
+from .control_plane import ControlPlane
+from .control_plane_args import ControlPlaneArgs
 from .foundation import Foundation
 
 
@@ -143,7 +145,7 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
         "control_planes": dump(rollout.control_planes),
         "kubeconfig": rollout.kubeconfig,
         "talosconfig": rollout.talosconfig,
-        "pools": [pool.name for pool in config.pools],
+        "pools": [*{pool.name: None for pool in config.pools}],
         "drain_timeout": config.rollout.drain_timeout,
         "wait_for": dump(config.rollout.wait_for),
         "node_timeout": config.rollout.node_timeout,
@@ -151,10 +153,8 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
     }
 
 
-def control_plane(
-    base: Foundation, facts: ClusterArgs, pools: Sequence[PlannedPool]
-) -> ControlPlaneArgs:
-    """The control planes, and all workers that are wanted: the roster lets the others leave."""
+def control_plane(base: Foundation, facts: ClusterArgs) -> ControlPlaneArgs:
+    """Return the control planes' arguments. Their roster also lists the desired workers."""
     config = base.config
     return ControlPlaneArgs(
         cluster=facts,
@@ -171,7 +171,9 @@ def control_plane(
         load_balancer=base.balancer.access if base.balancer else None,
         client_configuration=base.secrets.client_configuration,
         config_patches=[*_backup_patches(config), *config.patches_of()],
-        workers=[worker for pool in pools for worker in pool.nodes],
+        workers=[
+            node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
+        ],
         autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
         drain_timeout=config.rollout.drain_timeout,
         wait_for=dump(config.rollout.wait_for),
@@ -181,14 +183,21 @@ def control_plane(
     )
 
 
-def worker_pools(config: ClusterConfig, join: JoinArgs) -> list[PlannedPool]:
-    """The cluster's own pools that have fixed nodes."""
-    rdns = config.network.rdns if config.network.public_workers else None
-    return [
-        PlannedPool(join=join, pool=pool.but(config_patches=config.patches_of(pool)), rdns=rdns)
-        for pool in config.pools
-        if pool.size
-    ]
+def worker_pool(
+    config: ClusterConfig,
+    pool: WorkerPoolConfig,
+    join: JoinArgs,
+    roster: pulumi.Resource,
+    ordered_after: Sequence[pulumi.Resource],
+) -> PlannedPool:
+    """Return the arguments of one of the cluster's own pools."""
+    return PlannedPool(
+        join=join,
+        pool=pool.but(config_patches=config.patches_of(pool)),
+        rdns=config.network.rdns if config.network.public_workers else None,
+        roster=roster,
+        ordered_after=ordered_after,
+    )
 
 
 def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:

@@ -1,4 +1,4 @@
-"""Cilium, the cluster's network: a Helm release that belongs to Oxide from the first day on, and what the chosen modes need before it."""
+"""Cilium, the cluster's CNI: its Helm release, and the objects that it needs at startup."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, NotRequired, TypedDict
@@ -10,80 +10,117 @@ from oxide_components.addons.gateway_api import GatewayApi, GatewayApiProps, dig
 from oxide_components.addons.metadata_policy import metadata_rules
 from oxide_components.addons.objects import named, options_after
 from oxide_components.addons.random_secrets import IpsecKey, IpsecKeyProps
-from oxide_components.engine.component import child_options, computed
+from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.component import child_options, computed, with_run_error
 from oxide_components.engine.properties import later
-from oxide_components.engine.scope import Scope
+from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.facts.versions import gateway_api_of
 from oxide_components.kubernetes.definitions import once_defined
 from oxide_components.kubernetes.helm_release import RELEASE_TIMEOUT, helm_release
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
-from oxide_components.settings.cluster_config import ClusterConfig
+
+from .assembly import Assembly
+from .composition import compose
+from .control_plane import ControlPlane
+from .spec_types import CiliumReleaseSettings
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 
 
+class CiliumReleaseSpec(CiliumReleaseSettings):
+    """The arguments of the `CiliumRelease` of a composed cluster."""
+
+    control_plane: ControlPlane
+    """The control plane of the cluster. Its `WorkerPool`s must already be declared."""
+
+
 class CiliumReleaseArgs(TypedDict):
-    """Which Cilium, and how it is set up."""
+    """The explicit arguments of a standalone `CiliumRelease`, which needs a Kubernetes provider."""
 
     version: pulumi.Input[str]
-    """Chart version, for example 1.19.6."""
+    """Chart version, such as `1.19.6`."""
     values: pulumi.Input[Mapping[str, Any]]
-    """Values of the chart, as `cilium_values` makes them."""
+    """All Helm values. `cilium_values` returns those that Oxide uses."""
     chart: NotRequired[pulumi.Input[str]]
-    """Chart name, path or oci:// address. Default: cilium."""
+    """Chart name, path or `oci://` reference. Default: `cilium`."""
     repository: NotRequired[pulumi.Input[str] | None]
-    """Chart repository. Default: none, for a path or an oci:// address."""
+    """Helm repository, needed if `chart` is a name. Default: none."""
     timeout: NotRequired[int]
-    """Seconds that Helm may wait for Cilium's pods. Default: 900."""
+    """How long Helm waits for Cilium's pods, in seconds. Default: 900."""
     kubeconfig: NotRequired[pulumi.Input[str] | None]
-    """Kubeconfig with which a killed operation of Helm is cleared away first. Default: none; Helm then refuses to go on."""
+    """Kubeconfig for cleaning up after a killed Helm operation. Default: no cleanup."""
     take_ownership: NotRequired[bool]
-    """Take over what a new cluster has of Cilium from a snapshot of etcd, whoever has installed it. Default: false."""
+    """Whether Helm adopts Cilium's objects from a restored etcd snapshot. Default: false."""
     metadata_access: NotRequired[Sequence[Mapping[str, Any]]]
-    """Pods that may reach Hetzner's metadata service, each by namespace and labels. Default: none."""
+    """Pods that can reach Hetzner's metadata service, by namespace and labels. Default: none."""
 
 
 class CiliumRelease(pulumi.ComponentResource):
     """
-    The release and the policy that keeps pods from the servers' metadata.
+    Cilium's Helm release, and a network policy that blocks pods from Hetzner's metadata service.
 
-    Needs a Kubernetes provider. Helm does not wait for all of Cilium's pods: the chart allows two agents and half of the operators to be missing.
+        CiliumRelease("cilium", {"control_plane": plane, "hubble": "ui"})
+
+    Declare it last: it completes the cluster. It validates the arguments of all components, and
+    starts the rolling update, because nodes are only Ready with a CNI.
     """
 
     status: pulumi.Output[str]
-    """Helm's status of the release: deployed."""
+    """Helm's status of the release, normally `deployed`."""
     values: pulumi.Output[Mapping[str, Any]]
-    """The values that the release was given."""
+    """The Helm values of the release."""
 
     def __init__(
-        self, name: str, args: CiliumReleaseArgs, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        args: CiliumReleaseSpec | CiliumReleaseArgs | Assembly,
+        opts: pulumi.ResourceOptions | None = None,
     ) -> None:
+        if isinstance(args, Assembly) or "control_plane" in args:
+            cluster = args if isinstance(args, Assembly) else compose(name, args)
+            opts = _options(cluster, opts)
+            super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
+            self._declare(_arguments(cluster), opts)
+            cluster.finish(self)
+            return
+        spec = "pass a ControlPlane as control_plane"
+        with_run_error(refuse)(f"CiliumRelease {name}", key_problems(args, CiliumReleaseArgs, spec))
         super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
-        kubeconfig, timeout = args.get("kubeconfig"), args.get("timeout", RELEASE_TIMEOUT)
+        self._declare(args, opts)
+
+    def _declare(self, args: CiliumReleaseArgs, opts: pulumi.ResourceOptions | None) -> None:
         release = helm_release(
-            name,
+            self.pulumi_resource_name,
             name="cilium",
             version=args["version"],
             chart=args.get("chart", "cilium"),
             repository=args.get("repository"),
             values=args["values"],
-            kubeconfig=kubeconfig,
+            kubeconfig=args.get("kubeconfig"),
             opts=child_options(self, opts),
-            timeout=timeout,
-            # Revisions to go back to, failed ones among them: as many as Helm keeps by itself.
+            timeout=args.get("timeout", RELEASE_TIMEOUT),
+            # Helm's own default. The provider would keep all revisions.
             max_history=10,
             shared_secrets=HUBBLE_SECRETS,
             take_ownership=args.get("take_ownership", False),
         )
-        # The user_data of a server holds its machine config with every key of the cluster.
-        rules = metadata_rules(args.get("metadata_access", ()))
-        for number, rule in enumerate(rules, start=1):
+        self._declare_metadata_policies(args, child_options(self, opts, depends_on=[release]))
+        self.status = release.status.apply(lambda status: status.status if status else "unknown")
+        self.values = pulumi.Output.from_input(args["values"])
+        self.register_outputs({"status": self.status, "values": self.values})
+
+    def _declare_metadata_policies(
+        self, args: CiliumReleaseArgs, opts: pulumi.ResourceOptions
+    ) -> None:
+        """Protect the servers' user_data, which contains the machine config with all keys."""
+        kubeconfig, timeout = args.get("kubeconfig"), args.get("timeout", RELEASE_TIMEOUT)
+        for number, rule in enumerate(metadata_rules(args.get("metadata_access", ())), start=1):
             suffix = "" if number == 1 else f"-{number}"
-            policy = f"{name}-metadata-policy{suffix}"
+            policy = f"{self.pulumi_resource_name}-metadata-policy{suffix}"
             hooks = None
             if kubeconfig:
-                # The operator defines the kind once it leads: Helm does not wait for that.
+                # The operator creates the CRD once it is the leader. Helm does not wait for that.
                 hooks = once_defined(policy, _POLICIES, "Cilium's operator", kubeconfig, timeout)
             kubernetes.apiextensions.CustomResource(
                 policy,
@@ -91,47 +128,53 @@ class CiliumRelease(pulumi.ComponentResource):
                 kind="CiliumClusterwideNetworkPolicy",
                 metadata={"name": f"oxide-metadata-access{suffix}"},
                 spec=rule,
-                opts=child_options(self, opts, depends_on=[release], hooks=hooks),
+                opts=opts.merge(pulumi.ResourceOptions(hooks=hooks)),
             )
-        self.status = release.status.apply(lambda status: status.status if status else "unknown")
-        self.values = pulumi.Output.from_input(args["values"])
-        self.register_outputs({"status": self.status, "values": self.values})
 
 
-def declare_cilium(
-    config: ClusterConfig,
-    version: pulumi.Input[str],
-    kubeconfig: pulumi.Output[str],
-    in_cluster: pulumi.ResourceOptions,
-    *,
-    after: Sequence[pulumi.Resource] = (),
-    scope: Scope,
-) -> CiliumRelease:
-    """Declare Cilium, and before it what it reads when it starts."""
-    needs = list(after)
-    if config.cilium.gateway_api:
-        manifest = config.cilium.gateway_api_manifest
-        definitions = GatewayApiProps(
-            version=later(computed(gateway_api_of, version)),
-            manifest=manifest and later(config.stored("cilium", manifest)),
-            digest=digest(manifest),
-            kubeconfig=later(kubeconfig),
-        )
-        needs.append(GatewayApi(scope.name("gateway-api"), definitions, scope.options()))
-    if config.cilium.encryption == "ipsec":
-        key = IpsecKey(
-            scope.name("cilium-ipsec-key"),
-            IpsecKeyProps(key_id=config.cilium.ipsec_key_id),
-            # A key that does not reach the cluster in the same run would take the place of the one that is there.
-            scope.options(depends_on=[in_cluster.provider] if in_cluster.provider else None),
-        )
-        secret = kubernetes.core.v1.Secret(
-            scope.name("cilium-ipsec-keys"),
-            metadata=named(IPSEC_SECRET),
-            string_data={"keys": key.keys},
-            opts=in_cluster,
-        )
-        needs.append(secret)
+def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.ResourceOptions:
+    """Declare what Cilium reads at startup, and return options that wait for it."""
+    needs = list(cluster.addons.before_cilium)
+    if cluster.config.cilium.gateway_api:
+        needs.append(_gateway_api(cluster))
+    if cluster.config.cilium.encryption == "ipsec":
+        needs.append(_ipsec_secret(cluster))
+    options = options_after(cluster.in_cluster, needs)
+    options.parent = None
+    return options.merge(given)
+
+
+def _gateway_api(cluster: Assembly) -> pulumi.Resource:
+    config, manifest = cluster.config, cluster.config.cilium.gateway_api_manifest
+    props = GatewayApiProps(
+        version=later(computed(gateway_api_of, cluster.identity.cilium_version)),
+        manifest=manifest and later(config.stored("cilium", manifest)),
+        digest=digest(manifest),
+        kubeconfig=later(cluster.plane.provider_kubeconfig),
+    )
+    return GatewayApi(cluster.scope.name("gateway-api"), props, cluster.scope.options())
+
+
+def _ipsec_secret(cluster: Assembly) -> pulumi.Resource:
+    scope, provider = cluster.scope, cluster.in_cluster.provider
+    key = IpsecKey(
+        scope.name("cilium-ipsec-key"),
+        IpsecKeyProps(key_id=cluster.config.cilium.ipsec_key_id),
+        # A new key must reach the cluster in the same run, or the state would lose the key in use.
+        scope.options(depends_on=[provider] if provider else None),
+    )
+    secret: pulumi.Resource = kubernetes.core.v1.Secret(
+        scope.name("cilium-ipsec-keys"),
+        metadata=named(IPSEC_SECRET),
+        string_data={"keys": key.keys},
+        opts=cluster.in_cluster,
+    )
+    return secret
+
+
+def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
+    """Return the explicit arguments that the cluster's settings stand for."""
+    config, version = cluster.config, cluster.identity.cilium_version
     values: Any = computed(
         lambda chart: cilium_values(
             control_plane_count=config.control_planes,
@@ -146,17 +189,16 @@ def declare_cilium(
     )
     if "cilium" in config.secret_keys:
         values = pulumi.Output.secret(values)
-    args = CiliumReleaseArgs(
+    return CiliumReleaseArgs(
         version=version,
         values=values,
         chart=config.stored("cilium", config.cilium.chart),
         repository=config.cilium.address and config.stored("cilium", config.cilium.address),
         timeout=config.cilium.timeout,
-        kubeconfig=kubeconfig,
+        kubeconfig=cluster.plane.provider_kubeconfig,
         take_ownership=bool(config.backup.restore_from),
         metadata_access=[
             {"namespace": access.namespace, "labels": dict(access.labels)}
             for access in config.firewall.metadata_access
         ],
     )
-    return CiliumRelease(scope.name("cilium"), args, options_after(in_cluster, needs))

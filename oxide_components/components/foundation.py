@@ -1,10 +1,13 @@
-"""What a cluster has before its first server: network, firewalls, load balancer, images and keys."""
+"""The resources that precede the servers: network, firewalls, load balancer, images and keys."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 import pulumi
 
 from oxide_components.cluster.admin_address import current_cidr
 from oxide_components.cluster.identity import ClusterIdentity
-from oxide_components.engine.component import unknown_if_skipped, with_run_error
+from oxide_components.engine.component import child_options, unknown_if_skipped, with_run_error
 from oxide_components.engine.properties import later
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.firewall_rules import normalise
@@ -16,107 +19,140 @@ from oxide_components.settings.cluster_config import ClusterConfig
 
 from .api_load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
 from .firewall import Firewall, FirewallArgs
+from .image import Image
 from .network import Network, NetworkArgs
 from .talos_secrets import TalosSecrets, TalosSecretsArgs
 
 
+@dataclass(frozen=True, kw_only=True)
+class FoundationParts:
+    """The components that a control plane needs, before they have children."""
+
+    network: Network
+    secrets: TalosSecrets
+    firewall: Firewall | None
+    """None if no node has a public IP address: Hetzner attaches no firewall to such servers."""
+    image: Image | None
+    """None in a `Cluster`, whose snapshots are its own children."""
+
+
 class Foundation:
-    """Declares these parts after the identity, and holds them for the nodes."""
+    """Declares these resources after the identity, and holds them for the nodes."""
 
-    def __init__(self, config: ClusterConfig, identity: ClusterIdentity, scope: Scope) -> None:
+    def __init__(
+        self, config: ClusterConfig, identity: ClusterIdentity, parts: FoundationParts, scope: Scope
+    ) -> None:
         self.config, self.identity, self.scope = config, identity, scope
-        after_identity, protect = scope.options(depends_on=[identity]), config.deletion_protection
-
-        ranges = NetworkArgs(
-            cluster_name=config.cluster_name,
-            cidr=str(config.network.cidr),
-            control_subnet_cidr=str(config.network.control_plane_subnet),
-            worker_subnet_cidr=str(config.network.worker_subnet),
-            network_zone=config.network_zone,
-            network_id=config.network.id,
-            nat_gateway=str(config.network.nat_gateway) if config.network.nat_gateway else None,
-        )
-        self.network = Network(scope.name("network"), ranges, after_identity, protect=protect)
-
-        # Known in the preview where the configuration names them.
-        fixed = config.fixed_admin_cidrs if config.admin_cidrs else identity.admin_cidrs
-        current = with_run_error(current_cidr)() if config.allows_current else ""
-        self.admin_cidrs = normalise([*config.fixed_admin_cidrs, current]) if current else fixed
-        self.firewalls: list[Firewall] = []
-        # Hetzner takes no firewall for servers without public addresses.
-        if config.network.public_control_planes:
-            ports = config.firewall.worker_ports
-            rules = FirewallArgs(
-                cluster_name=config.cluster_name,
-                admin_cidrs=fixed,
-                allow_public_api=config.api.allow_public,
-                worker_ingress_ports=ports,
-                # Without workers the control planes serve what workers would.
-                control_plane_ingress_ports=() if config.worker_count else ports,
-                extra_rules=config.firewall.rules,
-            )
-            self.firewalls = [
-                Firewall(
-                    scope.name("firewall"),
-                    rules,
-                    after_identity,
-                    is_validated=True,
-                    current=current,
-                )
-            ]
-
-        self.balancer: ApiLoadBalancer | None = None
-        if config.api.load_balancer != NO_LOAD_BALANCER:
-            balancer = ApiLoadBalancerArgs(
-                cluster_name=config.cluster_name,
-                location=config.location,
-                subnet_id=self.network.control_subnet_id,
-                private_address=str(config.address_plan.load_balancer_address),
-                public=config.api.load_balancer == PUBLIC,
-                type=config.api.load_balancer_type,
-            )
-            self.balancer = ApiLoadBalancer(scope.name("api"), balancer, after_identity)
-
-        self.ssh_key = SshKey(
-            scope.name("ssh-key"),
-            SshKeyProps(cluster_name=config.cluster_name, uid=later(identity.uid)),
-            after_identity,
-        )
-        unknown_if_skipped(self.ssh_key, "key_id")
-
+        self.network, self.secrets = parts.network, parts.secrets
+        self.firewalls = [parts.firewall] if parts.firewall else []
+        for part in filter(None, (parts.network, parts.firewall, parts.image, parts.secrets)):
+            part.attach(identity)
+        self._declare_network()
+        self.admin_cidrs = self._declare_firewalls()
+        self.balancer = self._declare_load_balancer()
+        self.ssh_key = self._declare_ssh_key()
         self.own_images: dict[str, TalosImage] = {}
-        self.images = (
-            given_images(config.talos.image, scope.parent)
-            if config.talos.image
-            else self._snapshots()
-        )
-
-        source = TalosSecretsArgs(
-            config_contract=identity.contract, secrets_file=config.backup.secrets_file
-        )
-        self.secrets = TalosSecrets(scope.name("secrets"), source, after_identity, protect=protect)
+        self.images = self._declare_images(parts.image)
+        self._declare_secrets()
 
     @property
     def for_new_servers(self) -> list[pulumi.Resource]:
-        """What servers need only while they are created. Nothing depends on it."""
+        """The resources that servers need only at creation, and so do not depend on."""
         return [*self.own_images.values(), self.ssh_key]
 
-    def _snapshots(self) -> pulumi.Input[Images]:
-        """Declare a snapshot for each architecture that the cluster has."""
-        for architecture in self.config.architectures:
-            self.own_images[architecture] = TalosImage(
-                self.scope.name(f"image-{architecture}"),
-                TalosImageProps(
-                    cluster_name=self.config.cluster_name,
-                    uid=later(self.identity.uid),
-                    architecture=architecture,
-                    talos_version=later(self.identity.talos_version),
-                    schematic_id=self.config.talos.schematic_id,
-                    extensions=self.config.talos.extensions,
-                    location=self.config.location,
-                ),
-                # The network's name is unique: a cluster that cannot have the name pays for no image.
-                self.scope.options(depends_on=[self.network.last]),
-            )
-            unknown_if_skipped(self.own_images[architecture], "image_id")
-        return {architecture: one.image_id for architecture, one in self.own_images.items()}
+    def _declare_network(self) -> None:
+        config, network = self.config, self.config.network
+        args = NetworkArgs(
+            cluster_name=config.cluster_name,
+            cidr=str(network.cidr),
+            control_subnet_cidr=str(network.control_plane_subnet),
+            worker_subnet_cidr=str(network.worker_subnet),
+            network_zone=config.network_zone,
+            network_id=network.id,
+            nat_gateway=str(network.nat_gateway) if network.nat_gateway else None,
+        )
+        self.network.declare(args, protect=config.deletion_protection)
+
+    def _declare_firewalls(self) -> pulumi.Input[Sequence[str]]:
+        """Declare the firewalls, and return the CIDRs that can reach the APIs."""
+        config, ports = self.config, self.config.firewall.worker_ports
+        # CIDRs from the settings are known in a preview. Detected ones may not be.
+        fixed = config.fixed_admin_cidrs if config.admin_cidrs else self.identity.admin_cidrs
+        current = with_run_error(current_cidr)() if config.allows_current else ""
+        args = FirewallArgs(
+            cluster_name=config.cluster_name,
+            admin_cidrs=fixed,
+            allow_public_api=config.api.allow_public,
+            worker_ingress_ports=ports,
+            # Without workers, the control planes run the workloads.
+            control_plane_ingress_ports=() if config.worker_count else ports,
+            extra_rules=config.firewall.rules,
+        )
+        for firewall in self.firewalls:
+            firewall.declare(args, current)
+        return normalise([*config.fixed_admin_cidrs, current]) if current else fixed
+
+    def _declare_load_balancer(self) -> ApiLoadBalancer | None:
+        config = self.config
+        if config.api.load_balancer == NO_LOAD_BALANCER:
+            return None
+        args = ApiLoadBalancerArgs(
+            cluster_name=config.cluster_name,
+            location=config.location,
+            subnet_id=self.network.control_subnet_id,
+            private_address=str(config.address_plan.load_balancer_address),
+            public=config.api.load_balancer == PUBLIC,
+            type=config.api.load_balancer_type,
+        )
+        options = self.scope.options(depends_on=[self.identity])
+        return ApiLoadBalancer(self.scope.name("api"), args, options)
+
+    def _declare_ssh_key(self) -> SshKey:
+        props = SshKeyProps(cluster_name=self.config.cluster_name, uid=later(self.identity.uid))
+        options = self.scope.options(depends_on=[self.identity])
+        key = SshKey(self.scope.name("ssh-key"), props, options)
+        unknown_if_skipped(key, "key_id")
+        return key
+
+    def _declare_images(self, image: Image | None) -> pulumi.Input[Images]:
+        """Look up the user's snapshots, or declare one for each architecture of the cluster."""
+        images: pulumi.Input[Images]
+        if self.config.talos.image:
+            images = given_images(self.config.talos.image, self.scope.parent)
+        else:
+            self.own_images = {one: self._snapshot(one, image) for one in self.config.architectures}
+            images = {name: snapshot.image_id for name, snapshot in self.own_images.items()}
+        if image:
+            image.finish(images)
+        return images
+
+    def _snapshot(self, architecture: str, image: Image | None) -> TalosImage:
+        config, name = (
+            self.config,
+            image.pulumi_resource_name if image else self.scope.name("image"),
+        )
+        props = TalosImageProps(
+            cluster_name=config.cluster_name,
+            uid=later(self.identity.uid),
+            architecture=architecture,
+            talos_version=later(self.identity.talos_version),
+            schematic_id=config.talos.schematic_id,
+            extensions=config.talos.extensions,
+            location=config.location,
+        )
+        options = child_options(
+            image or self.scope.parent,
+            image.options if image else None,
+            provider=self.scope.parent.get_provider(TalosImage.type_token),
+            # Network names are unique, so a cluster whose name is taken pays for no image.
+            depends_on=[self.network.last],
+        )
+        snapshot = TalosImage(f"{name}-{architecture}", props, options)
+        unknown_if_skipped(snapshot, "image_id")
+        return snapshot
+
+    def _declare_secrets(self) -> None:
+        args = TalosSecretsArgs(
+            config_contract=self.identity.contract, secrets_file=self.config.backup.secrets_file
+        )
+        self.secrets.declare(args, protect=self.config.deletion_protection)

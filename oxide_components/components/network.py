@@ -1,73 +1,82 @@
 """The private network of a cluster."""
 
-from typing import NotRequired, TypedDict
+from typing import NotRequired, TypedDict, cast
 
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.component import child_options
+from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.component import with_run_error
+from oxide_components.errors import refuse
 from oxide_components.facts import naming
+
+from .part import Part
+from .spec_types import NetworkSpec
 
 
 class NetworkArgs(TypedDict):
-    """Ranges of the network. None of them can change later."""
+    """The explicit arguments of a standalone `Network`. The CIDRs cannot change later."""
 
     cluster_name: str
-    """Name of the cluster; also the network's name."""
+    """Name of the cluster, and of the network."""
     cidr: str
-    """Range of the whole network."""
+    """CIDR of the whole network."""
     control_subnet_cidr: str
-    """Subnet whose addresses are fixed: control planes and the API load balancer."""
+    """Subnet with the fixed IP addresses of the control planes and the API load balancer."""
     worker_subnet_cidr: str
-    """Subnet whose addresses Hetzner assigns."""
+    """Subnet in which Hetzner assigns the IP addresses of the workers."""
     network_zone: str
-    """Hetzner network zone, for example eu-central."""
+    """Hetzner network zone, such as `eu-central`."""
     network_id: NotRequired[int | None]
-    """Id of an existing network, whose range `cidr` is; subnets are made in it and it stays. Default: a network is made."""
+    """ID of an existing network with `cidr`, which a destroy keeps. Default: a new network."""
     nat_gateway: NotRequired[str | None]
-    """Private address that gets the network's default route, for nodes without public addresses. Default: no route."""
+    """Private IP address of a NAT gateway, for the network's default route. Default: no route."""
 
 
-class Network(pulumi.ComponentResource):
-    """A Hetzner network with two subnets, so that fixed and assigned addresses never meet."""
+class Network(Part):
+    """
+    A Hetzner network with one subnet for the control planes and one for the workers.
+
+        network = Network("network", {"cidr": "10.0.0.0/16"})
+    """
 
     network_id: pulumi.Output[int]
-    """Id of the network."""
+    """ID of the network."""
     control_subnet_id: pulumi.Output[str]
-    """Id of the control planes' subnet."""
+    """ID of the control planes' subnet."""
     worker_subnet_id: pulumi.Output[str]
-    """Id of the workers' subnet."""
+    """ID of the workers' subnet."""
     last: pulumi.Resource
-    """The part that is made last: what depends on it depends on the whole network."""
+    """The child that is created last. Depend on it to wait for the whole network."""
 
     def __init__(
         self,
         name: str,
-        args: NetworkArgs,
+        args: NetworkSpec | NetworkArgs,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
     ) -> None:
-        super().__init__(naming.TYPE_NETWORK, name, {}, opts)
-        network = None
-        if existing := args.get("network_id"):
-            self.network_id = pulumi.Output.from_input(existing)
-        else:
-            network = hcloud.Network(
-                name,
-                name=args["cluster_name"],
-                ip_range=args["cidr"],
-                labels=naming.labels(args["cluster_name"]),
-                # After a refresh, the provider would disable what a user has enabled at Hetzner.
-                opts=child_options(
-                    self,
-                    opts,
-                    protect=protect,
-                    ignore_changes=["delete_protection", "expose_routes_to_vswitch"],
-                ),
-            )
-            self.network_id = network.id.apply(int)
-        # Hetzner changes a network one thing at a time, and who is refused waits longer and longer.
+        """
+        Args:
+            protect: Whether Pulumi rejects the deletion of the network. A cluster's
+                `deletion_protection` does the same.
+        """
+        self._is_protected = protect
+        if "cluster_name" not in args and "network_zone" not in args:
+            super().__init__(naming.TYPE_NETWORK, name, opts, args)
+            return
+        spec = "remove cluster_name and network_zone, and pass the Network to a ControlPlane"
+        with_run_error(refuse)(f"Network {name}", key_problems(args, NetworkArgs, spec))
+        super().__init__(naming.TYPE_NETWORK, name, opts)
+        self.declare(cast(NetworkArgs, args))
+
+    def declare(self, args: NetworkArgs, *, protect: bool = False) -> None:
+        """Declare the network and its subnets. Programs do not call this."""
+        name, existing = self.pulumi_resource_name, args.get("network_id") or 0
+        network = None if existing else self._network(args, protect=protect or self._is_protected)
+        self.network_id = network.id.apply(int) if network else pulumi.Output.from_input(existing)
+        # Hetzner makes one change to a network at a time, and each retry waits longer.
         before: list[pulumi.Resource] = []
         if nat_gateway := args.get("nat_gateway"):
             route = hcloud.NetworkRoute(
@@ -75,19 +84,19 @@ class Network(pulumi.ComponentResource):
                 network_id=self.network_id,
                 destination="0.0.0.0/0",
                 gateway=nat_gateway,
-                # Hetzner deletes a network with its routes and subnets at once.
-                opts=child_options(self, opts, deleted_with=network),
+                # Hetzner deletes the routes and subnets of a network together with it.
+                opts=self._child(deleted_with=network),
             )
             before = [route]
 
-        def subnet(role: str, ip_range: str, after: list[pulumi.Resource]) -> hcloud.NetworkSubnet:
+        def subnet(role: str, cidr: str, after: list[pulumi.Resource]) -> hcloud.NetworkSubnet:
             return hcloud.NetworkSubnet(
                 f"{name}-{role}",
                 network_id=self.network_id,
                 type="cloud",
-                ip_range=ip_range,
+                ip_range=cidr,
                 network_zone=args["network_zone"],
-                opts=child_options(self, opts, depends_on=after, deleted_with=network),
+                opts=self._child(depends_on=after, deleted_with=network),
             )
 
         control = subnet("control", args["control_subnet_cidr"], before)
@@ -99,4 +108,15 @@ class Network(pulumi.ComponentResource):
                 "control_subnet_id": self.control_subnet_id,
                 "worker_subnet_id": self.worker_subnet_id,
             }
+        )
+
+    def _network(self, args: NetworkArgs, *, protect: bool) -> hcloud.Network:
+        # After a refresh, the provider would disable what a user has enabled at Hetzner.
+        ignored = ["delete_protection", "expose_routes_to_vswitch"]
+        return hcloud.Network(
+            self.pulumi_resource_name,
+            name=args["cluster_name"],
+            ip_range=args["cidr"],
+            labels=naming.labels(args["cluster_name"]),
+            opts=self._child(protect=protect, ignore_changes=ignored),
         )

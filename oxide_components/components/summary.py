@@ -1,48 +1,47 @@
-"""What a run says at its end: the cluster, and the command that gives access to it, which is an output because those come last."""
+"""The last messages of a run: the nodes and versions, and the command that gives access."""
 
 import os
 import shlex
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pulumi
 from pulumi.runtime import get_root_resource
 
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
-from oxide_components.settings.cluster_config import ClusterConfig
-
-if TYPE_CHECKING:
-    from .cluster import Cluster
+from oxide_components.nodes.node_info import NodeInfo
 
 
 def print_summary(
-    cluster: "Cluster", config: ClusterConfig, finished: Sequence[pulumi.Resource]
+    name: str,
+    nodes: Sequence[NodeInfo],
+    outputs: Mapping[str, Any],
+    finished: Sequence[pulumi.Resource],
+    parent: pulumi.Resource,
 ) -> None:
-    """Tell nodes and versions once all nodes are finished."""
-    name = config.cluster_name
-    # By then the program has exported what it exports.
-    pulumi.Output.from_input(name).apply(lambda _: _warn_of_lost_outputs(cluster, name))
+    """Report the nodes and versions of a cluster after the resources `finished`."""
+    kubeconfig = outputs["kubeconfig"]
+    # The callback runs after the program has exported its outputs.
+    pulumi.Output.from_input(name).apply(lambda _: _warn_of_lost_outputs(name, kubeconfig, parent))
     if pulumi.runtime.is_dry_run():
         return
-    planes = sum(node["role"] == ROLE_CONTROL_PLANE for node in cluster.nodes)
-    workers = len(cluster.nodes) - planes
-    nodes = f"{_count(planes, 'control plane')} and {_count(workers, 'worker')}"
+    planes = sum(node["role"] == ROLE_CONTROL_PLANE for node in nodes)
+    size = f"{_count(planes, 'control plane')} and {_count(len(nodes) - planes, 'worker')}"
 
     def tell(known: Sequence[Mapping[str, str]]) -> None:
         versions = "Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}".format_map(known[0])
-        pulumi.log.info(f"{name}: {nodes}, {versions}", cluster)
+        pulumi.log.info(f"{name}: {size}, {versions}", parent)
         # `--suppress-outputs` hides the output whatNext.
-        pulumi.log.info(f"To use kubectl and talosctl, run: {_access(cluster.kubeconfig)}", cluster)
+        pulumi.log.info(f"To use kubectl and talosctl, run: {_access(kubeconfig)}", parent)
 
-    pulumi.Output.all(cluster.versions, *(one.urn for one in finished)).apply(tell)
+    pulumi.Output.all(outputs["versions"], *(one.urn for one in finished)).apply(tell)
 
 
 def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:
-    """The command that gives access to the cluster with this kubeconfig."""
-
-    # By then the program has exported what it exports.
+    """Return the command that gives access to the cluster with this kubeconfig."""
+    # The callback runs after the program has exported its outputs.
     return pulumi.Output.from_input("").apply(lambda _: _access(kubeconfig))
 
 
@@ -55,18 +54,21 @@ def _count(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
-def _warn_of_lost_outputs(cluster: "Cluster", name: str) -> None:
-    """A second cluster whose outputs have the names of the first one's takes their place without a word."""
-    if "kubeconfig" in _exports() and _exported_as(cluster.kubeconfig) is None:
+def _warn_of_lost_outputs(
+    name: str, kubeconfig: pulumi.Output[str], parent: pulumi.Resource
+) -> None:
+    """Pulumi silently overwrites outputs if two clusters are exported under the same names."""
+    if "kubeconfig" in _exports() and _exported_as(kubeconfig) is None:
         pulumi.log.warn(
-            f"the stack's outputs are those of another cluster, so that `oxide` does not find {name}; export each cluster under a "
-            f'name of its own, such as `pulumi.export("{name}", cluster.outputs)`',
-            cluster,
+            f"the stack's outputs are those of another cluster, so `oxide` does not find {name}; "
+            "export each cluster under its own name, such as "
+            f'`pulumi.export("{name}", cluster.outputs)`',
+            parent,
         )
 
 
 def _exported_as(kubeconfig: pulumi.Output[str]) -> str | None:
-    """Name of the output that holds a cluster's outputs: empty for one that has an output for each, None where there is none."""
+    """Return the output that holds the cluster's outputs. Empty at the top level, else None."""
     if _exports().get("kubeconfig") is kubeconfig:
         return ""
     for name, value in _exports().items():
@@ -76,12 +78,12 @@ def _exported_as(kubeconfig: pulumi.Output[str]) -> str | None:
 
 
 def _exports() -> Mapping[str, Any]:
-    """What this program has exported; in another language only the engine knows."""
+    """Return the program's exports. Empty if the program is in another language."""
     return getattr(get_root_resource(), "outputs", {})
 
 
 def _command() -> str:
-    """The command `oxide` as people type it in the project's directory."""
+    """Return the path of the `oxide` command, relative to the project."""
     if Path("bin/oxide").exists():
         return "bin/oxide"
     installed = Path(sys.prefix) / "bin" / "oxide"

@@ -1,55 +1,75 @@
-"""The secrets of a Talos cluster: every CA, token and client credential, created once."""
+"""The secrets of a Talos cluster: its CAs, tokens and client credentials."""
 
-from typing import NotRequired, TypedDict
+from typing import NotRequired, TypedDict, cast
 
 import pulumi
 import pulumiverse_talos as talos
 
-from oxide_components.engine.component import child_options, unknown_if_skipped
+from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.component import unknown_if_skipped, with_run_error
+from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.talos.provider_functions import ClientConfiguration, MachineSecrets
 
+from .part import Part
+from .spec_types import TalosSecretsSpec
+
 
 class TalosSecretsArgs(TypedDict):
-    """How the secrets are made."""
+    """The explicit arguments of standalone `TalosSecrets`."""
 
     config_contract: pulumi.Input[str]
-    """Talos config contract of the cluster, for example v1.13. Read at creation only."""
+    """The Talos version whose config format the cluster uses, such as `v1.13`. Read only once."""
     secrets_file: NotRequired[str | None]
-    """Path of a Talos secrets.yaml to import. It replaces existing secrets. Default: none."""
+    """Path of a Talos `secrets.yaml` to import. It replaces existing secrets. Default: none."""
 
 
-class TalosSecrets(pulumi.ComponentResource):
+class TalosSecrets(Part):
     """
-    Machine secrets and the Talos client credentials that follow from them.
+    The machine secrets of a cluster, and the Talos client credentials that they sign.
 
-    They live in the stack's state, encrypted, and nowhere else, unless `oxide secrets` has saved them: losing them means losing access
-    to the cluster, and what backups of its etcd hold.
+        secrets = TalosSecrets("secrets", {})
+
+    They are stored only in the stack's state, encrypted. If you lose them, you lose access to the
+    cluster and to the Secrets in its etcd snapshots. Save a copy with `oxide secrets`.
     """
 
     machine_secrets: pulumi.Output[MachineSecrets]
-    """Secrets that machine configs are generated from (secret)."""
+    """The secrets from which machine configs are generated (secret)."""
     client_configuration: pulumi.Output[ClientConfiguration]
-    """CA, certificate and key of the Talos client (secret). Renewed by an `up` in its last month."""
+    """CA, certificate and key for talosctl (secret). `pulumi up` renews them before they expire."""
 
     def __init__(
         self,
         name: str,
-        args: TalosSecretsArgs,
+        args: TalosSecretsSpec | TalosSecretsArgs,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
     ) -> None:
-        super().__init__(naming.TYPE_TALOS_SECRETS, name, {}, opts)
+        """
+        Args:
+            protect: Whether Pulumi rejects the deletion of the secrets. A cluster's
+                `deletion_protection` does the same.
+        """
+        self._is_protected = protect
+        if "config_contract" not in args:
+            super().__init__(naming.TYPE_TALOS_SECRETS, name, opts, args)
+            return
+        spec = "remove it, and pass the TalosSecrets to a ControlPlane"
+        with_run_error(refuse)(f"TalosSecrets {name}", key_problems(args, TalosSecretsArgs, spec))
+        super().__init__(naming.TYPE_TALOS_SECRETS, name, opts)
+        self.declare(cast(TalosSecretsArgs, args))
+
+    def declare(self, args: TalosSecretsArgs, *, protect: bool = False) -> None:
+        """Declare the secrets. Programs do not call this."""
         secrets = talos.machine.Secrets(
-            name,
+            self.pulumi_resource_name,
             talos_version=args["config_contract"],
-            opts=child_options(
-                self,
-                opts,
-                protect=protect,
+            opts=self._child(
+                protect=protect or self._is_protected,
                 import_=args.get("secrets_file"),
-                # A lowered talos_version makes the provider replace every CA.
+                # With a lower talos_version, the provider would replace every CA.
                 ignore_changes=["talos_version"],
                 additional_secret_outputs=["machineSecrets", "clientConfiguration"],
             ),

@@ -1,175 +1,144 @@
-"""A pool of workers: in the program of its cluster, or in another one."""
+"""A pool of workers, in the program of its cluster or in another one."""
 
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Awaitable, Iterator, Mapping
 from typing import Any
-from weakref import WeakKeyDictionary
 
 import pulumi
-from pulumi.runtime import get_root_resource
 
-from oxide_components.engine.component import child_options, with_run_error
-from oxide_components.engine.properties import later, load
-from oxide_components.engine.resource import in_this_stack, with_own_provider
-from oxide_components.engine.scope import Scope
+from oxide_components.engine.argument_keys import missing_arguments
+from oxide_components.engine.component import with_run_error
+from oxide_components.engine.resource import with_own_provider
+from oxide_components.errors import ConfigError, Problem
 from oxide_components.facts import naming
-from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.ownership import labelled
 from oxide_components.nodes.config_check import after_config_check
 from oxide_components.nodes.join import JoinArgs, separate_fields
 from oxide_components.nodes.node_info import NodeInfo
-from oxide_components.nodes.roster import Roster, RosterProps
-from oxide_components.nodes.running_kubernetes import RunningKubernetes, RunningKubernetesProps
 from oxide_components.nodes.workers import (
     PlannedPool,
     WorkerPoolArgs,
     declare_workers,
     worker_facts,
 )
-from oxide_components.rollout.inputs import ChangeInputs, WantedSystem
-from oxide_components.rollout.order import broken_nodes_first, deferred_repairs, nodes_as_wanted
 from oxide_components.settings.checks.worker_pools import read_pool
 
+from . import standalone
+from .control_plane import ControlPlane
+from .operations import providers_of
+from .part import Part
+from .spec_types import WorkerPoolSettings
 
-class WorkerPool(pulumi.ComponentResource):
+
+class WorkerPoolSpec(WorkerPoolSettings):
+    """The arguments of a `WorkerPool` of a composed cluster."""
+
+    control_plane: ControlPlane
+    """The control plane of the cluster that the workers join."""
+
+
+class WorkerPool(Part):
     """
-    Workers that are alike.
+    Workers with the same server type, labels and patches.
 
-        WorkerPool("batch", {"join": cluster.join, "count": 2, "server_type": "cx33"})
+        WorkerPool("worker", {"control_plane": plane, "count": 2})
+        WorkerPool("batch", {"join": cluster.join, "count": 2})
 
-    They follow the cluster's versions, take changes one after another, and leave before their servers go. Indices are stable and the
-    highest goes first. A changed version, patch or server type never replaces a server.
+    The workers follow the cluster's versions. A new version, patch or server type reaches them in a
+    rolling update, and replaces no server. When you scale down, the workers with the highest
+    numbers are drained and removed.
     """
 
     nodes: list[NodeInfo]
     """The workers, in index order."""
     server_ids: pulumi.Output[list[str]]
-    """Ids of the servers, in index order."""
+    """IDs of the servers, in index order."""
 
     def __init__(
         self,
         name: str,
-        args: WorkerPoolArgs | PlannedPool,
+        args: WorkerPoolSpec | WorkerPoolArgs,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
-        plan = args if isinstance(args, PlannedPool) else _planned(name, args)
-        # The pools of `Cluster` get no credentials, because it looks after all of its nodes together.
-        is_beside_cluster = "talosconfig" in plan.join
-        # `Cluster` validates the machine configs of its own pools.
-        needs_check = not isinstance(args, PlannedPool) and plan.pool.size > 0
-        if is_beside_cluster or needs_check:
+        if "control_plane" in args:
+            plane = open_control_plane(f"WorkerPool {name}", args)
+            opts = pulumi.ResourceOptions.merge(providers_of(plane), opts)
+            super().__init__(naming.TYPE_WORKER_POOL, name, opts, args)
+            plane.pools.append(self)
+            return
+        plan = with_run_error(_planned)(name, args)
+        if "talosconfig" in plan.join or plan.pool.size:
             opts = with_own_provider(name, opts)
-        uid = plan.join.get("uid")
-        own = pulumi.ResourceOptions.merge(opts, None if uid is None else labelled(lambda: uid))
-        super().__init__(naming.TYPE_WORKER_POOL, name, {}, own)
-        if needs_check:
-            node = worker_facts(plan.pool, plan.nodes[0].name, plan.join.get("public", True))
-            opts = after_config_check(self, opts, plan.join, node, plan.pool.config_patches)
-        if is_beside_cluster:
-            self.nodes = self._declare_beside_cluster(name, plan, opts)
-        else:
-            self.nodes = declare_workers(name, plan, self, opts)
-        self.server_ids = pulumi.Output.all(*(node["server"].id for node in self.nodes))
+        if (uid := plan.join.get("uid")) is not None:
+            opts = pulumi.ResourceOptions.merge(opts, labelled(lambda: uid))
+        super().__init__(naming.TYPE_WORKER_POOL, name, opts)
+        self._declare_standalone(plan)
+
+    def _declare_standalone(self, plan: PlannedPool) -> None:
+        """Declare the workers with their own validation and rolling update."""
+        join, pool = plan.join, plan.pool
+        if pool.size:
+            node = worker_facts(pool, plan.nodes[0].name, join.get("public", True))
+            self.options = after_config_check(self, self.options, join, node, pool.config_patches)
+        if "talosconfig" in join:
+            self._finish(standalone.declare_pool(plan, self, self.options))
+            return
+        pulumi.log.warn(
+            f"{self.title}: existing workers get no new Talos version, patch or server type, "
+            "because `join` has no credentials; add talosconfig, kubeconfig and control_planes",
+            self,
+        )
+        self.declare(plan)
+
+    def declare(self, plan: PlannedPool) -> None:
+        """Declare the servers. Programs do not call this."""
+        self._finish(declare_workers(self.pulumi_resource_name, plan, self, self.options))
+
+    def _finish(self, nodes: list[NodeInfo]) -> None:
+        self.nodes = nodes
+        self.server_ids = pulumi.Output.all(*(node["server"].id for node in nodes))
         self.register_outputs({"server_ids": self.server_ids})
 
-    def _declare_beside_cluster(
-        self, name: str, plan: PlannedPool, opts: pulumi.ResourceOptions | None
-    ) -> list[NodeInfo]:
-        """Declare the workers, how they come, change and leave."""
-        scope, join = Scope(self, f"{name}-"), plan.join
-        limits: dict[str, Any] = {
-            key: later(join[key])
-            for key in ("drain_timeout", "node_timeout", "wait_for")
-            if key in join
-        }
-        rollout = ChangeInputs(
-            cluster_name=later(join["name"]),
-            control_planes=_endpoints(join),
-            kubeconfig=later(join["kubeconfig"]),
-            talosconfig=later(join["talosconfig"]),
-            **limits,
+
+def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
+    """Return the argument `control_plane`, if its cluster can still get more components."""
+    plane = args["control_plane"]
+    if not isinstance(plane, ControlPlane) or plane.spec is None:
+        raise pulumi.RunError(
+            f"{title}:control_plane: the argument is not a ControlPlane with a spec; pass one that "
+            "has the arguments network, firewall, image and secrets"
         )
-        running = RunningKubernetes(
-            scope.name("running-kubernetes"),
-            RunningKubernetesProps(
-                cluster_name=rollout.cluster_name,
-                control_planes=rollout.control_planes,
-                talosconfig=rollout.talosconfig,
-                version=later(join["kubernetes_version"]),
-                held=later(join.get("held", "")),
-            ),
-            child_options(self, opts),
+    if plane.identity:
+        # The roster lacks these workers, and would remove them if they exist.
+        plane.order_error = pulumi.RunError(
+            f"{title} is declared after the CiliumRelease that completes the cluster of "
+            f"{plane.title}. Declare all WorkerPools first, and then one CiliumRelease"
         )
-        join = {**join, "kubernetes_version": running.for_new_servers}
-        system = WantedSystem(
-            talos_version=later(join["talos_version"]),
-            schematic_id=join["schematic_id"],
-            # Whatever its cluster runs is meant for these workers, too.
-            talos_is_chosen=True,
-            held=lambda _: later(join.get("held", "")),
-        )
-        with deferred_repairs() as repairs:
-            roster = Roster(
-                scope.name("roster"),
-                RosterProps(
-                    cluster_name=rollout.cluster_name,
-                    nodes=plan.nodes,
-                    control_planes=rollout.control_planes,
-                    talosconfig=rollout.talosconfig,
-                    drain_timeout=rollout.drain_timeout,
-                    wait_for=rollout.wait_for,
-                    subnet_id=later(join["subnet_id"]),
-                    taken_pools=later(join.get("pools", ())),
-                ),
-                child_options(self, opts, depends_on=[running, repairs.output]),
-            )
-            nodes = declare_workers(name, replace(plan, join=join, roster=roster), self, opts)
-            repairs.declared = broken_nodes_first(
-                nodes, rollout, system, after=running, scope=scope
-            )
-        finished = nodes_as_wanted(
-            # No control planes.
-            [[], nodes],
-            rollout,
-            roster,
-            system,
-            after=[],
-            scope=scope,
-            leaves_with=(plan.nodes, in_this_stack(join["identity"])),
-        )
-        if isinstance(join["name"], str):
-            _ends(join["name"]).extend(finished)
-        return nodes
+        raise plane.order_error
+    return plane
 
 
-_pools: WeakKeyDictionary[pulumi.Resource, dict[str, list[pulumi.Resource]]] = WeakKeyDictionary()
-"""What finishes the pools beside each cluster, by the program's stack and the cluster's name."""
-
-
-def _ends(cluster_name: str) -> list[pulumi.Resource]:
-    stack = get_root_resource()
-    return _pools.setdefault(stack, {}).setdefault(cluster_name, []) if stack else []
-
-
-def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]:
-    """What finishes the pools that the program declares beside a cluster, also after this call."""
-
-    async def all_declared() -> Any:
-        # Pulumi lets nothing run before the program has declared everything.
-        return _ends(cluster_name)
-
-    return pulumi.Output.from_input(all_declared())
-
-
-def _planned(name: str, args: WorkerPoolArgs) -> PlannedPool:
-    join = separate_fields(args["join"])
+def _planned(name: str, args: Mapping[str, Any]) -> PlannedPool:
+    """Validate explicit arguments. Raises ConfigError with all problems."""
+    problems = [one.text(f"WorkerPool {name}") for one in _join_problems(args.get("join"))]
     own = {key: value for key, value in args.items() if key not in ("join", "rdns")}
-    pool = with_run_error(read_pool)(name, own, join)
+    # With a wrong `join`, the pool's own arguments are still validated.
+    join: Any = {"public": False} if problems else separate_fields(args["join"])
+    try:
+        pool = read_pool(name, own, join)
+    except ConfigError as error:
+        problems += error.problems
+    if problems:
+        raise ConfigError(problems)
     return PlannedPool(join=join, pool=pool, rdns=args.get("rdns"))
 
 
-def _endpoints(join: JoinArgs) -> Sequence[Endpoint]:
-    """The ways into the cluster, which another program gives as mappings."""
-    given: Any = join["control_planes"]
-    is_output = isinstance(given, pulumi.Output)
-    return given if is_output else [load(Endpoint, one) for one in given]
+def _join_problems(join: object) -> Iterator[Problem]:
+    if isinstance(join, Mapping):
+        yield from missing_arguments(join, JoinArgs, prefix="join.")
+        for key in ("control_planes", "kubeconfig") if "talosconfig" in join else ():
+            if key not in join:
+                yield Problem(f"join.{key}", "the argument", "is missing", "set it")
+    elif not isinstance(join, pulumi.Output | Awaitable):
+        reason = "is missing" if join is None else "is not a mapping or an output"
+        fix = "pass the `join` of a cluster, or a ControlPlane as control_plane"
+        yield Problem("join", "the argument", reason, fix)

@@ -38,7 +38,7 @@ def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOpti
         args: pulumi.ResourceTransformationArgs,
     ) -> pulumi.ResourceTransformationResult | None:
         labels = args.props.get("labels") if args.type_ in KINDS else None
-        if labels is None:
+        if labels is None or (isinstance(labels, Mapping) and LABEL_UID in labels):
             return None
         own = fact(uid())
         marked = (

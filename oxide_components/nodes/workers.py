@@ -108,19 +108,23 @@ class PlannedPool:
     @property
     def nodes(self) -> list[PlannedNode]:
         """The pool's desired workers, in index order."""
-        cluster, pool = self.join["name"], self.pool
-        return [
-            PlannedNode(
-                name=later(
-                    computed(naming.server_name, cluster, pool.name, index, pool.generation)
-                ),
-                role=naming.ROLE_WORKER,
-                pool=pool.name,
-                index=index,
-                location=pool.location or later(self.join["location"]),
-            )
-            for index in pool.numbers
-        ]
+        return planned_workers(self.join["name"], self.pool, self.join["location"])
+
+
+def planned_workers(
+    cluster: pulumi.Input[str], pool: WorkerPoolConfig, location: pulumi.Input[str] = ""
+) -> list[PlannedNode]:
+    """Return a pool's desired workers. `location` applies if the pool has none."""
+    return [
+        PlannedNode(
+            name=later(computed(naming.server_name, cluster, pool.name, index, pool.generation)),
+            role=naming.ROLE_WORKER,
+            pool=pool.name,
+            index=index,
+            location=pool.location or later(location),
+        )
+        for index in pool.numbers
+    ]
 
 
 def declare_workers(

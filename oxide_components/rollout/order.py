@@ -112,20 +112,29 @@ def nodes_as_wanted(
         ),
         scope.options(depends_on=[roster, *_ends(nodes, turns)], deleted_with=cluster),
     )
-    if system.kubernetes_version is not None:
-        finished = KubernetesVersion(
-            scope.name("kubernetes-version"),
-            KubernetesVersionProps(
-                **vars(rollout),
-                version=system.kubernetes_version,
-                talos_version=system.talos_version,
-                cilium_version=system.cilium_version,
-                held=system.held(None),
-                is_chosen=system.kubernetes_is_chosen,
-            ),
-            scope.options(depends_on=[finished]),
-        )
-    return [finished]
+    return kubernetes_upgrade(rollout, system, after=[finished], scope=scope) or [finished]
+
+
+def kubernetes_upgrade(
+    rollout: ChangeInputs,
+    system: WantedSystem,
+    *,
+    after: pulumi.Input[Sequence[pulumi.Resource]],
+    scope: Scope,
+) -> list[pulumi.Resource]:
+    """Declare the Kubernetes upgrade, if `system` has a Kubernetes version."""
+    if system.kubernetes_version is None:
+        return []
+    props = KubernetesVersionProps(
+        **vars(rollout),
+        version=system.kubernetes_version,
+        talos_version=system.talos_version,
+        cilium_version=system.cilium_version,
+        held=system.held(None),
+        is_chosen=system.kubernetes_is_chosen,
+    )
+    options = scope.options(depends_on=after)
+    return [KubernetesVersion(scope.name("kubernetes-version"), props, options)]
 
 
 _Turn = tuple[NodeInfo, str | None]

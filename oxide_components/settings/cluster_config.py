@@ -108,12 +108,14 @@ class ClusterConfig(Settings):
         args: Mapping[str, Any],
         secret_keys: Collection[str] | None = None,
         account: Account | None = None,
+        told: Callable[[Problem], Problem | None] | None = None,
     ) -> Self:
         """
         Validate settings that a program passes as arguments, with snake_case or camelCase keys.
 
         `name` is the default of `cluster_name`. If `secret_keys` is None, every setting that may be
-        a secret is treated as one, although messages still show its value.
+        a secret is treated as one, although messages still show its value. `told` rewrites each
+        problem for a program whose arguments have other names, or drops it by returning None.
 
         Raises one ConfigError that lists all problems.
         """
@@ -126,7 +128,7 @@ class ClusterConfig(Settings):
             stack=name,
             namespace=title,
             hetzner=_hetzner(account),
-            told=lambda problem: problem.as_argument(in_python=is_python),
+            told=told or (lambda problem: problem.as_argument(in_python=is_python)),
         )
         if secret_keys is not None:
             return config
@@ -146,7 +148,7 @@ class ClusterConfig(Settings):
         stack: str = "oxide",
         namespace: str = "oxide",
         hetzner: Hetzner | None = None,
-        told: Callable[[Problem], Problem] | None = None,
+        told: Callable[[Problem], Problem | None] | None = None,
     ) -> Self:
         """
         Parse and validate raw config values, which are strings or JSON-encoded structures.
@@ -183,7 +185,7 @@ class ClusterConfig(Settings):
         is_named = settings.given("cluster_name") is not UNREAD
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
         refused, warnings = (
-            tuple((told(one) if told else one).text(namespace) for one in found)
+            tuple(one.text(namespace) for one in (map(told, found) if told else found) if one)
             for found in reader.problems(may_exist=not is_new)
         )
         if refused:

@@ -131,6 +131,9 @@ def test_control_planes_that_cannot_vote_or_be_reached_are_refused(
     facts = {**cluster, "control_plane_addresses": ["10.0.0.11", "10.0.0.12"]}
     args = {"cluster": facts, "client_configuration": client_configuration, "public": False}
 
-    even, alone = _refusal(ControlPlane, args)
+    *missing, even, alone = _refusal(ControlPlane, args)
+    assert [line.split(":")[1] for line in missing] == [
+        *("firewall_ids", "image_id", "location", "server_type", "subnet_id")
+    ]
     assert even.startswith("ControlPlane one:control_plane_addresses: 2 is even")
     assert alone.startswith("ControlPlane one:public: false leaves nodes without a route")

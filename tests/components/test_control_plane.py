@@ -1,12 +1,13 @@
 """What the control plane declares."""
 
+from dataclasses import replace
 from typing import Any
 
 import pulumi
 import pytest
 import yaml
 
-from oxide_components import ClusterArgs, ControlPlane, ControlPlaneArgs
+from oxide_components import Cluster, ClusterArgs, ClusterConfig, ControlPlane, ControlPlaneArgs
 
 from .recording import Recorder, _ProviderMocks, record, resolve
 
@@ -44,7 +45,9 @@ def built(cluster: ClusterArgs, client_configuration: dict[str, str]) -> _Built:
 
 
 def test_a_control_plane_declares_exactly_its_parts(built: _Built) -> None:
-    assert built.recorder.children_of("cp") == sorted(
+    children = (one for one in built.recorder.registrations if "ControlPlane$" in one.urn)
+
+    assert sorted((one.type, one.name) for one in children) == sorted(
         [("hcloud:index/placementGroup:PlacementGroup", "cp-group-1")]
         + [(SERVER, f"cp-{index}") for index in (1, 2, 3)]
         + [(PRIMARY_IP, f"cp-{index}-ipv4") for index in (1, 2, 3)]
@@ -52,6 +55,7 @@ def test_a_control_plane_declares_exactly_its_parts(built: _Built) -> None:
         + [(f"{OWN}Bootstrap", "cp-bootstrap"), (f"{OWN}ApiGate", "cp-api")]
         + [(f"{OWN}Roster", "cp-roster"), (f"{OWN}ConfigCheck", "cp-config-check")]
         + [("talos:cluster/kubeconfig:Kubeconfig", "cp-kubeconfig")]
+        + [(f"{OWN}RunningKubernetes", "cp-running-kubernetes")]
     )
 
 
@@ -216,23 +220,13 @@ def test_hetzner_is_asked_about_a_server_whose_state_has_only_a_planned_network(
     assert built.recorder.named("cp-bootstrap").inputs["outside"] == outside
 
 
-def test_only_an_address_without_a_server_follows_a_new_location(
-    cluster: ClusterArgs, client_configuration: dict[str, str]
-) -> None:
-    args = ControlPlaneArgs(
-        cluster=cluster,
-        server_type="cx33",
-        location="fsn1",
-        image_id="4711",
-        subnet_id="1-10.0.0.0/24",
-        firewall_ids=[78],
-        client_configuration=client_configuration,
+def test_only_an_address_without_a_server_follows_a_new_location() -> None:
+    config = replace(
+        ClusterConfig.of("demo", {"location": "fsn1", "admin_cidrs": ["203.0.113.7/32"]}),
+        unused_addresses={"demo-cp-1": "nbg1", "demo-cp-2": "fsn1"},
     )
-    unused = {"demo-cp-1": "nbg1", "demo-cp-2": "fsn1"}
-    recorder = record(
-        lambda: ControlPlane("cp", args, protect=True, unused_addresses=unused) and None
-    )
-    moving, *staying = (recorder.named(f"cp-{index}-ipv4") for index in (1, 2, 3))
+    recorder = record(lambda: Cluster("demo", config) and None)
+    moving, *staying = (recorder.named(f"demo-cp-{index}-ipv4") for index in (1, 2, 3))
 
     assert "location" not in moving.ignore_changes
     assert moving.delete_before_replace

@@ -15,7 +15,7 @@ from pulumi.runtime import rpc
 from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc, status_pb2
 from pulumi.runtime.rpc import UNKNOWN
 
-import oxide_components.exports
+import oxide_components
 from oxide_components.engine.properties import SECRET, load
 from oxide_components.engine.resource import Resource
 from oxide_components.plugin import LIFE_CYCLES, RESOURCES
@@ -259,7 +259,7 @@ def test_a_preview_hands_over_what_it_does_not_know() -> None:
 
 
 def test_every_resource_of_ours_is_served() -> None:
-    assert oxide_components.exports
+    assert oxide_components.Cluster
     assert set(Resource.__subclasses__()) == set(RESOURCES)
     assert "oxide:index:Node" in LIFE_CYCLES
 

@@ -4,7 +4,7 @@ import pytest
 
 from scripts import components_reference as reference
 
-ARGUMENT_TYPES = list(filter(None, map(reference.argument_type, reference.components())))
+ARGUMENT_TYPES = [kind for one in reference.components() for kind in reference.argument_types(one)]
 
 
 def test_the_page_is_up_to_date() -> None:

@@ -127,11 +127,12 @@ def order_problem(running: str, talos: str, cilium: str) -> str | None:
     one.
     """
     here = version_of(running)
-    for name, setting, version, series, table in (
-        ("Talos", "talosVersion", talos, version_of(talos, "v").series, versions.TALOS_KUBERNETES),
-        ("Cilium", "cilium.version", cilium, version_of(cilium).series, versions.CILIUM_KUBERNETES),
+    for name, setting, version, prefix, table in (
+        ("Talos", "talosVersion", talos, "v", versions.TALOS_KUBERNETES),
+        ("Cilium", "cilium.version", cilium, "", versions.CILIUM_KUBERNETES),
     ):
-        takes = table.get(series)
+        # A standalone control plane does not know its Cilium version.
+        takes = table.get(version_of(version, prefix).series) if version else None
         if takes is None or here.series in takes:
             continue
         # A cluster on an untested Kubernetes version was allowed to upgrade to it earlier.

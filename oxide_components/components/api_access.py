@@ -1,0 +1,129 @@
+"""Access to a bootstrapped cluster: its kubeconfigs, and the gate that waits for its API."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal
+from urllib.parse import urlsplit
+
+import pulumi
+import pulumiverse_talos as talos
+
+from oxide_components.engine.component import (
+    apply_all,
+    secret_after,
+    unknown_if_skipped,
+    with_run_error,
+)
+from oxide_components.engine.dependencies import fact
+from oxide_components.engine.properties import later
+from oxide_components.engine.scope import Scope
+from oxide_components.facts import naming
+from oxide_components.facts.nodes import Endpoint
+from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
+from oxide_components.nodes.api_gate import ApiGate, ApiGateProps
+from oxide_components.nodes.bootstrap import Bootstrap
+from oxide_components.nodes.node_info import NodeInfo
+
+from .api_load_balancer import LoadBalancerAccess
+from .control_plane_args import ControlPlaneArgs
+
+
+class ApiAccess:
+    """Declares the last children of a `ControlPlane`, whose outputs these attributes are."""
+
+    def __init__(
+        self,
+        args: ControlPlaneArgs,
+        nodes: Mapping[str, NodeInfo],
+        bootstrap: Bootstrap,
+        *,
+        first: Endpoint,
+        talosconfig: pulumi.Output[str],
+        node_names: Sequence[str],
+        scope: Scope,
+    ) -> None:
+        """`nodes` are the control planes by name. `node_names` also has the workers."""
+        self._cluster_name = args["cluster"]["name"]
+        self._raw = _admin_kubeconfig(args, nodes, bootstrap, scope)
+        direct = {name: node["address"] for name, node in nodes.items()}
+        by_address = self._kubeconfig(direct)
+        self.gate = ApiGate(
+            scope.name("api"),
+            ApiGateProps(
+                cluster_name=self._cluster_name,
+                kubeconfig=later(by_address),
+                # Only a restored cluster can have Node objects that it is not meant to have.
+                nodes=node_names if args.get("restore_from") else [],
+                restore_from=args.get("restore_from"),
+                addons=args.get("addons", ()),
+                control_plane=first,
+                talosconfig=later(talosconfig),
+                can_fail_over=len(nodes) > 1,
+            ),
+            scope.options(depends_on=[self._raw]),
+        )
+        self.has_checked_address: pulumi.Output[bool] | None = None
+        if len(nodes) > 1:
+            serving = self.gate.serving.apply(lambda url: urlsplit(url or "").hostname or "")
+            by_address = self._kubeconfig(direct, serving)
+            self.has_checked_address = serving.apply(bool)
+        hosts, default_host = _hosts_for_users(args, direct)
+        self.provider_kubeconfig = secret_after([self.gate], by_address)
+        self.kubeconfig = secret_after([self.gate], self._kubeconfig(hosts, default_host))
+        self.endpoint = default_host.apply(server_url)
+
+    def _kubeconfig(
+        self, hosts: Mapping[str, pulumi.Output[str]], current: pulumi.Output[str] | None = None
+    ) -> pulumi.Output[str]:
+        """Return a kubeconfig with a context for each host. It uses `current` or the first host."""
+
+        def rewritten(values: Sequence[Any]) -> str:
+            text, host, addresses = values
+            contexts = list(addresses.items())
+            return with_run_error(people_kubeconfig)(text, self._cluster_name, contexts, host)
+
+        return pulumi.Output.secret(
+            pulumi.Output.all(self._raw.kubeconfig_raw, current, hosts).apply(rewritten)
+        )
+
+
+def _admin_kubeconfig(
+    args: ControlPlaneArgs, nodes: Mapping[str, NodeInfo], bootstrap: Bootstrap, scope: Scope
+) -> talos.cluster.Kubeconfig:
+    """Declare the kubeconfig that Talos issues, from the control plane that has answered."""
+    # A preview treats the missing output as unknown, for which `future` returns None.
+    contact: pulumi.Output[Any] = pulumi.Output.from_input(bootstrap.contact.future())
+    first = next(iter(nodes.values()))
+
+    def of_contact(key: Literal["private_address", "address"]) -> pulumi.Output[str]:
+        return fact(apply_all(lambda name: nodes.get(name, first)[key], contact))
+
+    raw = talos.cluster.Kubeconfig(
+        scope.name("kubeconfig"),
+        client_configuration=args["client_configuration"],
+        node=of_contact("private_address"),
+        endpoint=of_contact("address"),
+        opts=scope.options(depends_on=[bootstrap]),
+    )
+    unknown_if_skipped(raw, "kubeconfig_raw")
+    return raw
+
+
+def _hosts_for_users(
+    args: ControlPlaneArgs, direct: Mapping[str, pulumi.Output[str]]
+) -> tuple[Mapping[str, pulumi.Output[str]], pulumi.Output[str]]:
+    """Return the hosts of the users' kubeconfig by context, and the default host."""
+    cluster, hosts, default = args["cluster"], direct, next(iter(direct.values()))
+    if balancer := args.get("load_balancer"):
+        private = balancer["private_address"]
+        name = naming.api_load_balancer_name(cluster["name"])
+        hosts = {name: _public_address(balancer, otherwise=private), **direct}
+        # A private load balancer is the default only if the control planes are private too.
+        default = _public_address(balancer, default if args.get("public", True) else private)
+    return hosts, pulumi.Output.from_input(cluster.get("api_hostname") or default)
+
+
+def _public_address(
+    balancer: LoadBalancerAccess, otherwise: pulumi.Input[str]
+) -> pulumi.Output[str]:
+    addresses = balancer["public_addresses"]
+    return apply_all(lambda public, other: public[0] if public else other, addresses, otherwise)

@@ -1,0 +1,213 @@
+"""
+Declares a whole cluster from its settings and its components. Start reading here.
+
+`Cluster` and composed clusters both run this code, so they have the same resources in the same
+order. Cilium is declared between its two halves: `__init__` and `finish`.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import pulumi
+import pulumi_kubernetes as kubernetes
+
+from oxide_components.addons.wiring import Addons, cloud_cleanup, destroy_guard
+from oxide_components.clients.account import Account
+from oxide_components.cluster.admin_address import warn_of_new_address
+from oxide_components.cluster.identity import ClusterIdentity
+from oxide_components.cluster.running_versions import RunningVersions
+from oxide_components.engine.dependencies import fact, waits_for
+from oxide_components.engine.progress import fact_text
+from oxide_components.engine.scope import Scope
+from oxide_components.nodes.join import JoinArgs
+from oxide_components.nodes.node_info import NodeInfo, node_table
+from oxide_components.rollout.order import broken_nodes_first, deferred_repairs, nodes_as_wanted
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.schema.settings import WorkerPoolConfig
+from oxide_components.talos.patch_preview import preview_patches
+
+from . import arguments
+from .autoscaling import autoscaled_pools
+from .control_plane import ControlPlane
+from .foundation import Foundation, FoundationParts
+from .standalone import ends_of_pools
+from .summary import print_summary, what_next
+from .worker_pool import WorkerPool
+
+
+@dataclass(frozen=True, kw_only=True)
+class Parts(FoundationParts):
+    """The components of one cluster, before they have children."""
+
+    control_plane: ControlPlane
+    pools: Sequence[tuple[WorkerPool, WorkerPoolConfig]]
+
+
+def declare_identity(config: ClusterConfig, scope: Scope, depends_on: Any) -> ClusterIdentity:
+    """Show the warnings and the cost, and declare the resource for which all others wait."""
+    for warning in config.warnings:
+        pulumi.log.warn(warning, scope.parent)
+    cost = config.monthly_cost and config.monthly_cost.summary
+    for text in filter(None, (config.cost, fact_text(prices=config.prices, cost=cost))):
+        pulumi.log.info(text, scope.parent)
+    options = scope.options(protect=config.deletion_protection, depends_on=depends_on)
+    return ClusterIdentity(scope.name("identity"), arguments.identity(config), options)
+
+
+class Assembly:
+    """One cluster while it is being declared. `scope` holds what belongs to no single part."""
+
+    def __init__(
+        self,
+        config: ClusterConfig,
+        account: Account,
+        identity: ClusterIdentity,
+        parts: Parts,
+        scope: Scope,
+    ) -> None:
+        """Declare everything that Cilium needs."""
+        self.config, self.identity, self.scope = config, identity, scope
+        self.plane, self._pools = parts.control_plane, parts.pools
+        for part in (self.plane, *(pool for pool, _ in parts.pools)):
+            part.attach(identity)
+        self.base = Foundation(config, identity, parts, scope)
+        self._preview_patches()
+        self._declare_servers()
+        self.in_cluster = self._declare_provider()
+        network_id, kubeconfig = self.base.network.network_id, self.plane.provider_kubeconfig
+        self.addons = Addons(config, account, network_id, self.in_cluster, kubeconfig, scope)
+
+    def finish(self, cilium: pulumi.Resource) -> None:
+        """Declare everything that needs Cilium, and set the outputs of the control plane."""
+        finished = self._declare_rolling_update(cilium)
+        late = self.addons.declare_late([node["name"] for node in self.nodes], after=finished)
+        versions = RunningVersions(
+            self.scope.name("running-versions"),
+            self.identity,
+            self.nodes,
+            self.plane.provider_kubeconfig,
+            self.scope.options(),
+        )
+        self._declare_destroy_guard([*finished, *late, versions, cilium])
+        self.versions = versions.after(finished, is_held=bool(arguments.held(self.config)))
+        self._set_outputs()
+        if self.config.admin_cidrs is None:
+            warn_of_new_address(self.identity.admin_cidrs)
+        print_summary(
+            self.config.cluster_name, self.nodes, self.plane.outputs, finished, self.scope.parent
+        )
+
+    def _preview_patches(self) -> None:
+        preview_patches(
+            arguments.patches_to_preview(self.config),
+            machine_secrets=self.base.secrets.machine_secrets,
+            config_contract=self.identity.contract,
+            kubernetes_version=self.identity.kubernetes_version,
+            parent=self.scope.parent,
+        )
+
+    def _declare_servers(self) -> None:
+        """Declare the servers of all nodes, and the repair of broken nodes that precedes them."""
+        config, base, scope = self.config, self.base, self.scope
+        facts = arguments.facts(base)
+        self._join = arguments.join(base, facts)
+        self._system = arguments.wanted_system(config, self.identity)
+        # The firewall allows an operator's new IP address before anything needs the cluster.
+        after_network = scope.options(depends_on=[base.network.last, *base.firewalls])
+        cleanup = cloud_cleanup(config, base.network.network_id, after_network, scope)
+        with deferred_repairs() as repairs:
+            self.plane.declare(
+                arguments.control_plane(base, facts),
+                protect=config.deletion_protection,
+                after=[cleanup],
+                before_roster=[repairs.output],
+                unused_addresses=config.unused_addresses,
+                upgrade_held=arguments.held(config),
+            )
+            self.nodes = [*self.plane.nodes, *self._declare_workers()]
+            self._rollout = arguments.rollout(base, self.plane)
+            repairs.declared = broken_nodes_first(
+                self.nodes, self._rollout, self._system, after=cleanup, scope=scope
+            )
+
+    @property
+    def _join_now(self) -> JoinArgs:
+        """The same as `_join`, with the Kubernetes version that runs before this update."""
+        return {**self._join, "kubernetes_version": self.plane.kubernetes_version}
+
+    def _declare_workers(self) -> list[NodeInfo]:
+        """Order workers after the control planes, which matter more if stock or quota runs out."""
+        # A trial order of a fallback type proves nothing while another pool orders servers.
+        one_by_one = any(settings.size and settings.fallback_types for _, settings in self._pools)
+        workers, earlier = [], self.plane.nodes
+        for pool, settings in self._pools:
+            servers = [node["server"] for node in earlier]
+            pool.declare(
+                arguments.worker_pool(
+                    self.config, settings, self._join_now, self.plane.roster, servers
+                )
+            )
+            workers += pool.nodes
+            earlier = pool.nodes if one_by_one and pool.nodes else earlier
+        return workers
+
+    def _declare_provider(self) -> pulumi.ResourceOptions:
+        """Declare the Kubernetes provider, and return the options for objects in the cluster."""
+        provider = kubernetes.Provider(
+            self.scope.name("kubernetes"),
+            kubeconfig=fact(self.plane.provider_kubeconfig),
+            # Without it, a renewed kubeconfig would replace everything in the cluster.
+            cluster_identifier=self.config.cluster_name,
+            # After an etcd snapshot is restored into a new stack, its objects already exist.
+            upsert_existing_objects=True,
+            enable_patch_force=True,
+            # Lets a refresh work while this control plane is down. See `ApiGateLifeCycle`.
+            skip_update_unreachable=fact(self.plane.has_checked_address),
+            opts=self.scope.options(),
+        )
+        # A destroy deletes these objects with the servers, so the API need not be reachable.
+        return self.scope.options(provider=provider, deleted_with=self.identity)
+
+    def _declare_rolling_update(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
+        """Update control planes, workers, Kubernetes and autoscaled pools. Return the last ones."""
+        finished = nodes_as_wanted(
+            [self.plane.nodes, *(pool.nodes for pool, _ in self._pools)],
+            self._rollout,
+            self.plane.roster,
+            self._system,
+            after=[
+                self.plane.gate,
+                self.addons.release_drift(cilium),
+                *self.addons.before_configs(cilium),
+                *waits_for(self.plane.targets),
+            ],
+            scope=self.scope,
+        )
+        # The autoscaler gets its config after the upgrade, unless the upgrade is paused.
+        join = self._join_now if arguments.held(self.config) else self._join
+        return autoscaled_pools(
+            self.base, join, self._rollout, self.addons.credentials, self.in_cluster, finished
+        )
+
+    def _declare_destroy_guard(self, finished: Sequence[pulumi.Resource]) -> None:
+        dns_names = [name for node in self.nodes for name in node.get("names", ())]
+        last = [*finished, *self.plane.targets, *self.base.for_new_servers, *dns_names]
+        pools = ends_of_pools(self.config.cluster_name)
+        destroy_guard(self.config, self.base.network.network_id, last, pools, self.scope)
+
+    def _set_outputs(self) -> None:
+        plane = self.plane
+        plane.join = arguments.join_of_others(self.base, self._join, self._rollout)
+        plane.outputs = {
+            "endpoint": plane.endpoint,
+            "adminCidrs": self.base.admin_cidrs,
+            "nodes": node_table(self.nodes),
+            "kubeconfig": plane.kubeconfig,
+            "talosconfig": plane.talosconfig,
+            # One secret as a whole: YAML programs lose nested secrets, and the value is long.
+            "join": pulumi.Output.secret(plane.join),
+            "versions": self.versions,
+            # Pulumi sorts the outputs by name, so this one is shown last.
+            "whatNext": what_next(plane.kubeconfig),
+        }

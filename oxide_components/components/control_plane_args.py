@@ -1,0 +1,95 @@
+"""The explicit arguments of `ControlPlane`, and their validation."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NotRequired, TypedDict
+
+import pulumi
+
+from oxide_components.engine.argument_keys import key_problems, missing_arguments
+from oxide_components.errors import Problem
+from oxide_components.facts.nodes import PlannedNode
+from oxide_components.nodes.cluster_args import ClusterArgs
+from oxide_components.nodes.node_info import RosterNode
+from oxide_components.settings.checks.rules import parity_problems
+from oxide_components.talos.provider_functions import ClientConfiguration
+
+from .api_load_balancer import LoadBalancerAccess
+
+
+class ControlPlaneArgs(TypedDict):
+    """The explicit arguments of a standalone `ControlPlane`."""
+
+    cluster: ClusterArgs
+    """Values that all nodes share. Each of its `control_plane_addresses` gets a control plane."""
+    server_type: pulumi.Input[str]
+    """Hetzner server type of the control planes."""
+    location: pulumi.Input[str]
+    """Hetzner location of the control planes."""
+    image_id: pulumi.Input[str]
+    """ID of the Talos snapshot from which new servers boot."""
+    subnet_id: pulumi.Input[str]
+    """ID of the subnet that contains the control planes' IP addresses."""
+    firewall_ids: Sequence[pulumi.Input[int]]
+    """IDs of the firewalls to attach to the servers."""
+    client_configuration: pulumi.Input[ClientConfiguration]
+    """Talos client credentials, from `TalosSecrets`."""
+    locations: NotRequired[Sequence[pulumi.Input[str]] | None]
+    """Locations in one network zone, assigned round-robin. Default: `location` for all."""
+    fallback_server_types: NotRequired[Sequence[str]]
+    """Server types to try, in this order, if `server_type` is sold out. Default: none."""
+    public: NotRequired[bool]
+    """Whether the servers get public IP addresses. Cannot change. Default: true."""
+    ipv6: NotRequired[bool]
+    """Whether new servers also get a public IPv6 network. Default: true."""
+    rdns: NotRequired[str | None]
+    """Reverse DNS name, with `{name}` for the server's name. Default: the name from Hetzner."""
+    load_balancer: NotRequired[LoadBalancerAccess | None]
+    """Load balancer for the Kubernetes API, from `ApiLoadBalancer.access`. Default: none."""
+    config_patches: NotRequired[Sequence[str]]
+    """Strategic merge patches for the control planes, as YAML. Default: none."""
+    workers: NotRequired[Sequence[RosterNode | PlannedNode]]
+    """Workers that are drained when you remove them from this list. Default: none."""
+    autoscaled_pools: NotRequired[Sequence[str]]
+    """Names of the pools whose nodes the cluster autoscaler creates. Default: none."""
+    drain_timeout: NotRequired[int]
+    """Timeout for draining one node, in seconds. Default: 600."""
+    wait_for: NotRequired[Sequence[Mapping[str, Any]]]
+    """Conditions that must hold before each drain, as in `Cluster.join`. Default: none."""
+    restore_from: NotRequired[str | None]
+    """Path of an etcd snapshot to restore if no control plane has data. Default: none."""
+    moved_from: NotRequired[Sequence[str]]
+    """IP addresses of old control planes that must be off before the restore. Default: none."""
+    addons: NotRequired[Sequence[str]]
+    """
+    Add-ons that cannot be removed from this list while they are in use: `cloudController`, `csi`
+    and `csi.encryptedStorageClass`. Default: none.
+    """
+
+
+def is_explicit(args: Mapping[str, Any]) -> bool:
+    """Whether these are `ControlPlaneArgs` rather than a `ControlPlaneSpec`."""
+    own = ControlPlaneArgs.__required_keys__ - {"server_type", "location"}
+    return "network" not in args and not own.isdisjoint(args)
+
+
+def explicit_problems(args: Mapping[str, Any]) -> Iterator[Problem]:
+    """Yield wrong arguments, including those that would only fail after servers exist."""
+    spec = "pass the components network, firewall, image and secrets instead"
+    yield from key_problems(args, ControlPlaneArgs, spec)
+    if (cluster := args.get("cluster")) is None:
+        return
+    if not isinstance(cluster, Mapping):
+        fix = "use a plain dictionary, whose values may be outputs"
+        yield Problem("cluster", "the argument", "is not a mapping", fix)
+        return
+    yield from missing_arguments(cluster, ClusterArgs, prefix="cluster.")
+    addresses = cluster.get("control_plane_addresses")
+    if isinstance(addresses, list | tuple):
+        yield from parity_problems("controlPlaneAddresses", len(addresses))
+    elif addresses is not None:
+        fix = 'use a plain list, such as ["10.0.0.11"]'
+        yield Problem("cluster.control_plane_addresses", "the argument", "is not a list", fix)
+    if not args.get("public", True) and not cluster.get("network_gateway"):
+        reason = "leaves nodes without a route, because cluster.network_gateway is not set"
+        fix = "set it to the first IP address of the network, such as 10.0.0.1"
+        yield Problem("public", "false", reason, fix)

@@ -1,0 +1,97 @@
+"""
+The base class of the components from which a cluster is composed.
+
+Each accepts two kinds of arguments:
+
+- A spec, such as `NetworkSpec`. The component is part of a cluster. It only keeps the spec, and
+  `Assembly` declares its resources once the specs of all parts have been validated together.
+- Explicit arguments, such as `NetworkArgs`. The component is standalone, and declares its resources
+  in its constructor.
+
+Both end in the component's `declare` method.
+"""
+
+import inspect
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, get_origin
+
+import pulumi
+
+from oxide_components.cluster.identity import ClusterIdentity
+from oxide_components.engine.component import child_options
+from oxide_components.engine.program_end import at_program_end
+from oxide_components.hetzner.ownership import labelled
+
+
+class Part(pulumi.ComponentResource):
+    """A component that can be part of a cluster."""
+
+    spec: Mapping[str, Any] | None
+    """The arguments of a part of a cluster. None for a standalone component."""
+    options: pulumi.ResourceOptions | None
+    """The component's options. Its children inherit `depends_on` from them."""
+    identity: ClusterIdentity | None = None
+    """The identity of the component's cluster, once the cluster has been assembled."""
+
+    def __init__(
+        self,
+        type_token: str,
+        name: str,
+        opts: pulumi.ResourceOptions | None,
+        spec: Mapping[str, Any] | None = None,
+    ) -> None:
+        self.spec, self.options = spec, opts
+        if spec is not None:
+            opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid))
+            # Only the children wait. The roster needs the machine configs of a pool, so a pool
+            # that itself waited for its control plane would never be created.
+            opts.depends_on = None
+        super().__init__(type_token, name, {}, opts)
+        if spec is not None:
+            self._attached = at_program_end(self._require_cluster, or_when=self._is_attached)
+
+    @property
+    def title(self) -> str:
+        """The type and name with which messages about the component begin."""
+        return f"{self.pulumi_resource_type.rpartition(':')[2]} {self.pulumi_resource_name}"
+
+    def attach(self, identity: ClusterIdentity) -> None:
+        """Make the children wait for the cluster's identity, and label them with its uid."""
+        self.identity = identity
+        after = pulumi.ResourceOptions(depends_on=[identity])
+        self.options = pulumi.ResourceOptions.merge(self.options, after)
+
+    def _child(self, **options: Any) -> pulumi.ResourceOptions:
+        return child_options(self, self.options, **options)
+
+    def _uid(self) -> pulumi.Output[str]:
+        return self.identity.uid if self.identity else self._attached.apply(lambda one: one.uid)
+
+    def _is_attached(self) -> bool:
+        return self.identity is not None
+
+    def _require_cluster(self) -> ClusterIdentity:
+        """Fail the program if the component has no cluster: Pulumi would delete its resources."""
+        if self.identity is None:
+            raise pulumi.RunError(
+                f"{self.title} is not part of a complete cluster. Pass the Network, Firewall, "
+                "Image and TalosSecrets to a ControlPlane, then declare its WorkerPools, and "
+                'finally CiliumRelease("cilium", {"control_plane": <the ControlPlane>})'
+            )
+        return self.identity
+
+    # Type checkers would accept any attribute of a class with this method.
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            """Return an output that the program reads before the cluster has been assembled."""
+            own = (one for one in type(self).__mro__ if issubclass(one, Part) and one is not Part)
+            hints = {key: hint for one in own for key, hint in inspect.get_annotations(one).items()}
+            if name not in hints or self.spec is None or self.identity:
+                raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
+            if get_origin(hints[name]) is not pulumi.Output:
+                raise pulumi.RunError(
+                    f"{self.title}: `{name}` is not available until the cluster is complete; "
+                    "read it after you declare the CiliumRelease"
+                )
+            return self._attached.apply(lambda _: getattr(self, name))

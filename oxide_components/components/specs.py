@@ -1,0 +1,109 @@
+"""
+Maps the arguments of composed components to settings.
+
+Every setting is an argument of one component, so a composed cluster has the defaults and the checks
+of `Cluster`. A new setting needs no entry here, unless it belongs to a different component.
+"""
+
+import re
+from collections.abc import Iterator
+from functools import cache
+from typing import Any, Final, NamedTuple
+
+from oxide_components.settings.schema.declaration import Setting, settings_of
+from oxide_components.settings.schema.settings import Settings
+
+_GROUPS: Final = {
+    "": "ControlPlane",
+    "api": "ControlPlane",
+    "cilium": "CiliumRelease",
+    "firewall": "Firewall",
+    "network": "Network",
+    "talos": "ControlPlane",
+    "talos.patches": "ControlPlane",
+}
+"""Groups of settings whose members are separate arguments, and the component that gets them."""
+
+_MOVED: Final = {
+    "adminCidrs": ("Firewall", "admin_cidrs"),
+    "api.allowPublic": ("Firewall", "allow_public_api"),
+    "backup.secretsFile": ("TalosSecrets", "secrets_file"),
+    "controlPlaneLocations": ("ControlPlane", "locations"),
+    "controlPlaneServerType": ("ControlPlane", "server_type"),
+    "controlPlanes": ("ControlPlane", "count"),
+    "firewall.metadataAccess": ("CiliumRelease", "metadata_access"),
+    "firewall.rules": ("Firewall", "extra_rules"),
+    "firewall.workerPorts": ("Firewall", "worker_ingress_ports"),
+    "network.controlPlaneSubnet": ("Network", "control_subnet_cidr"),
+    "network.id": ("Network", "network_id"),
+    "network.workerSubnet": ("Network", "worker_subnet_cidr"),
+    "podCidr": ("Network", "pod_cidr"),
+    "serviceCidr": ("Network", "service_cidr"),
+    "talos.extensions": ("Image", "extensions"),
+    "talos.image": ("Image", "snapshot"),
+    "talos.patches.all": ("ControlPlane", "cluster_config_patches"),
+    "talos.patches.controlPlanes": ("ControlPlane", "config_patches"),
+    "talos.patches.workers": ("ControlPlane", "worker_config_patches"),
+    "talos.schematicId": ("Image", "schematic_id"),
+    "talosVersion": ("Image", "talos_version"),
+}
+"""Settings that belong to a different component than their group, or have a different name."""
+
+POOL_SETTINGS: Final = frozenset({"workers", "workersWithout", "workerServerType", "workerPools"})
+"""Settings that `WorkerPool` components replace."""
+
+
+class Argument(NamedTuple):
+    """One argument of a component, and the setting that it stands for."""
+
+    component: str
+    name: str
+    path: str
+    """The setting's path in a stack, such as `network.cidr`."""
+    setting: Setting
+    group: Any
+    """The class that declares the setting."""
+
+
+@cache
+def all_arguments() -> tuple[Argument, ...]:
+    """Return the arguments of all components except `WorkerPool`, in the order of the settings."""
+
+    def walk(group: Any, above: str) -> Iterator[Argument]:
+        for setting in settings_of(group):
+            path = f"{above}.{setting.key}".lstrip(".")
+            if path in _MOVED:
+                yield Argument(*_MOVED[path], path, setting, group)
+            elif above in _GROUPS and path not in (*_GROUPS, *POOL_SETTINGS):
+                yield Argument(_GROUPS[above], setting.name, path, setting, group)
+            if setting.members:
+                yield from walk(setting.type, path)
+
+    return tuple(walk(Settings, ""))
+
+
+def arguments_of(component: str) -> dict[str, Argument]:
+    """Return the arguments of one component by their names."""
+    return {one.name: one for one in all_arguments() if one.component == component}
+
+
+def argument_at(path: str) -> Argument | None:
+    """Return the argument that contains the value with this path in a stack."""
+    around = (one for one in all_arguments() if re.match(rf"{re.escape(one.path)}\b", path))
+    return max(around, key=lambda one: len(one.path), default=None)
+
+
+def with_argument_names(text: str) -> str:
+    """Replace the names of settings in a message, such as `podCidr`, with `Network's pod_cidr`."""
+    # `controlPlanes` is also a value, and names such as `location` are also ordinary words.
+    names = {
+        one.path: f"{one.component}'s {one.name}"
+        for one in all_arguments()
+        if not one.path.isalpha() or not (one.path.islower() or one.path == "controlPlanes")
+    }
+    return re.sub(r"\b\w+(?:\.\w+)*", lambda word: names.get(word[0], word[0]), text)
+
+
+def owner_advice() -> dict[str, str]:
+    """Return the fix for an argument that is passed to the wrong component, by its name."""
+    return {one.name: f"pass it to the {one.component}" for one in all_arguments()}

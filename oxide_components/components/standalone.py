@@ -1,0 +1,188 @@
+"""
+The rolling updates of standalone components: a `ControlPlane` with explicit arguments, and a
+`WorkerPool` with `join`.
+
+Each has its own roster and updates its own nodes. Within one program, the order is still control
+planes, workers, Kubernetes: the components find each other by the name of their cluster.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import pulumi
+from pulumi.runtime import get_root_resource
+
+from oxide_components.engine.component import child_options
+from oxide_components.engine.dependencies import waits_for
+from oxide_components.engine.program_end import at_program_end
+from oxide_components.engine.properties import later, load
+from oxide_components.engine.resource import in_this_stack
+from oxide_components.engine.scope import Scope
+from oxide_components.facts import naming
+from oxide_components.facts.nodes import Endpoint
+from oxide_components.nodes.cluster_args import ClusterArgs
+from oxide_components.nodes.cluster_node import DRAIN_TIMEOUT
+from oxide_components.nodes.join import JoinArgs
+from oxide_components.nodes.node_info import NodeInfo
+from oxide_components.nodes.roster import Roster, RosterProps
+from oxide_components.nodes.running_kubernetes import RunningKubernetes, RunningKubernetesProps
+from oxide_components.nodes.workers import PlannedPool, declare_workers
+from oxide_components.rollout.inputs import ChangeInputs, WantedSystem
+from oxide_components.rollout.order import (
+    broken_nodes_first,
+    deferred_repairs,
+    kubernetes_upgrade,
+    nodes_as_wanted,
+)
+from oxide_components.settings.schema.settings import BackupSettings
+from oxide_components.settings.schema.wait_conditions import WaitCondition
+
+from .control_plane_args import ControlPlaneArgs
+
+
+@dataclass
+class _Updates:
+    """The last resource of each standalone rolling update in one cluster."""
+
+    control_planes: list[pulumi.Resource] = field(default_factory=list)
+    pools: list[pulumi.Resource] = field(default_factory=list)
+
+
+_updates: WeakKeyDictionary[pulumi.Resource, dict[str, _Updates]] = WeakKeyDictionary()
+"""By the program's stack and the cluster's name."""
+
+
+def _updates_of(cluster_name: pulumi.Input[str]) -> _Updates:
+    stack = get_root_resource()
+    if stack is None or not isinstance(cluster_name, str):
+        return _Updates()
+    return _updates.setdefault(stack, {}).setdefault(cluster_name, _Updates())
+
+
+def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]:
+    """Return the last resource of each standalone pool, including pools that are declared later."""
+    updates = _updates_of(cluster_name)
+    return at_program_end(lambda: updates.pools)
+
+
+def wanted_system(cluster: ClusterArgs, held: pulumi.Input[str] = "") -> WantedSystem:
+    """Return the Talos that explicit arguments ask for. `held` is the setting that pauses it."""
+    return WantedSystem(
+        talos_version=later(cluster["talos_version"]),
+        schematic_id=cluster["schematic_id"],
+        talos_is_chosen=True,
+        held=lambda _: later(held),
+    )
+
+
+def control_plane_rollout(
+    args: ControlPlaneArgs,
+    endpoints: Sequence[Endpoint],
+    kubeconfig: pulumi.Output[str],
+    talosconfig: pulumi.Output[str],
+) -> ChangeInputs:
+    """Return the inputs of the control planes' rolling update, with the default settings."""
+    name = args["cluster"]["name"]
+    return ChangeInputs(
+        cluster_name=name,
+        control_planes=endpoints,
+        kubeconfig=later(kubeconfig),
+        talosconfig=later(talosconfig),
+        drain_timeout=args.get("drain_timeout", DRAIN_TIMEOUT),
+        wait_for=[load(WaitCondition, one) for one in args.get("wait_for", ())],
+        load_balancer=naming.api_load_balancer_name(name) if args.get("load_balancer") else "",
+        etcd_snapshot_directory=BackupSettings.directory,
+    )
+
+
+def update_control_planes(
+    cluster: ClusterArgs,
+    nodes: Sequence[NodeInfo],
+    rollout: ChangeInputs,
+    roster: Roster,
+    *,
+    after: Sequence[pulumi.Input[pulumi.Resource]],
+    scope: Scope,
+) -> None:
+    """Declare the rolling update of the control planes, and the Kubernetes upgrade."""
+    system = wanted_system(cluster)
+    finished = nodes_as_wanted([nodes], rollout, roster, system, after=after, scope=scope)
+    _updates_of(cluster["name"]).control_planes.extend(finished)
+    version = later(cluster["kubernetes_version"])
+    all_nodes = ends_of_pools(cluster["name"]).apply(lambda pools: [*finished, *pools])
+    kubernetes_upgrade(
+        rollout,
+        replace(system, kubernetes_version=version, kubernetes_is_chosen=True),
+        after=all_nodes,
+        scope=scope,
+    )
+
+
+def declare_pool(
+    plan: PlannedPool, pool: pulumi.Resource, opts: pulumi.ResourceOptions | None
+) -> list[NodeInfo]:
+    """Declare the workers of a pool with their roster and their rolling update."""
+    name, join = pool.pulumi_resource_name, plan.join
+    scope, rollout = Scope(pool, f"{name}-"), _pool_rollout(join)
+    system = wanted_system(join, join.get("held", ""))
+    running = RunningKubernetes(
+        scope.name("running-kubernetes"),
+        RunningKubernetesProps(
+            cluster_name=rollout.cluster_name,
+            control_planes=rollout.control_planes,
+            talosconfig=rollout.talosconfig,
+            version=later(join["kubernetes_version"]),
+            held=later(join.get("held", "")),
+        ),
+        child_options(pool, opts),
+    )
+    join = {**join, "kubernetes_version": running.for_new_servers}
+    with deferred_repairs() as repairs:
+        roster = Roster(
+            scope.name("roster"),
+            RosterProps(
+                cluster_name=rollout.cluster_name,
+                nodes=plan.nodes,
+                control_planes=rollout.control_planes,
+                talosconfig=rollout.talosconfig,
+                drain_timeout=rollout.drain_timeout,
+                wait_for=rollout.wait_for,
+                subnet_id=later(join["subnet_id"]),
+                taken_pools=later(join.get("pools", ())),
+            ),
+            child_options(pool, opts, depends_on=[running, repairs.output]),
+        )
+        nodes = declare_workers(name, replace(plan, join=join, roster=roster), pool, opts)
+        repairs.declared = broken_nodes_first(nodes, rollout, system, after=running, scope=scope)
+    updates = _updates_of(join["name"])
+    finished = nodes_as_wanted(
+        # The first stage is for control planes.
+        [[], nodes],
+        rollout,
+        roster,
+        system,
+        after=waits_for(updates.control_planes) if updates.control_planes else [],
+        scope=scope,
+        leaves_with=(plan.nodes, in_this_stack(join.get("identity", ""))),
+    )
+    updates.pools.extend(finished)
+    return nodes
+
+
+def _pool_rollout(join: JoinArgs) -> ChangeInputs:
+    limits: dict[str, Any] = {
+        key: later(join[key])
+        for key in ("drain_timeout", "node_timeout", "wait_for")
+        if key in join
+    }
+    given: Any = join["control_planes"]
+    is_output = isinstance(given, pulumi.Output)
+    return ChangeInputs(
+        cluster_name=later(join["name"]),
+        control_planes=given if is_output else [load(Endpoint, one) for one in given],
+        kubeconfig=later(join["kubeconfig"]),
+        talosconfig=later(join["talosconfig"]),
+        **limits,
+    )

@@ -1,0 +1,34 @@
+"""Reports unknown and missing arguments of a component, which Python does not check at run time."""
+
+import difflib
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Any
+
+from oxide_components.errors import Problem
+
+
+def unknown_arguments(
+    given: Iterable[str], known: Collection[str], fixes: Mapping[str, str] | None = None
+) -> Iterator[Problem]:
+    """Report each name that is not `known`. `fixes` has the advice for some of those names."""
+    for name in (str(one) for one in given if one not in known):
+        similar = difflib.get_close_matches(name, known, n=1, cutoff=0.75)
+        fix = f"did you mean {similar[0]}?" if similar else f"use {', '.join(sorted(known))}"
+        yield Problem(name, "the argument", "does not exist", (fixes or {}).get(name, fix))
+
+
+def missing_arguments(
+    args: Mapping[str, Any], kind: Any, fix: str = "set it", prefix: str = ""
+) -> Iterator[Problem]:
+    """Report each required key of the TypedDict `kind` that `args` lacks."""
+    for name in sorted(kind.__required_keys__):
+        if args.get(name) is None:
+            yield Problem(f"{prefix}{name}", "the argument", "is missing", fix)
+
+
+def key_problems(args: Mapping[str, Any], kind: Any, alternative: str = "") -> list[Problem]:
+    """Report unknown and missing arguments. `alternative` is another fix for missing ones."""
+    return [
+        *unknown_arguments(args, kind.__required_keys__ | kind.__optional_keys__),
+        *missing_arguments(args, kind, f"set it, or {alternative}" if alternative else "set it"),
+    ]

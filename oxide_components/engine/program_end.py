@@ -1,0 +1,50 @@
+"""Runs code after a Pulumi program has declared all of its resources."""
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+import pulumi
+
+_T = TypeVar("_T")
+
+
+def at_program_end(
+    function: Callable[[], _T], *, or_when: Callable[[], bool] = bool
+) -> pulumi.Output[_T]:
+    """
+    Call `function` when the program has ended, or as soon as `or_when` returns true.
+
+    An ordinary `apply` can run too early: a blocking call such as `hcloud.get_image` runs the event
+    loop in the middle of the program. If `function` raises after the program has failed, the
+    program's own error is raised instead, because Pulumi reports only one.
+    """
+    program = _running_coroutine()
+
+    async def call() -> _T:
+        while getattr(program, "cr_running", False) and not or_when():
+            await asyncio.sleep(0.01)
+        try:
+            return function()
+        except pulumi.RunError as error:
+            raise (_error_of(program) or error) from None
+
+    return pulumi.Output.from_input(call())
+
+
+def _running_coroutine() -> Any:
+    try:
+        task = asyncio.current_task()
+    except RuntimeError:
+        return None
+    return task and task.get_coro()
+
+
+def _error_of(coroutine: Any) -> BaseException | None:
+    """Return the program's exception, which the SDK holds while it waits for open requests."""
+    while frame := getattr(coroutine, "cr_frame", None):
+        for value in frame.f_locals.values():
+            if isinstance(value, BaseException):
+                return value
+        coroutine = coroutine.cr_await
+    return None
