@@ -1,4 +1,4 @@
-"""`oxide access` and `oxide secrets`: the credentials and the machine secrets of a stack's cluster."""
+"""`oxide access` and `oxide secrets`: export a cluster's credentials and machine secrets."""
 
 import hashlib
 import json
@@ -20,21 +20,23 @@ from .rotated import current_outputs, keyring_of, with_keyrings
 from .stack import PulumiCli, for_stack, identities_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
-"""Outputs of the stack, and the variables by which kubectl and talosctl find their files."""
+"""Maps each stack output to the environment variable that kubectl or talosctl reads."""
 
 NO_ACCESS = f"export {' '.join(f'{one}=/dev/null' for one in _FILES.values())}; false"
-"""Makes the shell that evaluates it fail, and keeps kubectl and talosctl from the cluster of an earlier call, or of ~/.kube/config."""
+"""Shell code to print on an error. It fails the `eval`, and stops kubectl and talosctl from using
+the previous cluster or ~/.kube/config.
+"""
 
 _BACKEND = "backend"
-"""File beside a cluster's credentials that tells whose stack it is: several backends may have one of the same name."""
+"""Name of the file that identifies a stack's backend. Stack names are unique only per backend."""
 
 
 def access(pulumi: PulumiCli) -> str:
-    """
-    Write both credentials where only their owner can read them, outside of every repository; returns the shell lines that use them.
+    """Write the kubeconfig and talosconfig to private files, and return `export` lines for them.
 
-    Each cluster has a folder of its own: a later call for another one changes nothing for open terminals. Scripts may know the paths above
-    it, which have the stack's name alone. They lead to the stack's cluster, unless stacks in several backends have that name.
+    Each cluster gets its own directory under ~/.oxide, so a later call for another cluster does not
+    affect open terminals. The stack's directory also gets symlinks, as stable paths for scripts. If
+    stacks in several backends share the name, those paths hold an error message instead.
     """
     recorded, state = pulumi.outputs(*_FILES), with_keyrings(pulumi)
     outputs = current_outputs(state, recorded)
@@ -48,7 +50,7 @@ def access(pulumi: PulumiCli) -> str:
         new = passing / "new"
         for name, text in files.items():
             write_private(new, text)
-            # Other terminals use the file: it is there and whole at any time.
+            # Replace the file atomically, because other terminals may be using it.
             new.replace(own / name)
         ambiguous = _is_ambiguous(stack, outputs["kubeconfig"], files[_BACKEND])
         for name in _FILES:
@@ -63,7 +65,7 @@ def access(pulumi: PulumiCli) -> str:
 
 
 def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
-    """Warn of credentials that expire soon, and refuse them if none is valid any more."""
+    """Warn if credentials expire soon, and raise if all of them have expired."""
     if notice := expiry_notice(**configs):
         text = f"the stack's {notice}; {for_stack(RENEWAL, stack)}"
         if all(map(has_expired, configs.values())):
@@ -72,7 +74,7 @@ def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
 
 
 def _identity(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> str:
-    """The cluster's uid. One that an earlier release has made may have none yet, but it has a certificate authority."""
+    """Return the cluster's UID, or a hash of its CA if an older release created it without one."""
     cluster = (outputs.get("join") or {}).get("name")
     identities = (one.get("outputs") or {} for one in identities_of(state))
     uid = next((one.get("uid") for one in identities if one.get("cluster_name") == cluster), None)
@@ -83,27 +85,27 @@ def _backend(pulumi: PulumiCli) -> str:
     """Return a digest of the backend's URL, which can contain a password."""
     url = pulumi.backend()
     scheme, path = url[:7], url[7:]
-    # Pulumi resolves such a path in the working directory.
+    # Pulumi resolves a relative file:// URL against the working directory.
     is_relative = scheme == "file://" and path[:1] not in "/~"
     return _digest(str(Path.cwd() / path) if is_relative else url)
 
 
 def _is_ambiguous(stack: Path, kubeconfig: str, backend: str) -> bool:
-    """Whether a stack of this name in another backend has a cluster too."""
+    """Return whether a stack with the same name in another backend also has a cluster."""
     known = stack / "kubeconfig"
     if known.exists() and not known.is_symlink():
-        # An earlier release has written it, or this function has said that it is.
+        # A regular file comes from an older release, or is the error file for an ambiguous name.
         return _authority(known.read_text()) != _authority(kubeconfig)
     return any(one.read_text() != backend for one in stack.glob(f"*/{_BACKEND}"))
 
 
 def _refusals(stack: Path) -> dict[str, str]:
-    """Files with which kubectl and talosctl reach nothing and complain in these words."""
+    """Return a kubeconfig and a talosconfig that connect nowhere and show an error message."""
     reason = (
-        f"use the path that `oxide access` prints: {stack} is of several clusters. If one is left, remove that folder and run "
-        "`oxide access` again"
+        f"use the path that `oxide access` prints: {stack} is shared by several clusters. If only "
+        "one is left, remove that folder and run `oxide access` again"
     )
-    # talosctl shows an address that is none.
+    # talosctl prints an invalid endpoint in its error, so put the message there.
     talosconfig = {"context": "none", "contexts": {"none": {"endpoints": [f"% {reason}"]}}}
     kubeconfig = {"apiVersion": "v1", "kind": "Config", "current-context": reason}
     return {"kubeconfig": json.dumps(kubeconfig), "talosconfig": json.dumps(talosconfig)}
@@ -119,7 +121,7 @@ def _digest(text: str) -> str:
 
 
 def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
-    """The secrets as a secrets.yaml of Talos, or as a machine config patch for nodes of a role."""
+    """Return the machine secrets as Talos' secrets.yaml, or as a config patch for one role."""
     outputs = pulumi.outputs("join")
     recorded = outputs["join"]["machine_secrets"]
     if keyring := keyring_of(with_keyrings(pulumi), outputs):
@@ -135,7 +137,7 @@ def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
 
 
 def _as_talos_writes(recorded: Any) -> Any:
-    """The same fields with Talos' names: those of the provider in lower case, and crt for cert."""
+    """Convert the provider's secret keys to Talos' names: no underscores, and `crt` for `cert`."""
     if not isinstance(recorded, Mapping):
         return recorded
     return {

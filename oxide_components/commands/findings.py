@@ -1,4 +1,4 @@
-"""All findings of a survey, causes before their consequences. Nothing here asks the cluster."""
+"""Turn a survey into findings, with causes before their consequences. Sends no requests."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -34,13 +34,13 @@ from .survey import Survey, Topic
 from .survey_workloads import RELEASE, Component
 
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
-"""Labels on the budgets of CloudNativePG and Zalando's operator. None matches any value."""
+"""Labels on the PDBs of CloudNativePG and Zalando's Postgres operator. None matches any value."""
 
 
 def findings(survey: Survey) -> list[Finding]:
     cluster, configs = survey.cluster, credentials_of(survey.cluster)
     found = [*_expiry(configs), *server_findings(survey)]
-    # Expired credentials explain why nothing answers.
+    # Skip these checks if credentials have expired, which explains why nothing responds.
     if not any(map(has_expired, configs.values())):
         found += access_findings(survey)
         for check in (
@@ -50,7 +50,7 @@ def findings(survey: Survey) -> list[Finding]:
             silent_findings,
             address_findings,
         ):
-            # Further findings about a subject are most likely consequences.
+            # Report only the first finding per subject: later ones are usually consequences.
             named = {one.subject for one in found}
             found += [one for one in check(survey) if one.subject not in named]
     with_other_secrets = {one.subject for one in secret_findings(survey)}
@@ -63,7 +63,7 @@ def findings(survey: Survey) -> list[Finding]:
 
 
 def verdict(found: list[Finding]) -> str:
-    """Return healthy, unhealthy or unknown."""
+    """Summarize the findings as "healthy", "unhealthy" or "unknown"."""
     severities = {one.severity for one in found}
     if Severity.PROBLEM in severities:
         return "unhealthy"
@@ -81,7 +81,7 @@ def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
             "credentials", notice, RENEWAL, Severity.PROBLEM if is_over else Severity.WARNING
         )
     end = min(filter(None, map(authority_expiry, configs.values())), default=None)
-    # A migration takes longer than a renewal.
+    # Warn earlier than for client certificates, because replacing the CAs takes longer.
     if end and end < datetime.now(UTC) + 6 * NOTICE:
         step = f"rotate them ({ROTATION_PAGE}), or move to a new cluster, which renews etcd's too"
         yield Finding("CAs", f"are valid until {end:%Y-%m-%d}", step, Severity.WARNING)
@@ -129,24 +129,24 @@ def _components(survey: Survey) -> Iterator[Finding]:
 def _restoring(component: Component, *, can_restore: bool) -> str:
     if can_restore or not component.release or component.kind == RELEASE:
         return "run `pulumi up --refresh`, which creates it again"
-    # An older release of Oxide has updated the stack last, or the program has no `Cluster`.
+    # The stack has no `ReleaseDrift`: it was last updated by an older Oxide, or has no `Cluster`.
     manifest = f"helm -n kube-system get manifest {component.release}"
     return f"run `{manifest} | kubectl -n kube-system apply -f -`"
 
 
 def _budgets(survey: Survey) -> Iterator[Finding]:
-    """Budgets that would hold up a drain."""
+    """Yield a finding for each PodDisruptionBudget that would block a drain."""
     for budget in survey.budgets or ():
         status, metadata = budget.get("status") or {}, budget["metadata"]
         if not status.get("expectedPods") or status.get("disruptionsAllowed"):
             continue
         subject, healthy = (
-            f"budget {metadata['namespace']}/{metadata['name']}",
+            f"PDB {metadata['namespace']}/{metadata['name']}",
             status.get("currentHealthy", 0),
         )
         if healthy >= status["expectedPods"] and _is_of_operator(metadata):
             problem = "allows no eviction; a drain waits until its operator has moved the pods"
-            step = "nothing, if the operator has a replica to switch to"
+            step = "no action is needed if the operator has a replica to switch to"
             yield Finding(subject, problem, step, Severity.WARNING)
         else:
             yield Finding(
@@ -158,7 +158,10 @@ def _budgets(survey: Survey) -> Iterator[Finding]:
 
 
 def _is_of_operator(metadata: Mapping[str, Any]) -> bool:
-    """Database operators protect their primary, and switch over when its node is cordoned."""
+    """Return whether an operator manages this PDB.
+
+    Database operators protect their primary with a PDB, and switch over when its node is cordoned.
+    """
     labels = (metadata.get("labels") or {}).items()
     is_known = any({(key, None), (key, value)} & _OPERATOR_LABELS for key, value in labels)
     return is_known or bool(metadata.get("ownerReferences"))
@@ -167,14 +170,17 @@ def _is_of_operator(metadata: Mapping[str, Any]) -> bool:
 def _conditions(survey: Survey) -> Iterator[Finding]:
     for line in survey.unmet_conditions or ():
         setting, _, reason = line.partition(": ")
-        step = "let the objects recover, or correct the entry. Until then, each drain waits"
+        step = "wait for the objects to recover, or correct the entry. Until then, each drain waits"
         yield Finding(setting, reason, step)
 
 
 def _backups(survey: Survey) -> Iterator[Finding]:
     if (backups := survey.backups) is None:
         return
-    good, kubectl = f"last good one: {backups.last_success or 'none'}", "kubectl -n kube-system"
+    good, kubectl = (
+        f"last successful backup: {backups.last_success or 'none'}",
+        "kubectl -n kube-system",
+    )
     if backups.is_suspended:
         patch = '{"spec":{"suspend":false}}'
         step = f"run `{kubectl} patch cronjob {ETCD_BACKUP} -p '{patch}'`"
@@ -182,14 +188,14 @@ def _backups(survey: Survey) -> Iterator[Finding]:
     elif backups.failure:
         yield Finding(
             "backups",
-            f"the last backup of etcd failed: {backups.failure}; {good}",
+            f"the last etcd backup failed: {backups.failure}; {good}",
             "correct backup.bucket, run `pulumi up`, and try again with "
             f"`{kubectl} create job --from=cronjob/{ETCD_BACKUP} try`",
         )
 
 
 def _unchecked(survey: Survey) -> list[Finding]:
-    """Gaps that no other finding explains."""
+    """Return a finding for each topic that could not be checked."""
     return [
         Finding(
             topic,

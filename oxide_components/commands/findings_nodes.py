@@ -19,14 +19,16 @@ from .survey_nodes import NodeReport
 
 
 def access_findings(survey: Survey) -> Iterator[Finding]:
-    """If no running control plane answers, the cluster itself may be healthy."""
+    """Yield a finding if no running control plane responds, usually because of the firewall."""
     running = [one for one in survey.nodes if one.observed.is_control_plane and not one.is_stopped]
     if survey.is_reachable or not running:
         return
     admitted = survey.cluster.outputs.get("adminCidrs") or []
     open_it = f"`{OPEN_FIREWALL}`"
     if lost := _lost_admin_cidrs(survey):
-        problem = f"was changed at Hetzner, and no longer admits {listed(lost)} to the Talos API"
+        problem = (
+            f"was changed at Hetzner, and no longer allows {listed(lost)} to reach the Talos API"
+        )
         step = f"run `{OPEN_FIREWALL.replace('--target', '--refresh --target')}`"
         yield Finding("firewall", problem, step, Severity.UNKNOWN)
     elif address := survey.refused_address:
@@ -37,7 +39,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
             step = f"run {open_it}"
         yield Finding(
             "firewall",
-            f"does not admit your address {address}, but {', '.join(admitted)}",
+            f"does not allow your IP address {address}, only {', '.join(admitted)}",
             step,
             Severity.UNKNOWN,
         )
@@ -52,7 +54,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def _lost_admin_cidrs(survey: Survey) -> list[str]:
-    """Return the sources that the state allows to reach Talos, and the firewall does not."""
+    """Return the CIDRs that may reach Talos according to the state, but not the live firewall."""
     recorded = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
     lost = set[str]()
     for firewall in survey.servers.firewalls if survey.servers else ():
@@ -76,10 +78,10 @@ def etcd_findings(survey: Survey) -> Iterator[Finding]:
     ]
     failed = [one for one in members if one.observed.is_voting is False]
     for one in (one for one in failed if "etcd" in one.given_up):
-        step = f"run `talosctl -n {one.address} reboot`, since nothing else starts it again"
+        step = f"run `talosctl -n {one.address} reboot`: only a reboot starts etcd again"
         if not survey.may_have_etcd_data:
             step = "run `pulumi up`, which bootstraps it again"
-        yield Finding(one.name, f"Talos has given its etcd up: {one.given_up['etcd']}", step)
+        yield Finding(one.name, f"Talos has stopped retrying etcd: {one.given_up['etcd']}", step)
     quorum = Quorum(members=len(members), voting=len(members) - len(failed))
     if failed and not quorum.holds:
         reasons = (f"{one.name}: {one.etcd_reason or one.observed.down_reason}" for one in failed)
@@ -87,8 +89,8 @@ def etcd_findings(survey: Survey) -> Iterator[Finding]:
             "etcd",
             f"has no quorum: {len(failed)} of {quorum.members} members are not healthy, and it "
             f"needs {quorum.needed} healthy ones. {'; '.join(reasons)}",
-            "start servers that are off, revert a setting that has caused it, and run `pulumi up`. "
-            "Restore a snapshot only if disks are lost (docs/backups.md)",
+            "start servers that are off, revert any setting that caused this, and run `pulumi "
+            "up`. Restore a snapshot only if disks are lost (docs/backups.md)",
         )
         return
     for one in (one for one in failed if one.etcd_reason and "etcd" not in one.given_up):
@@ -102,7 +104,7 @@ def secret_findings(survey: Survey) -> Iterator[Finding]:
     secrets, cluster = survey.cluster.join.get("machine_secrets"), survey.cluster
     for one in survey.nodes:
         own, live = one.recorded, one.observed.config
-        # Parsing is slow, and a config that is as wanted has the right secrets.
+        # Skip the slow parsing if the config has no drift: its secrets are then correct.
         if not (secrets and own and live) or (own.wanted and "config" not in one.drift):
             continue
         # During a rotation, the outputs can be a pass behind.
@@ -115,7 +117,7 @@ def secret_findings(survey: Survey) -> Iterator[Finding]:
 def health_findings(survey: Survey) -> Iterator[Finding]:
     for report in survey.nodes:
         kind = kind_of(survey, report)
-        # The autoscaler itself deletes a server that does not join.
+        # Ignore autoscaled servers that have not joined: the autoscaler deletes them itself.
         is_other = kind in ("autoscaled", "external") and report.observed.node
         if is_other or (kind == "declared" and not report.is_stopped):
             yield from _health(report)
@@ -125,23 +127,23 @@ def _health(report: NodeReport) -> Iterator[Finding]:
     name, seen, talosctl = report.name, report.observed, f"talosctl -n {report.address}"
     if event := report.given_up.get("kubelet"):
         step = f"run `{talosctl} service kubelet start`"
-        yield Finding(name, f"Talos has given its kubelet up: {event}", step)
+        yield Finding(name, f"Talos has stopped retrying the kubelet: {event}", step)
     elif seen.is_registered is False:
-        # Only a kubelet that starts registers its node.
+        # A kubelet registers its node only at startup.
         step = (
             f"run `{talosctl} service kubelet restart`, and look at `{talosctl} logs kubelet` if "
             "that does not help"
         )
-        yield Finding(name, "its server runs, but Kubernetes has no such node", step)
+        yield Finding(name, "its server is running, but it has no Node object in Kubernetes", step)
     elif report.unhealthy:
         step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
         if seen.silent and report.recorded:
-            step = f"its Talos API does not answer. If it stays so, run `oxide replace {name}`"
+            step = f"its Talos API does not answer. If that continues, run `oxide replace {name}`"
         yield Finding(name, report.unhealthy, step)
     elif seen.node and seen.node.is_cordoned:
         resume = "run `pulumi up`, which resumes the change"
         step = resume if seen.node.is_marked else f"run `kubectl uncordon {name}`"
-        yield Finding(name, "takes no new pods: it is cordoned", step)
+        yield Finding(name, "accepts no new pods: it is cordoned", step)
 
 
 def silent_findings(survey: Survey) -> Iterator[Finding]:
@@ -174,7 +176,7 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def address_findings(survey: Survey) -> Iterator[Finding]:
-    """Addresses of the Kubernetes API that do not serve."""
+    """Yield a finding for each Kubernetes API endpoint that is not ready."""
     errors = dict(sorted(survey.api_errors.items()))
     if not survey.is_reachable:
         return
@@ -193,7 +195,9 @@ def address_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
-    """Yield the subject and the next step for each IP address that this machine should reach."""
+    """Yield each API address that should be reachable, with its owner and the advice if it
+    fails.
+    """
     control_planes = survey.cluster.control_planes
     stopped = {one.name for one in survey.nodes if one.is_stopped}
     for node in (one for one in control_planes if one.name not in stopped):
@@ -207,7 +211,8 @@ def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
         )
         net = one.public_net
         addresses = [net.ipv4.ip, net.ipv6.ip] if net.enabled else []
-        # A private one serves its network, and this machine need not be in there.
+        # Check private IPs of a private-only load balancer only if the nodes are private too.
+        # Otherwise this machine may be outside that network.
         if net.enabled or not any(node.is_public for node in control_planes):
             addresses += [link.ip for link in one.private_net or ()]
         yield from ((address, (f"load balancer {one.name}", step)) for address in addresses)

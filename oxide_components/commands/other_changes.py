@@ -29,7 +29,7 @@ _NOUNS: Final = {
     "hcloud:index/rdns:Rdns": "reverse DNS record",
     "hcloud:index/networkSubnet:NetworkSubnet": "subnet",
 }
-"""Nouns by resource type. Oxide's other resources only order and guard changes."""
+"""Display names by resource type. Oxide's other resources only order and guard changes."""
 
 _REPLACEMENTS: Final = ("create-replacement", "delete-replaced")
 

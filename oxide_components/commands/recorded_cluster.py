@@ -1,4 +1,4 @@
-"""A cluster in the stack's state: what the last `pulumi up` wanted, and what it left open."""
+"""Read a cluster from the stack's state: its desired nodes and any unfinished operations."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -28,7 +28,7 @@ _SECRET_MARK: Final = "4dabf18193072939515e22adb298388d"
 
 @dataclass(frozen=True, kw_only=True)
 class RecordedNode:
-    """A node that the stack declares."""
+    """A node that the stack declares, as the state describes it."""
 
     name: str
     role: str
@@ -36,12 +36,12 @@ class RecordedNode:
     private_address: str
     public_address: str
     has_server: bool
-    """Whether the state has its server."""
+    """Whether the node's server is in the state."""
     wanted: WantedNode | None
-    """None if no run has got as far as this node."""
+    """The node's desired state. None if no run has reached this node yet."""
     kubernetes_version: str
     held: Mapping[str, str]
-    """The settings that hold changes back, by the kind of drift that they explain."""
+    """Maps each kind of drift to the setting that pauses its correction, if any."""
 
     @property
     def is_control_plane(self) -> bool:
@@ -49,7 +49,10 @@ class RecordedNode:
 
 
 class RecordedCluster:
-    """The cluster of a stack. The outputs can be older than the resources after a failed run."""
+    """One cluster as the stack's state describes it.
+
+    After a failed run, the stack outputs can be older than the resources.
+    """
 
     def __init__(self, outputs: Mapping[str, Any], state: "_State") -> None:
         self.outputs, self.stack = current_outputs(state.deployment, outputs), state.stack
@@ -69,12 +72,12 @@ class RecordedCluster:
             for one in self._resources
             if one["type"] == SERVER and (given := unwrapped(one["inputs"]))
         }
-        """The servers in the state by the names of their nodes, also those of removed nodes."""
+        """Server IDs in the state by node name, including those of removed nodes."""
         self.nodes = list(self._nodes())
 
     @property
     def control_planes(self) -> list[Endpoint]:
-        """A stack that has only a `WorkerPool` knows them from its `join`."""
+        """The control planes. For a stack with only a `WorkerPool`, they come from its `join`."""
         joined = (way for one in self.inputs("Roster") for way in one.get("control_planes") or ())
         return [
             Endpoint(
@@ -88,14 +91,14 @@ class RecordedCluster:
 
     @property
     def wait_conditions(self) -> list[WaitCondition]:
-        """`rollout.waitFor`, from the first resource that a run gives it to."""
+        """The `rollout.waitFor` conditions, read from `Roster`, which a run updates first."""
         rosters = self.inputs("Roster")[:1]
         return [
             load(WaitCondition, one) for roster in rosters for one in roster.get("wait_for") or ()
         ]
 
     def inputs(self, kind: str) -> list[dict[str, Any]]:
-        """Return the inputs of the resources of a type. Oxide's own need no prefix."""
+        """Return the inputs of all resources of a type. Omit `oxide:index:` for Oxide's types."""
         return self._properties(kind, "inputs")
 
     @property
@@ -107,13 +110,15 @@ class RecordedCluster:
         )
 
     def unfinished(self) -> Iterator[tuple[str, str]]:
-        """Yield the name of each resource whose last change has failed, and the reason."""
+        """Yield the name and error of each resource whose last change failed."""
         for one in self._resources:
             if errors := one.get("initErrors"):
                 yield _name(one), " ".join(str(errors[0]).split())
 
     def interrupted(self) -> list[str]:
-        """Return the names of the resources that a run is changing, or was when it was killed."""
+        """Return the names of resources with pending operations, from a running or killed
+        update.
+        """
         begun = self.deployment["deployment"].get("pending_operations") or ()
         return [_name(one["resource"]) for one in begun]
 
@@ -162,7 +167,8 @@ class RecordedCluster:
             server_type=given["server_type"],
             fallback_types=given.get("fallback_types") or (),
             config=unpack(given.get("machine_configuration") or ""),
-            # A failed run leaves the old version in the nodes that it has not reached.
+            # Prefer the identity's version: a failed run leaves the old one in nodes it did not
+            # reach.
             talos_version=self.identity.get("talos_version") or given["talos_version"],
             schematic_id=schematic,
             needs_schematic=schematic != (reached.get("schematic_id") or schematic),
@@ -171,10 +177,10 @@ class RecordedCluster:
 
 
 class _State:
-    """A stack's state with plain secrets."""
+    """A stack's exported state, with secrets in plain text."""
 
     def __init__(self, pulumi: PulumiCli) -> None:
-        # Each call of Pulumi can take a second.
+        # Run both `pulumi` commands in parallel, because each can take a second.
         with ThreadPoolExecutor() as threads:
             account = threads.submit(stack_account, pulumi)
             self.deployment = exported(pulumi, "--show-secrets")
@@ -186,14 +192,16 @@ class _State:
             if one["type"] in (f"{_OWN}Roster", f"{_OWN}ApiGate")
         ]
         self.names = list(dict.fromkeys(one["cluster_name"] for one in self._ways_in))
-        """The clusters in which the stack has nodes."""
+        """Names of the clusters in which the stack has nodes."""
 
     def outputs(self) -> dict[str, Any]:
         roots = (one for one in self.resources if one["type"] == "pulumi:pulumi:Stack")
         return dict(unwrapped(next(roots, {}).get("outputs") or {}))
 
     def unexported(self, name: str) -> RecordedCluster | None:
-        """Return a cluster from its resources alone. None if they have no credentials yet."""
+        """Build a cluster from its resources, without stack outputs. None if it has no
+        credentials.
+        """
         own = [one for one in self._ways_in if one["cluster_name"] == name]
         found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}
         outputs = {**found, "nodes": [], "join": {"name": name}}
@@ -201,12 +209,12 @@ class _State:
 
 
 def recorded_cluster(pulumi: PulumiCli) -> RecordedCluster:
-    """Return the cluster that the command line names, or the only one."""
+    """Return the cluster selected with `--cluster`, or the stack's only cluster."""
     state = _State(pulumi)
     try:
         return RecordedCluster(outputs_of(state.outputs(), pulumi.cluster, _NEEDED), state)
     except OxideError:
-        # The first run has failed, or the program exports nothing.
+        # Fall back to the resources: the first run failed, or the program exports no outputs.
         names = [name for name in state.names if pulumi.cluster in (None, name)]
         if len(names) == 1 and (cluster := state.unexported(names[0])):
             return cluster
@@ -214,13 +222,13 @@ def recorded_cluster(pulumi: PulumiCli) -> RecordedCluster:
 
 
 def recorded_clusters(pulumi: PulumiCli) -> list[RecordedCluster]:
-    """Return all clusters in which the stack has nodes, whatever it exports."""
+    """Return all clusters in which the stack has nodes, whether or not it exports them."""
     state = _State(pulumi)
     return list(filter(None, map(state.unexported, state.names)))
 
 
 def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
-    """Select what Oxide's components have declared for one cluster."""
+    """Yield the resources that Oxide's components declared for one cluster."""
     identities = identities_of(state.deployment)
     inside = {one.get("parent") for one in identities if one["inputs"]["cluster_name"] == name}
     for one in state.resources:
@@ -228,7 +236,7 @@ def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
         if one.get("parent") in inside:
             inside.add(one["urn"])
         if _OWN in one["urn"] and not one.get("delete"):
-            # A pool beside its cluster is no child of it.
+            # Also match by name: a separately declared pool is not a child of its cluster.
             label = (unwrapped(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
             is_named = name in (inputs.get("cluster_name"), label)
             if len(state.names) <= 1 or one["urn"] in inside or is_named:
@@ -241,7 +249,7 @@ def _name(resource: Resource) -> str:
 
 
 def unwrapped(value: Any) -> Any:
-    """Unwrap the secrets in a value of a state that was exported with `--show-secrets`."""
+    """Recursively replace secrets with their plain values, in a state from `--show-secrets`."""
     if isinstance(value, list):
         return [unwrapped(one) for one in value]
     if not isinstance(value, dict):

@@ -127,7 +127,7 @@ class Placement:
         return (
             f"No node could run {listed([*map(str, pods)])} after removing "
             f"{listed(_nodes_of(pods))}. Keep a pool that fits, or move the workload first "
-            f"(docs/operations.md, Moving a pool). {self.let_wait(pods)}"
+            f"(docs/scaling.md, Moving a pool). {self.let_wait(pods)}"
         )
 
     def erased_reason(self) -> str | None:

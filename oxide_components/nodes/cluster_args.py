@@ -40,7 +40,9 @@ class ClusterArgs(ClusterFacts):
     uid: NotRequired[pulumi.Input[str | None]]
     """Unique ID of the cluster, set as a label on its servers. Default: no such label."""
     ssh_key_id: NotRequired[pulumi.Input[str | None]]
-    """SSH key for new servers. Default: none, and Hetzner emails a root password for each."""
+    """ID of the SSH key for new servers. Default: none, so Hetzner emails a root password for
+    each.
+    """
     placement_groups: NotRequired[pulumi.Input[bool | None]]
     """Whether new servers join their pool's placement group. Default: true."""
     config_patches: NotRequired[pulumi.Input[Sequence[str]]]

@@ -1,4 +1,4 @@
-"""The owner of a node: it has joined, is healthy, and has its server type, Talos and config."""
+"""The `Node` resource: keeps one node healthy, with the desired server type, Talos and config."""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -36,11 +36,11 @@ from .node_props import NodeProps, needs_new_type, upgrade_text
 from .node_update import take_turn
 from .steps import config_changes
 
-_RESUMES = "resumes: its last change was not finished"
+_RESUMES = "resumes its unfinished change"
 
 
 class NodeLifeCycle(LifeCycle[NodeProps]):
-    """Gives a node its turn when its settings change, and on each new server with its name."""
+    """Updates a node when its settings change or its server is replaced."""
 
     shares_credentials = True
     tells_changes = True
@@ -56,15 +56,17 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             yield from config_change.ineffective_on_new_node(news, config)
 
     def diff(self, olds: NodeProps, news: NodeProps) -> bool:
-        """Announce what changes, and refuse what the existing node cannot get."""
+        """Report the node's changes in the preview. Raise if a change cannot be applied."""
         _refuse_sold_out(olds, news)
         if not (is_known(news.server_id) or news.kubeconfig):
-            # The engine asks before it deletes the server, and again with the program's inputs.
+            # With `--replace`, Pulumi calls `diff` before it deletes the server, and calls it again
+            # later with the program's inputs.
             return True
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
         olds = _with_repair(_with_older_record(olds))
         changes = dict(_changes(olds, news))
-        # A refresh compares without a program: `recover` may be about to finish an upgrade.
+        # Skip these checks in a refresh, which has no program inputs: `oxide recover` may be about
+        # to finish an upgrade.
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
             _warn_if_gone(news)
             _refuse(olds, news, has_changes=bool(changes or olds.pending))
@@ -106,8 +108,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             )
 
     def read(self, props: NodeProps) -> NodeProps:
-        """Record what is observed of the node. What is unknown stays as it is recorded."""
-        # A refresh renews what the state tells of the server.
+        """Refresh the state from the node. Values that cannot be read stay unchanged."""
+        # Clear the recorded drift: the refresh reads the server again.
         props = replace(props, lacks=Lacking())
         if props.is_skipped:
             return props
@@ -131,7 +133,7 @@ class Node(
     secret_outputs=NodeLifeCycle.secret_outputs,
     asked_by=("server_id",),
 ):
-    """One node that has joined and is healthy."""
+    """One node of the cluster. Its creation or update completes once the node is healthy."""
 
     @classmethod
     def of(
@@ -141,7 +143,7 @@ class Node(
         system: WantedSystem,
         opts: pulumi.ResourceOptions,
     ) -> "Node":
-        """Declare a node of a program."""
+        """Declare the resource for one node of a Pulumi program."""
         lacks = node.get("lacks", pulumi.Output.from_input(Lacking()))
         properties = NodeProps(
             **vars(node_inputs(node, rollout)),
@@ -161,11 +163,11 @@ class Node(
 
 
 def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
-    """Refuse a `--replace` that deletes a server which Hetzner may not sell again."""
+    """Reject a `--replace` if the server type is sold out, before the server is deleted."""
     if is_known(news.server_id):
         return
     reason = None
-    # If Hetzner does not answer, it deletes nothing either.
+    # Ignore errors: if Hetzner is unreachable, the deletion fails too.
     with suppress(OxideError), explained(olds.node_name):
         project = Project.for_preview(olds.run, olds.cluster_name)
         if server := by_id(project.client.servers, olds.server_id or None):
@@ -176,13 +178,14 @@ def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
         command = f"oxide replace {olds.node_name}"
         raise OxideError(
             f"{reason}, so {olds.node_name} may not get a new server. Its server was not deleted. "
-            f"`{command}` keeps the server and needs no stock, and `{command} --new-server` also "
-            f"tries fallbackServerTypes. To try anyway, set {IGNORE_STOCK}=true in the environment"
+            f"`{command}` reuses the server and needs no free capacity, and `{command} "
+            "--new-server` also tries fallbackServerTypes. To try anyway, set "
+            f"{IGNORE_STOCK}=true in the environment"
         )
 
 
 def _warn_if_gone(props: NodeProps) -> None:
-    """Report a missing server before any gate waits for its node. This sends no request."""
+    """Warn if the node's server was deleted, before any gate waits for it. Sends no request."""
     existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
     if existing and props.server_id not in existing:
         log_warning(
@@ -192,7 +195,7 @@ def _warn_if_gone(props: NodeProps) -> None:
 
 
 def _warn_if_unrecorded(props: NodeProps) -> None:
-    """Report a server that exists although Pulumi plans to create it. This sends no request."""
+    """Warn if Pulumi plans to create a server that already exists. Sends no request."""
     if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
         return
     has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
@@ -205,7 +208,7 @@ def _warn_if_unrecorded(props: NodeProps) -> None:
 
 
 def _is_gone(props: NodeProps) -> bool:
-    """False if Hetzner does not answer."""
+    """Return whether the node's server was deleted. False if Hetzner is unreachable."""
     with suppress(OxideError), hetzner_api.explained(props.node_name):
         client = hetzner_api.client(props.run.account, hetzner_api.LOOK)
         return by_id(client.servers, props.server_id or None) is None
@@ -213,7 +216,10 @@ def _is_gone(props: NodeProps) -> bool:
 
 
 def _with_older_record(olds: NodeProps) -> NodeProps:
-    """Until Oxide 0.3, `NodeConfig` recorded the config, and an unknown next boot was a risk."""
+    """Migrate the state of Oxide 0.3 and older, where `NodeConfig` recorded the applied config.
+
+    For an unfinished node, assume an unbooted Talos installation unless the state rules it out.
+    """
     if olds.machine_configuration:
         return olds
     config, pending = olds.run.cluster(olds.cluster_name).older_records.get(
@@ -228,21 +234,24 @@ def _with_older_record(olds: NodeProps) -> NodeProps:
 
 
 def _with_repair(olds: NodeProps) -> NodeProps:
-    """A node that was repaired after its last turn may not be what is recorded."""
+    """Mark the node as pending if it was repaired since its last update: the state may be stale."""
     return olds if olds.last_repair_id in (None, olds.repair_id) else replace(olds, pending=True)
 
 
 def _observe(props: NodeProps) -> Observed:
-    """Observe a node for a refresh, which has to work with a broken cluster too."""
+    """Query a node's state for a refresh, ignoring errors so that a broken cluster refreshes
+    too.
+    """
     found = Observed(name=props.node_name, is_control_plane=props.is_control_plane)
     with suppress(Exception):
         found = found.with_kubernetes(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT))
     with suppress(Exception):
         client = hetzner_api.client(props.run.account, server_type.PREVIEW_PATIENCE)
         found = found.with_server(client.servers.get_by_id(int(props.server_id)))
-    # Each silent node would cost a time-out per control plane.
+    # Query Talos only if the node is Ready: an unreachable node costs one timeout per control
+    # plane.
     ways = props.control_planes if found.node and found.node.is_ready else []
-    # The config of a control plane may be why the API does not answer.
+    # Always query a control plane directly: its config may be why the Kubernetes API is down.
     if ways := ways or [one for one in props.control_planes if one.name == props.node_name]:
         with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
             machine = TalosNode(talosctl, props.node_name, props.private_address, ways)
@@ -251,18 +260,21 @@ def _observe(props: NodeProps) -> Observed:
 
 
 def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
-    """Refuse a version, type or config that the node cannot get. `check` does not know the node."""
+    """Raise if the node cannot move to the desired Talos version, server type or config.
+
+    This is part of `diff`, because `check` does not get the node's recorded outputs.
+    """
     _check_step(olds.talos_version, news)
     if needs_new_type(olds, news) and is_known(news.server_type):
         client = hetzner_api.client(news.run.account, server_type.PREVIEW_PATIENCE)
         server_type.preview(client, news, news.server_type)
-        # After a failed change, the old type is the fix.
+        # Do not warn after a failed change: going back to the old type is the fix.
         if olds.server_type and not olds.pending:
             server_type.warn_of_firmware(news, olds.server_type, news.server_type)
             config_change.warn_of_type_change(news, unpack(olds.machine_configuration))
     before, after = unpack(olds.machine_configuration), news.wanted.config
     if has_changes and before and after:
-        # A new config has the secrets of the recorded one.
+        # If the new config is unknown, check the recorded one, which has the same secrets.
         config_change.foresee_secrets(news, olds, after if is_known(after) else before)
         if is_known(after) and before != after:
             config_change.refuse_fixed_changes(news, before, after)
@@ -276,25 +288,29 @@ def _check_step(before: str, news: NodeProps) -> None:
         return
     if not news.is_chosen:
         raise OxideError(
-            f"talosVersion is not set: {news.node_name} runs {before}, and the last run wanted {after}. Set the version that all "
-            f"nodes are to have: `pulumi config set talosVersion {before}` goes back, {after} continues"
+            f"talosVersion is not set: {news.node_name} runs {before}, and the last run requested "
+            f"{after}. To return all nodes to {before}, run `pulumi config set talosVersion "
+            f"{before}`. To continue the upgrade, set it to {after}"
         )
     if problem := talos_step_problem(before, after, runs_etcd=news.is_control_plane):
         raise OxideError(f"talosVersion: {news.node_name}: {problem}")
 
 
 def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
-    """Yield what differs and what it costs the node. An empty text is not worth announcing."""
+    """Yield each change and its impact on the node. A change with an empty text is not shown."""
     if olds.server_id != news.server_id:
         yield "a new server joins under this name", Effect.CREATED
         return
-    # The state tells what a server lacks until the next refresh, also where it has got everything back.
+    # Report only new drift: the state shows repaired drift until the next refresh.
     if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
-        yield f"its server gets back what it lacks: {news.lacks}", Effect.SERVING
+        yield f"restores missing settings of its server: {news.lacks}", Effect.SERVING
     if needs_new_type(olds, news):
-        change = f"{olds.server_type} -> {news.server_type}, with its disk kept, from then on at today's price"
+        change = (
+            f"{olds.server_type} -> {news.server_type}, keeping its disk size, billed at the "
+            "current price"
+        )
         yield change, Effect.REBOOTED
-    # A preview may not know what another program's cluster is to run.
+    # The version is unknown in a preview if it comes from another stack's cluster.
     if is_known(news.talos_version) and (upgrade := upgrade_text(olds, news)):
         if news.held and is_known(news.held):
             yield f"waits ({news.held}): {upgrade}", Effect.WAITING

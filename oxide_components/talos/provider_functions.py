@@ -53,7 +53,7 @@ def machine_configuration(
         talos_version=config_contract,
         kubernetes_version=kubernetes_version,
         config_patches=computed(for_provider, patches, machine_secrets),
-        # Comments would only use up Hetzner's 32 KiB of user_data.
+        # Omit comments, because Hetzner limits user_data to 32 KiB.
         docs=False,
         examples=False,
         opts=pulumi.InvokeOutputOptions(parent=parent),
@@ -82,7 +82,8 @@ def talosconfig(
     result = client.get_configuration_output(
         cluster_name=cluster_name,
         client_configuration=computed(_for_functions, client_configuration),
-        # The result of a function is unknown if an argument depends on a skipped resource.
+        # Drop the dependencies: an invoke's result is unknown if an argument depends on a skipped
+        # resource.
         endpoints=fact(without_skipped(endpoints)),
         nodes=list(nodes),
         opts=pulumi.InvokeOutputOptions(parent=parent),

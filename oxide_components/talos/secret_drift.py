@@ -1,4 +1,4 @@
-"""Secrets that were changed on a node, as by `talosctl rotate-ca`. Oxide never overwrites them."""
+"""Detect secrets that changed on a node, as with `talosctl rotate-ca`, so Oxide keeps them."""
 
 import shlex
 from collections.abc import Mapping
@@ -36,7 +36,7 @@ def outdated_reason(live: str, wanted: str) -> str | None:
 
 
 def drift(live: str, wanted: str) -> str | None:
-    """Describe which secrets differ between two machine configs, by path and without values."""
+    """Return a message with the paths of secrets that differ between two configs, or None."""
     one, other = (documents_by_name(config).get("", {}) for config in (live, wanted))
     paths = [path for path in SECRET_PATHS if _secret(one, path) != _secret(other, path)]
     if paths and stage_of(live) != stage_of(wanted) and _accepts(one, other):
@@ -47,7 +47,7 @@ def drift(live: str, wanted: str) -> str | None:
 
 
 def drift_fix(role: str, address: str, cluster: str = "", stack: str = "") -> str:
-    """The two ways to continue with a node whose secrets differ."""
+    """Return advice for a node whose secrets differ: keep the new ones, or restore the old."""
     options = ["--patch", role]
     for option, value in (("--cluster", cluster), ("--stack", stack)):
         options += [option, value] if value else []
@@ -61,7 +61,7 @@ def drift_fix(role: str, address: str, cluster: str = "", stack: str = "") -> st
 
 
 def secrets_patch(machine_secrets: Mapping[str, Any], role: str) -> str:
-    """The part of a machine config that Talos generates from the secrets in the stack's state."""
+    """Return a machine config patch that sets a node's secrets to those in the stack's state."""
     certs, tokens = machine_secrets["certs"], machine_secrets["secrets"]
     has_keys = role == ROLE_CONTROL_PLANE
 
@@ -92,7 +92,7 @@ def _accepts(document: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
 
 
 def _secret(document: Mapping[str, Any], path: str) -> object:
-    """The value at a path. Talos writes a missing key as an empty string, or omits it."""
+    """Return the value at a path, treating empty strings as missing, because Talos uses both."""
     value = value_at(document, path)
     if isinstance(value, Mapping):
         value = {key: part for key, part in value.items() if part}

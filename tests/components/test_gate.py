@@ -185,7 +185,9 @@ def test_as_many_workers_of_a_pool_may_be_out_as_the_setting_allows(
     _gate(living).before_worker("demo-worker-1", "worker", most)
 
     _not_ready(living, others[most - 1])
-    with pytest.raises(OxideError, match=rf"{others[most - 1]} of pool worker .*at most {most}"):
+    with pytest.raises(
+        OxideError, match=rf"{others[most - 1]} of pool worker .*maxUnavailable is {most}"
+    ):
         _gate(living).before_worker("demo-worker-1", "worker", most)
 
 

@@ -66,7 +66,7 @@ def test_another_server_type_is_announced_with_what_it_does(
     (text,) = living.said
     assert (
         text
-        == "cpx21 -> cpx31, with its disk kept, from then on at today's price (drained and rebooted)"
+        == "cpx21 -> cpx31, keeping its disk size, billed at the current price (drained and rebooted)"
     )
     assert living.cluster.calls == []
 
@@ -78,7 +78,9 @@ def test_a_server_that_lacks_something_gets_it_back_once(living: Living) -> None
     assert not living.preview(Owner(), olds, {**olds, "lacks": {}})
     assert not living.preview(Owner(), olds, {**olds, "lacks": Unknown()})
     assert living.preview(Owner(), olds, news)
-    assert living.said == ["its server gets back what it lacks: its firewall (changed in service)"]
+    assert living.said == [
+        "restores missing settings of its server: its firewall (changed in service)"
+    ]
     # The state tells the same until a refresh, and from then on how it is.
     assert not living.preview(Owner(), news, news)
     assert living.preview(Owner(), Owner().read("id", news).outs, news)

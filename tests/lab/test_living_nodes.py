@@ -258,7 +258,7 @@ def test_a_pool_does_not_move_away_from_its_volumes(live: Stack) -> None:
     for command in (["preview"], ["up", "--yes", "--skip-preview"]):
         run = live.run(*command)
         assert run.code != 0
-        reason = f"(claim data needs {LOCATION}=hel1) after removing live-extra-g2-1"
+        reason = f"(PVC data needs {LOCATION}=hel1) after removing live-extra-g2-1"
         assert "No node could run pod default/db-" in run.text
         assert reason in run.text
         assert TRACEBACK not in run.text

@@ -225,8 +225,8 @@ def test_a_budget_that_blocks_drains_and_a_cordoned_node_are_named(hands: Stack)
 
     found = _findings(hands)
 
-    assert found.keys() == {f"budget default/{NAME}", WORKER}
-    assert "no node with these pods can be drained" in found[f"budget default/{NAME}"]
+    assert found.keys() == {f"PDB default/{NAME}", WORKER}
+    assert "no node with these pods can be drained" in found[f"PDB default/{NAME}"]
     assert "cordoned" in found[WORKER]
 
 
@@ -234,7 +234,7 @@ def test_a_node_that_somebody_deleted_comes_back_with_the_next_step(hands: Stack
     hands.kubectl("uncordon", WORKER)
     hands.kubectl("delete", "node", WORKER)
     (found,) = (one for one in _reported(hands) if one["subject"] == WORKER)
-    assert "Kubernetes has no such node" in found["problem"]
+    assert "has no Node object in Kubernetes" in found["problem"]
 
     tool, *command = found["next_step"].split("`")[1].split()
     assert tool == "talosctl"
@@ -366,7 +366,7 @@ def test_what_people_take_away_of_oxides_own_comes_back(hands: Stack) -> None:
 
     run = _after_a_refresh(hands)
 
-    assert "its server gets back what it lacks: its firewall, its labels" in run.text
+    assert "restores missing settings of its server: its firewall, its labels" in run.text
     assert _shown(hands) == before
     assert hands.up().changes == {}
     assert hands.agreed() == NODES

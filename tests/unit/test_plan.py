@@ -39,7 +39,7 @@ def test_a_new_talos_reboots_one_node_after_another_and_etcd_keeps_its_quorum() 
 def test_type_talos_and_config_of_a_node_change_in_one_row() -> None:
     (change,) = (one.change for one in _plan("together").nodes if one.node == "lab-worker-1")
 
-    assert change.startswith("cx33 -> cx43, with its disk kept")
+    assert change.startswith("cx33 -> cx43, keeping its disk size")
     assert "; Talos v1.14.6 -> v1.14.8; machine.udev.rules" in change
 
 
@@ -130,7 +130,7 @@ def test_the_text_alone_says_what_will_happen(name: str) -> None:
         "label": '**Nodes: 2 changed in service**|machine.nodeLabels["example.com/disk"]',
         "talos": "**Nodes: 5 drained and rebooted**|Talos v1.14.6 -> v1.14.8",
         "canary": "1 drained and rebooted, 4 waiting**|waits (rollout.canary)",
-        "server-type": "**Nodes: 2 drained and rebooted**|cx33 -> cx43, with its disk kept",
+        "server-type": "**Nodes: 2 drained and rebooted**|cx33 -> cx43, keeping its disk size",
         "together": "**Nodes: 5 drained and rebooted**|Talos v1.14.6 -> v1.14.8",
         "control-planes": "**Nodes: 2 drained and deleted, 3 changed in service**",
         "refused": "**`pulumi up` is refused and changes nothing**|10.0.16.0/20 cannot become 10.0.64.0/20",

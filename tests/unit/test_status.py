@@ -122,7 +122,7 @@ def test_behind_a_closed_firewall_everything_is_unknown_soon(
     assert (code, data["health"]) == (1, "unknown")
     assert {(one["drift"], one["is_etcd_healthy"]) for one in data["nodes"]} == {(None, None)}
     (found,) = (one for one in data["findings"] if one["subject"] != "Hetzner")
-    assert found["problem"] == "does not admit your address 198.51.100.9, but 203.0.113.7/32"
+    assert found["problem"] == "does not allow your IP address 198.51.100.9, only 203.0.113.7/32"
 
 
 def test_the_fix_for_a_closed_firewall_depends_on_its_rules(demo: SurveyedCluster) -> None:
@@ -134,7 +134,9 @@ def test_the_fix_for_a_closed_firewall_depends_on_its_rules(demo: SurveyedCluste
 
     demo.cloud.firewalls.create("demo-control-plane", labels={"cluster": "demo"})
     said = demo.findings()["firewall"]
-    assert "no longer admits 203.0.113.7/32 to the Talos API -> run `pulumi up --refresh" in said
+    assert (
+        "no longer allows 203.0.113.7/32 to reach the Talos API -> run `pulumi up --refresh" in said
+    )
 
 
 def test_a_plan_does_not_call_a_silent_node_unchanged(demo: SurveyedCluster) -> None:
@@ -239,7 +241,7 @@ def test_nodes_and_services_that_are_down(demo: SurveyedCluster) -> None:
     found = demo.findings()
 
     assert (
-        f"Talos has given its etcd up: {NO_IMAGE} -> run `talosctl -n 10.0.0.11 reboot`"
+        f"Talos has stopped retrying etcd: {NO_IMAGE} -> run `talosctl -n 10.0.0.11 reboot`"
         in found[CP_1]
     )
     assert f"the Kubernetes API does not answer at {demo.hosts[1]}" in found[CP_2]
