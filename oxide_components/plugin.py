@@ -1,4 +1,8 @@
-"""The provider plugin `oxide`: runs the life cycles of Oxide's own resources. The engine starts it in every run."""
+"""
+The Pulumi provider plugin `oxide`, which implements Oxide's custom resources.
+
+The engine starts it in every run.
+"""
 
 # ruff: noqa: E402  the imports have to follow the setting of the garbage collector
 
@@ -60,12 +64,12 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     ssh_key.SshKey,
     talos_image.TalosImage,
 )
-"""Everything that the plugin serves."""
+"""All resource types that the plugin implements."""
 
 LIFE_CYCLES: Final[Mapping[str, LifeCycle[Any]]] = {
     resource.type_token: resource.life_cycle() for resource in RESOURCES
 }
-"""Life cycles by the type of their resources."""
+"""The lifecycle handler of each resource type, by type token."""
 
 VERSION: Final = "0.4.0"
 
@@ -78,15 +82,15 @@ _GRPC_OPTIONS: Final = (
 
 class Components(Provider):
     """
-    The components for programs in other languages.
+    Serves Oxide's components to Pulumi programs in other languages.
 
-    What they need is imported with the first question about them: the resources of Python programs would wait for it in every run.
+    Their modules are imported on first use, so that they do not slow down Python programs.
     """
 
     version = VERSION
 
     def __init__(self) -> None:
-        """Know nothing yet."""
+        """Skip the base constructor, which would need the schema."""
 
     @property
     def schema(self) -> str:  # type: ignore[override]
@@ -96,21 +100,21 @@ class Components(Provider):
         return json.dumps(package_schema(VERSION))
 
     def construct(self, name: str, resource_type: str, inputs: Any, options: Any = None) -> Any:
-        """Make a component."""
+        """Create a component resource."""
         from .programs.languages import construct
 
         return construct(name, resource_type, inputs, options)
 
 
 def main(life_cycles: Mapping[str, LifeCycle[Any]] = LIFE_CYCLES) -> None:
-    """Serve the engine whose address is the first argument, until it ends or says so."""
+    """Run the gRPC server for the engine at the address in the first argument, until it exits."""
     parser = argparse.ArgumentParser(prog="pulumi-resource-oxide")
     parser.add_argument("engine", help="address of Pulumi's engine")
     engine = parser.parse_known_args()[0].engine
     report_to(engine)
     watch_engine(engine)
     for number in (signal.SIGINT, signal.SIGTERM):
-        # At once: threads that still wait would keep the process.
+        # Exit immediately: waiting threads would keep the process alive.
         signal.signal(number, lambda *_: os._exit(0))
     asyncio.run(_serve(engine, life_cycles))
 

@@ -1,4 +1,4 @@
-"""The load balancer of the Kubernetes API, for clients outside the nodes."""
+"""The `ApiLoadBalancer` component, which serves the Kubernetes API to external clients."""
 
 from collections.abc import Sequence
 from typing import NotRequired, TypedDict
@@ -19,49 +19,49 @@ from oxide_components.facts.ports import KUBERNETES_API_PORT
 
 
 class ApiLoadBalancerArgs(TypedDict):
-    """What the load balancer is made of."""
+    """The arguments of `ApiLoadBalancer`."""
 
     cluster_name: str
     """Name of the cluster; prefix of the load balancer's name."""
     location: pulumi.Input[str]
     """Hetzner location, in the network's zone."""
     subnet_id: pulumi.Input[str]
-    """Id of the control planes' subnet."""
+    """ID of the control planes' subnet."""
     private_address: str
-    """Fixed address in that subnet."""
+    """Static IP address of the load balancer in the control planes' subnet."""
     public: bool
-    """Whether it also serves its public addresses, which no Hetzner firewall can protect."""
+    """Whether to enable the public interface, which Hetzner firewalls cannot protect."""
     type: NotRequired[str]
     """Hetzner load balancer type. Default: lb11, the smallest, with room for 25 targets."""
 
 
 class LoadBalancerAccess(TypedDict):
-    """What control planes need to know of their load balancer."""
+    """The ID and IP addresses of the API load balancer, as input for `ControlPlane`."""
 
     load_balancer_id: pulumi.Input[int]
-    """Id of the load balancer."""
+    """ID of the load balancer."""
     private_address: str
-    """Its address in the cluster's network."""
+    """IP address of the load balancer in the cluster's network."""
     public_addresses: pulumi.Input[Sequence[str]]
-    """Its public addresses, IPv4 first; empty where it is private."""
+    """Public IP addresses of the load balancer, IPv4 first. Empty if it is private."""
 
 
 class ApiLoadBalancer(pulumi.ComponentResource):
     """
-    A load balancer in front of the control planes' Kubernetes API; `ControlPlane` adds them as its targets.
+    A Hetzner load balancer for the Kubernetes API. `ControlPlane` adds the targets.
 
-    Nodes do without it: they reach the control planes directly. So it can come and go on a running cluster, and its outage
-    touches no node.
+    Nodes do not use it: they reach the control planes directly. You can add it to or remove it from
+    a running cluster, and its outage does not affect the nodes.
     """
 
     load_balancer_id: pulumi.Output[int]
-    """Id of the load balancer. Known once it is in the network and serves."""
+    """ID of the load balancer. It resolves once the network attachment and the service exist."""
     load_balancer_name: str
     """Name of the load balancer."""
     private_address: str
-    """Its address in the cluster's network."""
+    """IP address of the load balancer in the cluster's network."""
     public_addresses: pulumi.Output[list[str]]
-    """Its public addresses, IPv4 first; empty where it is private."""
+    """Public IP addresses of the load balancer, IPv4 first. Empty if it is private."""
 
     def __init__(
         self, name: str, args: ApiLoadBalancerArgs, opts: pulumi.ResourceOptions | None = None
@@ -77,7 +77,8 @@ class ApiLoadBalancer(pulumi.ComponentResource):
             location=args["location"],
             algorithm=hcloud.LoadBalancerAlgorithmArgs(type="least_connections"),
             labels=naming.labels(args["cluster_name"], role=naming.ROLE_CONTROL_PLANE),
-            # It cannot move, and another of its name cannot be made beside it.
+            # A load balancer cannot move, and a replacement with the same name cannot be created
+            # first.
             opts=child_options(self, opts, ignore_changes=["location", "delete_protection"]),
         )
         attached = hcloud.LoadBalancerNetwork(
@@ -97,22 +98,23 @@ class ApiLoadBalancer(pulumi.ComponentResource):
             health_check=hcloud.LoadBalancerServiceHealthCheckArgs(
                 protocol="http",
                 port=KUBERNETES_API_PORT,
-                # A control plane that has died gets no new connection after 8 seconds at most.
+                # A failed control plane gets no new connections after at most 8 seconds.
                 interval=3,
                 timeout=2,
                 retries=2,
                 http=hcloud.LoadBalancerServiceHealthCheckHttpArgs(
                     path="/version",
                     tls=True,
-                    # Strangers are turned away, unless a patch lets them in. Only an API server that works does either.
+                    # A working API server returns 401, or 200 if a patch enables anonymous access.
                     status_codes=["200", "401"],
                 ),
             ),
-            # Until then its public interface may be open.
+            # Wait for the attachment, which disables the public interface of a private load
+            # balancer.
             opts=child_options(self, opts, depends_on=[attached]),
         )
         unknown_if_skipped(service, "load_balancer_id")
-        # Of the part that is made last, so that targets depend on that alone.
+        # Take the ID from the service, which is created last, so that targets depend only on it.
         self.load_balancer_id = service.load_balancer_id.apply(int)
         addresses = [balancer.ipv4, balancer.ipv6] if args["public"] else []
         self.public_addresses = pulumi.Output.from_input(without_skipped(addresses))
@@ -122,7 +124,7 @@ class ApiLoadBalancer(pulumi.ComponentResource):
 
     @property
     def access(self) -> LoadBalancerAccess:
-        """What `ControlPlane` takes."""
+        """The load balancer's ID and IP addresses, as input for `ControlPlane`."""
         return LoadBalancerAccess(
             load_balancer_id=self.load_balancer_id,
             private_address=self.private_address,

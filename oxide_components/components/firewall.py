@@ -1,4 +1,4 @@
-"""The firewalls of a cluster, one per role."""
+"""The `Firewall` component: one Hetzner firewall for control planes and one for workers."""
 
 from collections.abc import Iterator, Sequence
 from typing import NotRequired, TypedDict, cast

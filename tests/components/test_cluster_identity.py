@@ -183,7 +183,9 @@ def test_each_preview_warns_of_an_end_and_of_what_was_never_tested(
     monkeypatch.setattr(identity, "today", lambda: date(2027, 1, 15))
     recorded = _recorded()
     provider.diff("demo", recorded, provider.check(recorded, dict(BORN)).inputs)
-    assert [text[:40] for text in said] == ["Kubernetes 1.35 ends on 28 Feb 2027: the"]
+    assert [text[:54] for text in said] == [
+        "Kubernetes 1.35 reaches its end of life on 28 Feb 2027"
+    ]
 
     said.clear()
     daring = {**BORN, "kubernetes_version": "1.36.8", "untested_versions": True}

@@ -380,14 +380,14 @@ def test_one_minor_beyond_the_tables_needs_a_setting_and_what_talos_refuses_stay
         (
             date(2027, 1, 15),
             ("1.35.4", "1.19.6", "v1.13.9"),
-            "Kubernetes 1.35 ends on 28 Feb 2027: there are no security fixes after that. Run "
+            "Kubernetes 1.35 reaches its end of life on 28 Feb 2027 and gets no security fixes after that. Run "
             "`pulumi config set --path 'cilium.version' 1.20.5`, then `pulumi config set kubernetesVersion 1.36.8`, and "
             "`pulumi up` after each",
         ),
         (
             date(2027, 3, 1),
             ("1.35.4", "1.20.5", "v1.13.9"),
-            "Kubernetes 1.35 ended on 28 Feb",
+            "Kubernetes 1.35 reached its end of life on 28 Feb",
         ),
         (date(2027, 3, 1), ("1.35.4", "1.20.5", "v1.14.8"), "1.36.8` and `pulumi up`"),
         (date(2027, 3, 29), ("1.36.8", "1.20.5", "v1.14.8"), None),

@@ -221,8 +221,10 @@ def deadline(
     elif today < end - DEADLINE_NOTICE:
         return None
     else:
-        verb = "ended" if today > end else "ends"
-        said = f"{verb} on {end.day} {end:%b %Y}: there are no security fixes after that"
+        verb = "reached" if today > end else "reaches"
+        said = (
+            f"{verb} its end of life on {end.day} {end:%b %Y} and gets no security fixes after that"
+        )
     steps = _steps_to_next_kubernetes((talos, cilium, kubernetes), untested=untested)
     fix = "Update Oxide (docs/project.md): this release knows no newer compatible versions"
     if steps:
@@ -273,7 +275,7 @@ def newer_versions(
         return None
     changes = zip(_SETTINGS, here, best, strict=True)
     found = [f"{key} {new}" for key, old, new in changes if new != old]
-    return f"newer versions are tested together: {', '.join(found)} (docs/operations.md, Upgrades)"
+    return f"newer versions are tested together: {', '.join(found)} (docs/upgrades.md)"
 
 
 def _numbers(version: str) -> tuple[int, int, int]:

@@ -160,7 +160,7 @@ class CiliumSettings(CiliumModes, Chart):
     timeout: Seconds = 900
     """Timeout in seconds for Helm to wait for Cilium's pods."""
     ipsec_key_id: Annotated[int, Between(1, MAX_IPSEC_KEY_ID)] = 1
-    """ID of the IPsec key, 1 to 15. Change it to rotate the key (docs/operations.md)."""
+    """ID of the IPsec key, 1 to 15. Change it to rotate the key (docs/upgrades.md)."""
     gateway_api_manifest: Path | None = None
     """
     Alternative source of the Gateway API CRDs, for when the official download is unreachable: the

@@ -57,7 +57,7 @@ class WorkerPoolConfig(Part):
     """Numbers of the nodes to remove. For example, `count: 3` with `[2]` keeps nodes 1 and 3."""
     autoscale: Autoscale | None = None
     """
-    Lets the cluster autoscaler create and delete the pool's nodes (docs/operations.md). Requires
+    Lets the cluster autoscaler create and delete the pool's nodes (docs/scaling.md). Requires
     `addons.cloudController`. Cannot be changed later.
     """
     server_type: kinds.ServerType = ""

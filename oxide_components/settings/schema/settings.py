@@ -258,7 +258,7 @@ class RolloutSettings(Part):
     wait_for: tuple[WaitCondition, ...] = ()
     """
     Conditions that must be met before each drain. Use them for storage and databases that take
-    longer to recover than their node (docs/operations.md).
+    longer to recover than their node (docs/upgrades.md).
     """
     untested_versions: bool = False
     """
