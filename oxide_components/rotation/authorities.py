@@ -119,10 +119,15 @@ def _next(keyring: Keyring, props: AuthoritiesProps) -> Keyring:
         return Keyring.create(props.generation, keyring.new) if is_raised else keyring
     # If the cluster does not answer, the run may be about to repair or restore it.
     with suppress(OxideError):
-        api = _api(keyring, props)
-        if is_finished(api, stage) and not lagging_reason(api, stage):
-            return keyring.advanced()
-    log_info(props.urn, f"the rotation of the CAs stays at {stage.last_pass}")
+        # The credentials of the next pass, which proves that they work.
+        api = _api(keyring.advanced(), props)
+        # Only a state from a backup is more than one pass behind.
+        while (now := keyring.stage).is_rotating and is_finished(api, now):
+            if lagging_reason(api, now):
+                break
+            keyring = keyring.advanced()
+    if keyring.stage == stage:
+        log_info(props.urn, f"the rotation of the CAs stays at {stage.last_pass}")
     return keyring
 
 

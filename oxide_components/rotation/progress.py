@@ -24,15 +24,16 @@ def note_finished(api: KubernetesApi, stage: Stage) -> None:
 
 
 def is_finished(api: KubernetesApi, stage: Stage) -> bool:
-    """Whether `note_finished` was called for this stage."""
+    """Whether `note_finished` was called for this pass, or a later one of its rotation."""
     note = api.call("GET", f"{CONFIG_MAPS}/{_NAME}") or {}
-    return bool((note.get("data") or {}).get("finished") == str(stage))
+    finished = Stage.parse((note.get("data") or {}).get("finished"))
+    return finished.generation == stage.generation and finished >= stage
 
 
 def lagging_reason(api: KubernetesApi, stage: Stage) -> str | None:
     """Name the nodes for which the rotation has to wait, whichever program has created them."""
     nodes = api.list_nodes()
-    if behind := [node.name for node in nodes if _stage_of(node) != stage]:
+    if behind := [node.name for node in nodes if _stage_of(node) < stage]:
         return (
             f"{stage.last_pass} has not reached {listed(behind)}. For a pool of another program, "
             "run `pulumi up` there. Otherwise remove rollout.skipNodes, rollout.pause and "

@@ -22,7 +22,7 @@ _ACCESS: Final = '`eval "$(bin/oxide access)"`'
 _DONE: Final = f"""\
 The Talos, Kubernetes and aggregator CAs are at generation {{}}, and the old ones are rejected.
   1. Run {_ACCESS}, and replace every copy of the kubeconfig and the talosconfig.
-  2. Save `bin/oxide secrets` again and delete the old file. A restore from it would bring back the old CAs.
+  2. Back up the state and `bin/oxide secrets` again. Delete the old backups, which have the old CAs.
 Not rotated ({PAGE}):
   - The service account key, etcd's CA, the join tokens and the key that encrypts Secrets. Anyone with \
 an old copy of the state or of `join` can still forge tokens: keep them out of adminCidrs, or move to a new cluster.

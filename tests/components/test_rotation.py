@@ -115,6 +115,15 @@ def test_a_generation_that_is_raised_again_waits_for_the_running_rotation(stack:
     assert [stack.up(), stack.up(), stack.up()] == ["5-accept", "5-issue", "5"]
 
 
+def test_a_state_from_the_first_pass_catches_up_with_the_cluster(stack: Stack) -> None:
+    stack.up()
+    backup = dict(stack.first.inputs or {}), dict(stack.first.outputs)
+    assert [stack.up(), stack.up()] == ["2-issue", "2"]
+    stack.first.recorded(*backup)
+
+    assert stack.start() == "2"
+
+
 def test_a_new_cluster_never_gets_the_cas_of_its_secrets_file(stack: Stack) -> None:
     stack.settings["first_generation"] = 2
 
