@@ -6,6 +6,7 @@ import re
 import shlex
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,8 +17,9 @@ from oxide_components.formats import go_yaml
 from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
 
+from .recorded_cluster import recorded_cluster
 from .rotated import current_outputs, keyring_of, with_keyrings
-from .stack import PulumiCli, for_stack, identities_of
+from .stack import PulumiCli, PulumiError, for_stack, identities_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """Maps each stack output to the environment variable that kubectl or talosctl reads."""
@@ -38,7 +40,7 @@ def access(pulumi: PulumiCli) -> str:
     affect open terminals. The stack's directory also gets symlinks, as stable paths for scripts. If
     stacks in several backends share the name, those paths hold an error message instead.
     """
-    recorded, state = pulumi.outputs(*_FILES), with_keyrings(pulumi)
+    recorded, state = _credentials(pulumi), with_keyrings(pulumi)
     outputs = current_outputs(state, recorded)
     _check_dates({name: outputs[name] for name in _FILES}, pulumi.stack)
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")
@@ -62,6 +64,18 @@ def access(pulumi: PulumiCli) -> str:
     return "\n".join(
         f"export {variable}={shlex.quote(str(own / name))}" for name, variable in _FILES.items()
     )
+
+
+def _credentials(pulumi: PulumiCli) -> Mapping[str, Any]:
+    """Return the cluster's outputs, or the credentials in the state if the program exports none."""
+    try:
+        return pulumi.outputs(*_FILES)
+    except PulumiError:
+        raise
+    except OxideError as error:
+        with suppress(OxideError):
+            return recorded_cluster(pulumi).outputs
+        raise error from None
 
 
 def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:

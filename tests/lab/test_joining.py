@@ -13,6 +13,7 @@ from tests.components.recording import record
 from tests.released import LAST, WHEELS
 
 from .availability import run_application
+from .examples import example_stack
 from .packages import copied_package, git_repository, uv
 from .released_state import untouched_nodes
 from .stacks import SERVER, TRACEBACK, Stack, typed
@@ -66,8 +67,10 @@ def virtualenv(cluster: Stack) -> Path:
 @pytest.fixture(scope="module")
 def pool(cluster: Stack, virtualenv: Path) -> Stack:
     """The stack of another program."""
-    pool = _project("pool", "batch", cluster.lab, virtualenv)
-    pool.create({"count": 2})
+    pool = example_stack(
+        cluster.lab, "pool-in-another-stack", virtualenv.parents[1], virtualenv, "batch"
+    )
+    pool.create({"cluster": "organization/joining/demo"})
     return pool
 
 

@@ -1,41 +1,92 @@
-"""The components without `Cluster`: what the package exports is enough for a cluster."""
+"""
+A program with explicit arguments, frozen as Oxide 0.3.0 had it, on the stack that 0.3.0 created.
+
+The tests build on each other.
+"""
 
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from lab.instance import Lab
+from oxide_components.facts.image_factory import schematic_id, schematic_of
+from tests.released import WHEELS
 
-from .stacks import Stack
+from . import node_events
+from .examples import install, virtualenv_with
+from .packages import ROOT, wheel_of_checkout
+from .released_state import untouched_nodes
+from .stacks import Stack, ready_rows, typed
+from .versions_seen import running
 
-ROOT = Path(__file__).parents[2]
-VANILLA = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d482b4ba"
-"""Schematic of the lab's images."""
+NODES = ["parts-cp-1", "parts-worker-1"]
 
 
-def test_parts_make_a_cluster_whose_workers_come_and_leave(lab: Lab, tmp_path: Path) -> None:
-    project = shutil.copytree(Path(__file__).parent / "joining" / "parts", tmp_path / "parts")
-    (project / ".venv").symlink_to(ROOT / ".venv")
+@pytest.fixture(scope="module")
+def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+    folder = tmp_path_factory.mktemp("parts")
+    project = shutil.copytree(Path(__file__).parent / "joining" / "parts", folder / "parts")
+    virtualenv_with(WHEELS["0.3.0"], project / ".venv")
     stack = Stack(lab, project, "parts")
     (image, *_) = stack.cloud.images.get_all(label_selector="os=talos,arch=amd64")
     chart = ROOT / "lab" / "charts" / "cilium"
     settings = {"adminCidrs[0]": "127.0.0.0/8", "chart": str(chart), "image": image.id}
-    stack.create({**settings, "schematic": VANILLA, "workers": 2})
-    try:
-        stack.set("patches", '["cluster: {etcd: {extraArgs: {log-level: warn}}}"]')
-        rejected = stack.run("preview")
-        assert rejected.code != 0
-        assert "WorkerPool worker:config_patches[0]: Talos refuses" in rejected.text
-        stack.unset("patches")
+    stack.create({**settings, "schematic": schematic_id(schematic_of(())), "workers": 2})
+    stack.up()
+    install(wheel_of_checkout(folder / "wheel"), project / ".venv")
+    yield stack
+    stack.discard()
 
-        stack.up()
-        assert stack.ready_nodes() == ["parts-cp-1", "parts-worker-1", "parts-worker-2"]
-        assert stack.up().changes == {}
 
-        stack.set("workers", 1)
-        stack.up()
-        # No Node object is left behind.
-        assert sorted(stack.nodes()) == ["parts-cp-1", "parts-worker-1"]
-        stack.destroy()
-        assert stack.cloud_objects() == {}
-    finally:
-        stack.discard()
+def test_a_newer_oxide_touches_no_node(stack: Stack) -> None:
+    with untouched_nodes(stack):
+        assert stack.up().changes.keys() <= {"updated", "created"}
+
+    assert stack.up().changes == {}
+
+
+def test_an_invalid_patch_is_rejected_and_a_removed_worker_leaves_no_node(stack: Stack) -> None:
+    stack.set("patches", '["cluster: {etcd: {extraArgs: {log-level: warn}}}"]')
+    rejected = stack.run("preview")
+    stack.unset("patches")
+    stack.set("workers", 1)
+    stack.up()
+
+    assert rejected.code != 0
+    assert "WorkerPool worker:config_patches[0]: Talos " in rejected.text
+    assert sorted(stack.nodes()) == NODES
+
+
+def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    versions = '{**born, "talos_version": "v1.14.9", "kubernetes_version": "1.36.9"}'
+    patch = '"config_patches": ["machine: {nodeLabels: {tier: control}}"]'
+    text = program.read_text().replace('"identity", born', f'"identity", {versions}')
+    program.write_text(text.replace('"server_type": "cx33"', f'"server_type": "cx43", {patch}'))
+    start = node_events.last_order(stack.lab)
+    stack.up()
+
+    nodes = stack.nodes()
+    assert running(stack) == dict.fromkeys(NODES, "v1.14.9")
+    assert {one["status"]["nodeInfo"]["kubeletVersion"] for one in nodes.values()} == {"v1.36.9"}
+    assert nodes["parts-cp-1"]["metadata"]["labels"]["tier"] == "control"
+    assert stack.cloud.servers.get_by_name("parts-cp-1").server_type.name == "cx43"
+    events = node_events.of_stack(stack, "cordon", "uncordon", after=start)
+    turns = [(event.node, event.kind) for event in events]
+    assert turns == [(node, kind) for node in NODES for kind in ("cordon", "uncordon")]
+
+
+def test_the_commands_need_no_stack_outputs(stack: Stack) -> None:
+    script = 'eval "$(.venv/bin/oxide access)"\nkubectl get nodes\n.venv/bin/oxide status'
+    shown = typed(stack.lab, stack.project, f"{script}\n.venv/bin/oxide plan --detailed-exitcode")
+
+    assert shown.returncode == 0, shown.stdout
+    assert ready_rows(shown.stdout) >= len(NODES)
+
+
+def test_destroy_leaves_nothing(stack: Stack) -> None:
+    stack.destroy()
+
+    assert stack.cloud_objects() == {}

@@ -19,30 +19,20 @@ from lab.program import copy_program
 from oxide_components.plugin import VERSION
 
 from .ended_runs import interrupt
+from .examples import EXAMPLES
 from .hetzner_project import emptied, kinds
 from .stacks import SERVER, Stack
 from .talos_support import eventually
 
-PROGRAM = """
-import pulumi
-import pulumi_hcloud as hcloud
-
-import oxide_components as oxide
-
-settings = {
-    "control_planes": 1,
+PROGRAM = (EXAMPLES / "two-clusters" / "__main__.py").read_text()
+SETTINGS = {
+    "controlPlanes": 1,
     "workers": 0,
-    "admin_cidrs": ["127.0.0.0/8"],
-    "deletion_protection": False,
+    "adminCidrs": ["127.0.0.0/8"],
+    "deletionProtection": False,
     "cilium": {"chart": "./lab/charts/cilium"},
-    "addons": {"cloud_controller": {"chart": "./lab/charts/hcloud-cloud-controller-manager"}},
+    "addons": {"cloudController": {"chart": "./lab/charts/hcloud-cloud-controller-manager"}},
 }
-second = hcloud.Provider("second", token=pulumi.Config("app").require_secret("token"))
-blue = oxide.Cluster("blue", settings)
-green = oxide.Cluster("green", settings, pulumi.ResourceOptions(providers=[second]))
-pulumi.export("blue", blue.outputs)
-pulumi.export("green", green.outputs)
-"""
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +46,7 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
     copy_program(project)
     (project / "__main__.py").write_text(PROGRAM)
     stack = Stack(lab, project, "two-projects")
-    stack.create({})
+    stack.create({"settings": SETTINGS})
     _set_token(stack, lab.other_token)
     yield stack
     second = Client(token=lab.other_token, api_endpoint=lab.endpoint, poll_interval=0.1)
@@ -64,7 +54,7 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
 
 
 def _set_token(stack: Stack, token: str) -> None:
-    stack.ok("config", "set", "--secret", "app:token", token)
+    stack.ok("config", "set", "--secret", "secondToken", token)
 
 
 def _objects(stack: Stack, token: str) -> list[tuple[str, str]]:
@@ -185,7 +175,7 @@ THROUGH_PLUGIN = """
 import pulumi
 import pulumi_hcloud as hcloud
 
-second = hcloud.Provider("second", token=pulumi.Config("app").require_secret("token"))
+second = hcloud.Provider("second", token=pulumi.Config().require_secret("secondToken"))
 settings = {"adminCidrs": ["127.0.0.0/8"], "network": {"id": NETWORK}, "cilium": {"chart": "./lab/charts/cilium"}}
 opts = pulumi.ResourceOptions(providers=[second])
 pulumi.ComponentResource("oxide:index:Cluster", "green", settings, opts, remote=True)
@@ -201,7 +191,7 @@ def test_a_cluster_in_another_language_is_checked_against_the_project_of_its_pro
     copy_program(tmp_path)
     (tmp_path / "__main__.py").write_text(THROUGH_PLUGIN.replace("NETWORK", str(network.id)))
     stack = Stack(lab, tmp_path, "through-plugin")
-    stack.create({})
+    stack.create({"settings": SETTINGS})
     _set_token(stack, lab.other_token)
 
     assert stack.planned()["create", SERVER] == 5
@@ -214,7 +204,7 @@ def test_a_token_that_the_preview_does_not_know_is_not_replaced_by_the_stacks(
     """The first project lacks this network, so a check with the stack's token would fail."""
     copy_program(tmp_path)
     unknown = 'hcloud.PlacementGroup("source", type="spread").id'
-    program = PROGRAM.replace('pulumi.Config("app").require_secret("token")', unknown)
+    program = PROGRAM.replace('config.require_secret("secondToken")', unknown)
     program = program.replace('"green", settings', '"green", {**settings, "network": {"id": 7}}')
     (tmp_path / "__main__.py").write_text(program)
     stack = Stack(lab, tmp_path, "unknown-token")

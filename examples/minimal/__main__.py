@@ -1,0 +1,9 @@
+"""One cluster from the settings of the stack."""
+
+import pulumi
+
+import oxide_components as oxide
+
+cluster = oxide.Cluster("cluster", oxide.load_config())
+for name, value in cluster.outputs.items():
+    pulumi.export(name, value)

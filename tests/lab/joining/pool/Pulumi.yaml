@@ -1,9 +1,0 @@
-name: batch
-runtime:
-  name: python
-  options:
-    virtualenv: .venv
-plugins:
-  providers:
-    - name: oxide
-      path: .venv/bin

@@ -1,0 +1,134 @@
+"""
+The life of examples/from-components, installed from a wheel outside the checkout.
+
+The tests build on each other. A soak has three control planes.
+"""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from lab.instance import Lab
+from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from tests.soak import SOAK
+
+from . import node_events
+from .examples import example_stack, virtualenv_with
+from .packages import ROOT, wheel_of_checkout
+from .stacks import SERVER, TRACEBACK, Stack, ready_rows, typed
+from .versions_seen import running, touched
+
+CONTROL_PLANES = [f"composed-cp-{index}" for index in range(1, 4 if SOAK else 2)]
+WORKERS = [f"composed-worker-{index}" for index in (1, 2, 3)]
+NODES = [*CONTROL_PLANES, *WORKERS]
+PATCH = {"machine": {"nodeLabels": {"example.com/patched": "true"}}}
+
+
+@pytest.fixture(scope="module")
+def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
+    folder = tmp_path_factory.mktemp("composed")
+    virtualenv = virtualenv_with(wheel_of_checkout(folder / "wheel"), folder / "venv")
+    stack = example_stack(lab, "from-components", folder, virtualenv, "composed")
+    stack.create(
+        {
+            "adminCidrs[0]": "127.0.0.0/8",
+            "ciliumChart": str(ROOT / "lab" / "charts" / "cilium"),
+            "controlPlanes": len(CONTROL_PLANES),
+            "talosVersion": "v1.14.7",
+            "kubernetesVersion": "1.35.4",
+            "deletionProtection": False,
+        }
+    )
+    stack.up()
+    yield stack
+    stack.discard()
+
+
+def test_the_workers_scale_from_two_to_three(stack: Stack) -> None:
+    assert stack.agreed() == NODES[:-1]
+
+    stack.set("workers", 3)
+    stack.up()
+
+    assert stack.agreed() == NODES
+
+
+@pytest.mark.parametrize(
+    ("lines", "error"),
+    [
+        ((), "is not part of a complete cluster"),
+        (('config.require("absent")',), "Missing required configuration variable"),
+        (("oxide.CiliumRelease", "oxide.WorkerPool"), "is declared after the CiliumRelease"),
+    ],
+    ids=["no Cilium", "an error", "a late pool"],
+)
+def test_an_incomplete_program_changes_nothing_even_without_a_preview(
+    stack: Stack, lines: tuple[str, ...], error: str
+) -> None:
+    program = stack.project / "__main__.py"
+    text = program.read_text()
+    calls = {line.partition("(")[0]: line for line in text.splitlines()}
+    start = text.partition("oxide.WorkerPool")[0]
+    program.write_text(start + "\n".join(calls.get(line, line) for line in lines))
+    before, order = len(stack.resources()), node_events.last_order(stack.lab)
+    run = Stack(stack.lab, stack.project, stack.name).run("up", "--yes", "--skip-preview")
+    program.write_text(text)
+
+    assert run.code != 0
+    assert error in run.text
+    assert TRACEBACK not in run.text
+    assert touched(stack, order) == set()
+    assert len(stack.resources()) == before
+
+
+def test_a_new_talos_kubernetes_server_type_and_patch_reach_every_node(stack: Stack) -> None:
+    stack.set_all(
+        {
+            "talosVersion": DEFAULT_TALOS_VERSION,
+            "kubernetesVersion": DEFAULT_KUBERNETES_VERSION,
+            "controlPlaneServerType": "cx43",
+            "workerServerType": "cx43",
+            "patches[0]": json.dumps(PATCH),
+        }
+    )
+    servers, start = _server_ids(stack), node_events.last_order(stack.lab)
+    plan = stack.oxide("plan", "--json")
+    stack.up()
+
+    assert plan.returncode == 0, plan.stderr
+    assert {one["node"] for one in json.loads(plan.stdout)["nodes"]} >= {*NODES}
+    assert running(stack) == dict.fromkeys(NODES, DEFAULT_TALOS_VERSION)
+    for node in stack.nodes().values():
+        assert node["status"]["nodeInfo"]["kubeletVersion"] == f"v{DEFAULT_KUBERNETES_VERSION}"
+        assert node["metadata"]["labels"]["example.com/patched"] == "true"
+    assert {one.server_type.name for one in stack.cloud.servers.get_all()} == {"cx43"}
+    assert _server_ids(stack) == servers
+    # Each node is back in service before the next one is drained.
+    events = node_events.of_stack(stack, "cordon", "uncordon", after=start)
+    turns = [(event.node, event.kind) for event in events]
+    assert turns == [(node, kind) for node in NODES for kind in ("cordon", "uncordon")]
+
+
+def test_access_status_and_plan_work(stack: Stack) -> None:
+    shown = typed(stack.lab, stack.project, 'eval "$(.venv/bin/oxide access)"\nkubectl get nodes')
+    status, plan = stack.oxide("status"), stack.oxide("plan", "--detailed-exitcode")
+
+    assert ready_rows(shown.stdout) == len(NODES), shown.stdout
+    assert status.returncode == 0, status.stdout + status.stderr
+    assert all(node in status.stdout for node in CONTROL_PLANES)
+    assert plan.returncode == 0, plan.stdout + plan.stderr
+    assert "no changes" in plan.stdout
+
+
+def test_destroy_leaves_nothing(stack: Stack) -> None:
+    stack.destroy()
+
+    assert stack.cloud_objects() == {}
+    assert stack.cloud.images.get_all(label_selector="cluster=composed") == []
+    assert stack.cloud.ssh_keys.get_all() == []
+    assert TRACEBACK not in stack.log
+
+
+def _server_ids(stack: Stack) -> set[str]:
+    return {one["id"] for one in stack.resources() if one["type"] == SERVER}
