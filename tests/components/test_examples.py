@@ -1,6 +1,7 @@
 """The Python programs in examples/ under mocks. tests/lab runs them against the lab."""
 
 import json
+import re
 import runpy
 from collections.abc import Iterator
 from pathlib import Path
@@ -65,6 +66,18 @@ def test_an_example_declares_its_servers_without_a_warning(
     # The mocks detect a different address than `_fetch`, and run without the plugin.
     warnings = [one for one in caplog.messages if "your " not in one and "plugin" not in one]
     assert warnings == []
+
+
+def test_the_python_blocks_of_the_manual_run() -> None:
+    page = (ROOT / "docs" / "components.md").read_text()
+    composed, workloads, *others = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    with_workloads = composed.partition("oxide.CiliumRelease")[0] + workloads
+
+    def servers(text: str) -> int:
+        recorder = record(lambda: exec(text, {}))  # noqa: S102  the project's own manual
+        return len(recorder.of_type("hcloud:index/server:Server"))
+
+    assert list(map(servers, [composed, with_workloads, *others])) == [6, 6, 2, 0]
 
 
 def test_each_python_example_is_tested_and_has_the_plugin_script_of_the_template() -> None:

@@ -7,6 +7,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 DOCUMENTS = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md"), ROOT / "lab" / "README.md"])
+DOCUMENTS += sorted(ROOT.glob("examples/*/README.md"))
 _PYTHON = sorted((ROOT / "oxide_components").rglob("*.py"))
 
 
