@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from oxide_components.settings.schema.declaration import Setting, meanings, settings_of
+from oxide_components.settings.schema.declaration import Setting, descriptions, settings_of
 from oxide_components.settings.schema.settings import Settings
 from scripts import spec_types, typed_arguments
 
@@ -51,7 +51,7 @@ def declared_settings(kind: type[Any], prefix: str = "") -> Iterator[tuple[str, 
     """Path, declaration and meaning of each setting, those inside of structures after them."""
     for setting in settings_of(kind):
         path = f"{prefix}{setting.key}"
-        yield path, setting, meanings(kind)[setting.name]
+        yield path, setting, descriptions(kind)[setting.name]
         inner, mark = (setting.entry, "[].") if setting.kind == "array" else (setting, ".")
         if inner.members:
             yield from declared_settings(inner.type, f"{path}{mark}")

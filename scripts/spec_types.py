@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from oxide_components.components.specs import Argument, all_arguments, arguments_of
-from oxide_components.settings.schema.declaration import Setting, meanings, settings_of
+from oxide_components.settings.schema.declaration import Setting, descriptions, settings_of
 from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 
 from .typed_arguments import _field, default_text
@@ -55,13 +55,13 @@ def _class(component: str, lines: list[str]) -> str:
 
 def _fields(component: str, used: dict[str, str]) -> Iterator[str]:
     for one in arguments_of(component).values():
-        meaning = _with_arguments(meanings(one.group)[one.setting.name], component, one)
+        meaning = _with_arguments(descriptions(one.group)[one.setting.name], component, one)
         yield from _documented(one.setting._replace(name=one.name), meaning, used)
 
 
 def _pool_fields(used: dict[str, str]) -> Iterator[str]:
     for setting in settings_of(WorkerPoolConfig):
-        meaning = meanings(WorkerPoolConfig)[setting.name].replace("the cluster's `", "`")
+        meaning = descriptions(WorkerPoolConfig)[setting.name].replace("the cluster's `", "`")
         meaning = _with_arguments(meaning, "WorkerPool")
         yield from _documented(setting, _POOL_MEANINGS.get(setting.name, meaning), used)
 

@@ -12,7 +12,7 @@ from oxide_components.settings.schema.charts import Chart
 from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,
     Setting,
-    meanings,
+    descriptions,
     settings_of,
     unwrapped,
     without_pages,
@@ -48,10 +48,10 @@ def _name(kind: Any) -> str:
 def _declare(kind: Any, written: dict[str, str]) -> str:
     name = _name(kind)
     if name not in written:
-        texts = meanings(kind)
+        texts = descriptions(kind)
         base, inherited = "TypedDict", {}
         if Chart in kind.__bases__:
-            base, inherited = _declare(Chart, written), meanings(Chart)
+            base, inherited = _declare(Chart, written), descriptions(Chart)
         lines = [
             line
             for setting in settings_of(kind)

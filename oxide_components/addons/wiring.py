@@ -8,7 +8,7 @@ import pulumi
 
 from oxide_components.clients.account import Account
 from oxide_components.engine.dependencies import waits_for
-from oxide_components.engine.properties import later
+from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
@@ -105,7 +105,7 @@ class Addons:
         props = ReleaseDriftProps(
             cluster_name=self._config.cluster_name,
             releases=[type(chart).chart for chart in charts if chart],
-            kubeconfig=later(self._kubeconfig),
+            kubeconfig=as_resolved(self._kubeconfig),
         )
         opts = self._scope.options(depends_on=[cilium])
         return ReleaseDrift(self._scope.name("release-drift"), props, opts)
@@ -127,8 +127,10 @@ class Addons:
         if config.addons.cloud_controller:
             known = CloudNodesProps(
                 cluster_name=config.cluster_name,
-                nodes=[later(name) for name in nodes if name not in config.rollout.skip_nodes],
-                kubeconfig=later(self._kubeconfig),
+                nodes=[
+                    as_resolved(name) for name in nodes if name not in config.rollout.skip_nodes
+                ],
+                kubeconfig=as_resolved(self._kubeconfig),
             )
             opts = scope.options(depends_on=finished)
             found.append(CloudNodes(scope.name("cloud-nodes"), known, opts))
@@ -151,7 +153,7 @@ class Addons:
             # Wait for the nodes, because this looks for an existing passphrase in the cluster.
             passphrase = Passphrase(
                 scope.name("csi-passphrase"),
-                PassphraseProps(kubeconfig=later(self._kubeconfig)),
+                PassphraseProps(kubeconfig=as_resolved(self._kubeconfig)),
                 scope.options(depends_on=after),
             )
             name, texts = scope.name("csi-encryption"), {PASSPHRASE_KEY: passphrase.value}
@@ -216,5 +218,5 @@ def destroy_guard(
 
 def _network(config: ClusterConfig, network_id: pulumi.Input[int]) -> ClusterNetwork:
     subnets = [str(config.network.control_plane_subnet), str(config.network.worker_subnet)]
-    id_ = later(id_text(network_id))
+    id_ = as_resolved(id_text(network_id))
     return ClusterNetwork(cluster_name=config.cluster_name, network_id=id_, subnets=subnets)

@@ -41,7 +41,7 @@ def is_permanent(error: Exception) -> bool:
     return code in _PERMANENT_CODES.split()
 
 
-def way_out(error: Exception) -> str:
+def suggested_fix(error: Exception) -> str:
     """Return the fix to suggest for a failed Hetzner request."""
     if getattr(error, "code", None) == "rate_limit_exceeded":
         return "wait ten minutes, then try again"

@@ -13,9 +13,16 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.engine.dependencies import fact
+from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import Properties, Secret, dump, is_known, later, record
+from oxide_components.engine.properties import (
+    Properties,
+    Secret,
+    as_resolved,
+    dump,
+    is_known,
+    record,
+)
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import parse
@@ -83,12 +90,14 @@ class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersions
         opts: pulumi.ResourceOptions,
     ) -> None:
         desired = {
-            "talos": later(identity.talos_version),
-            "kubernetes": later(identity.kubernetes_version),
-            "cilium": later(identity.cilium_version),
+            "talos": as_resolved(identity.talos_version),
+            "kubernetes": as_resolved(identity.kubernetes_version),
+            "cilium": as_resolved(identity.cilium_version),
         }
-        names = [later(node["name"]) for node in nodes]
-        props = RunningVersionsProps(desired=desired, nodes=names, kubeconfig=later(kubeconfig))
+        names = [as_resolved(node["name"]) for node in nodes]
+        props = RunningVersionsProps(
+            desired=desired, nodes=names, kubeconfig=as_resolved(kubeconfig)
+        )
         super().__init__(name, props, opts)
         self._props = props
 
@@ -109,11 +118,14 @@ class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersions
 
         before = self._call(RunningVersionsProps(desired={}))
         versions: pulumi.Output[Any] = pulumi.Output.all(before, self._props.desired).apply(choose)
-        return {name: fact(pulumi.Output.unsecret(versions[name])) for name in self._props.desired}
+        return {
+            name: without_dependencies(pulumi.Output.unsecret(versions[name]))
+            for name in self._props.desired
+        }
 
     def _call(self, props: RunningVersionsProps) -> Any:
         options = pulumi.InvokeOutputOptions(parent=self)
-        arguments = fact({**dump(props), "urn": self.urn})
+        arguments = without_dependencies({**dump(props), "urn": self.urn})
         # Pulumi's mocks answer with nothing by default.
         return pulumi.runtime.invoke_output(self.type_token, arguments, options).apply(
             lambda answer: answer or {}

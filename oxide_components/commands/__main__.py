@@ -4,7 +4,7 @@ import argparse
 import sys
 from collections.abc import Sequence
 
-from oxide_components.clients.hetzner_client import ERRORS, way_out
+from oxide_components.clients.hetzner_client import ERRORS, suggested_fix
 from oxide_components.errors import OxideError
 
 from .access import NO_ACCESS, access, secrets
@@ -23,7 +23,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # argparse has printed the help, or a usage error.
         code = int(end.code or 0)
     except ERRORS as error:
-        print(f"oxide: Hetzner: {error}; {way_out(error)}", file=sys.stderr)
+        print(f"oxide: Hetzner: {error}; {suggested_fix(error)}", file=sys.stderr)
     except (OxideError, OSError) as error:
         print(f"oxide: {error}", file=sys.stderr)
     except KeyboardInterrupt:

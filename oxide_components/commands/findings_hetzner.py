@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from math import inf
 
-from oxide_components.clients.hetzner_client import way_out
+from oxide_components.clients.hetzner_client import suggested_fix
 from oxide_components.errors import listed
 from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
@@ -23,7 +23,9 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
     account = survey.cluster.account
     if survey.servers is None:
         problem, error = survey.unknown[Topic.SERVERS], survey.hetzner_error or Exception()
-        yield Finding("Hetzner", f"does not answer: {problem}", way_out(error), Severity.UNKNOWN)
+        yield Finding(
+            "Hetzner", f"does not answer: {problem}", suggested_fix(error), Severity.UNKNOWN
+        )
         return
     if survey.servers.is_elsewhere:
         yield Finding(

@@ -16,7 +16,7 @@ from oxide_components.settings.checks.rules import with_defaults
 from oxide_components.settings.groups import Group, groups
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.settings.schema.unread import UnreadError
+from oxide_components.settings.schema.unread import InvalidSettingError
 
 from .stack import PulumiCli, PulumiError
 
@@ -144,7 +144,7 @@ def main(arguments: Sequence[str]) -> None:
     """Run the availability check. Errors are only printed, because the step is optional."""
     try:
         offer_types(PulumiCli(None), may_ask="--ask" in arguments)
-    except (*ERRORS, OxideError, UnreadError) as error:
+    except (*ERRORS, OxideError, InvalidSettingError) as error:
         print(f"Hetzner's stock was not checked: {error}. `pulumi up` checks it too.")
     except (KeyboardInterrupt, EOFError):
         sys.exit(130)

@@ -13,8 +13,8 @@ from oxide_components.engine.component import (
     unknown_if_skipped,
     with_run_error,
 )
-from oxide_components.engine.dependencies import fact
-from oxide_components.engine.properties import later
+from oxide_components.engine.dependencies import without_dependencies
+from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint
@@ -50,13 +50,13 @@ class ApiAccess:
             scope.name("api"),
             ApiGateProps(
                 cluster_name=self._cluster_name,
-                kubeconfig=later(by_address),
+                kubeconfig=as_resolved(by_address),
                 # Only a restored cluster can have Node objects that it is not meant to have.
                 nodes=node_names if args.get("restore_from") else [],
                 restore_from=args.get("restore_from"),
                 addons=args.get("addons", ()),
                 control_plane=first,
-                talosconfig=later(talosconfig),
+                talosconfig=as_resolved(talosconfig),
                 can_fail_over=len(nodes) > 1,
             ),
             scope.options(depends_on=[self._raw]),
@@ -95,7 +95,7 @@ def _admin_kubeconfig(
     first = next(iter(nodes.values()))
 
     def of_contact(key: Literal["private_address", "address"]) -> pulumi.Output[str]:
-        return fact(apply_all(lambda name: nodes.get(name, first)[key], contact))
+        return without_dependencies(apply_all(lambda name: nodes.get(name, first)[key], contact))
 
     raw = talos.cluster.Kubeconfig(
         scope.name("kubeconfig"),

@@ -9,7 +9,7 @@ from oxide_components.addons.gateway_api import download_source
 from oxide_components.addons.wiring import guarded_addons
 from oxide_components.cluster.identity import ClusterIdentity, ClusterIdentityArgs
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.properties import dump, later
+from oxide_components.engine.properties import as_resolved, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner.images import image_for
 from oxide_components.kubernetes.helm_history import NAMESPACE
@@ -214,8 +214,8 @@ def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
     return ChangeInputs(
         cluster_name=config.cluster_name,
         control_planes=control_plane.endpoints,
-        kubeconfig=later(control_plane.provider_kubeconfig),
-        talosconfig=later(control_plane.talosconfig),
+        kubeconfig=as_resolved(control_plane.provider_kubeconfig),
+        talosconfig=as_resolved(control_plane.talosconfig),
         drain_timeout=config.rollout.drain_timeout,
         wait_for=config.rollout.wait_for,
         max_unavailable=config.rollout.max_unavailable,
@@ -230,10 +230,10 @@ def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
 def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSystem:
     """The system that all nodes are meant to run."""
     return WantedSystem(
-        talos_version=later(identity.talos_version),
+        talos_version=as_resolved(identity.talos_version),
         schematic_id=config.talos.schematic_id,
-        kubernetes_version=later(identity.kubernetes_version),
-        cilium_version=later(identity.cilium_version),
+        kubernetes_version=as_resolved(identity.kubernetes_version),
+        cilium_version=as_resolved(identity.cilium_version),
         talos_is_chosen=bool(config.talos_version),
         kubernetes_is_chosen=bool(config.kubernetes_version),
         held=lambda node: held(config, *((node["name"], node["pool"]) if node else ())),

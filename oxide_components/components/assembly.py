@@ -17,7 +17,7 @@ from oxide_components.clients.account import Account
 from oxide_components.cluster.admin_address import warn_of_new_address
 from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.cluster.running_versions import RunningVersions
-from oxide_components.engine.dependencies import fact, waits_for
+from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.progress import fact_text
 from oxide_components.engine.scope import Scope
 from oxide_components.nodes.join import JoinArgs
@@ -156,14 +156,14 @@ class Assembly:
         """Declare the Kubernetes provider, and return the options for objects in the cluster."""
         provider = kubernetes.Provider(
             self.scope.name("kubernetes"),
-            kubeconfig=fact(self.plane.provider_kubeconfig),
+            kubeconfig=without_dependencies(self.plane.provider_kubeconfig),
             # Without it, a renewed kubeconfig would replace everything in the cluster.
             cluster_identifier=self.config.cluster_name,
             # After an etcd snapshot is restored into a new stack, its objects already exist.
             upsert_existing_objects=True,
             enable_patch_force=True,
             # Lets a refresh work while this control plane is down. See `ApiGateLifeCycle`.
-            skip_update_unreachable=fact(self.plane.has_checked_address),
+            skip_update_unreachable=without_dependencies(self.plane.has_checked_address),
             opts=self.scope.options(),
         )
         # A destroy deletes these objects with the servers, so the API need not be reachable.

@@ -12,8 +12,8 @@ from oxide_components.addons.credentials import Credentials, fingerprint
 from oxide_components.addons.expected_node import ExpectedNode, expected_node
 from oxide_components.addons.objects import options_after
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.dependencies import fact, waits_for
-from oxide_components.engine.properties import later
+from oxide_components.engine.dependencies import waits_for, without_dependencies
+from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
 from oxide_components.hetzner.image_builder import owned_by
 from oxide_components.hetzner.images import image_for
@@ -52,7 +52,7 @@ def autoscaled_pools(
         config,
         groups,
         firewall_id=base.firewalls[0].worker_id if has_firewall else None,
-        ssh_key_id=fact(base.ssh_key.key_id),
+        ssh_key_id=without_dependencies(base.ssh_key.key_id),
         credentials=credentials,
         opts=options_after(in_cluster, waits_for(after)),
     )
@@ -62,7 +62,7 @@ def autoscaled_pools(
             AutoscaledPoolProps(
                 **vars(rollout),
                 pool=group.pool.name,
-                config=later(group.config),
+                config=as_resolved(group.config),
                 held=held(config, group.pool.name),
                 option=group.option,
                 fallback_options=group.fallback_options,
@@ -84,7 +84,9 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
         labels={**pool.labels, naming.NODE_GROUP_LABEL: group},
         config_patches=config.patches_of(pool),
     )
-    machine_config = fact(worker_configuration(join, as_node, "", base.scope.parent))
+    machine_config = without_dependencies(
+        worker_configuration(join, as_node, "", base.scope.parent)
+    )
     made_as = f"{pool.server_type} {pool.location} {pool.generation}"
     # A new snapshot replaces the old one long before the autoscaler learns of it, and pods need nodes meanwhile.
     own_image = "" if config.talos.image else owned_by(config.cluster_name, pool.architecture)
@@ -94,7 +96,7 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
         cluster=config.cluster_name,
         pool=pool,
         fallback_types=[one for one in pool.fallback_types if config.memory.get(one, inf) >= least],
-        image=fact(image.apply(lambda id_: own_image or id_)),
+        image=without_dependencies(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data)),
         expected=machine_config.apply(with_run_error(partial(expected_node, config, pool))),
         # A config holds so long random texts that its hash can be shown.

@@ -12,7 +12,7 @@ from oxide_components.addons.objects import named, options_after
 from oxide_components.addons.random_secrets import IpsecKey, IpsecKeyProps
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import child_options, computed, with_run_error
-from oxide_components.engine.properties import later
+from oxide_components.engine.properties import as_resolved
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.facts.versions import gateway_api_of
@@ -147,10 +147,10 @@ def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.
 def _gateway_api(cluster: Assembly) -> pulumi.Resource:
     config, manifest = cluster.config, cluster.config.cilium.gateway_api_manifest
     props = GatewayApiProps(
-        version=later(computed(gateway_api_of, cluster.identity.cilium_version)),
-        manifest=manifest and later(config.stored("cilium", manifest)),
+        version=as_resolved(computed(gateway_api_of, cluster.identity.cilium_version)),
+        manifest=manifest and as_resolved(config.stored("cilium", manifest)),
         digest=digest(manifest),
-        kubeconfig=later(cluster.plane.provider_kubeconfig),
+        kubeconfig=as_resolved(cluster.plane.provider_kubeconfig),
     )
     return GatewayApi(cluster.scope.name("gateway-api"), props, cluster.scope.options())
 

@@ -8,8 +8,8 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.engine.component import apply_all, with_run_error
-from oxide_components.engine.dependencies import fact, waits_for
-from oxide_components.engine.properties import dump, later, load
+from oxide_components.engine.dependencies import waits_for, without_dependencies
+from oxide_components.engine.properties import as_resolved, dump, load
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.errors import refuse
@@ -214,7 +214,9 @@ class ControlPlane(Part):
             Endpoint(
                 name=node.name,
                 private_address=address,
-                public_address=later(ip.ip_address if ip else pulumi.Output.from_input(address)),
+                public_address=as_resolved(
+                    ip.ip_address if ip else pulumi.Output.from_input(address)
+                ),
             )
             for node, address, ip in zip(planned, addresses, primary_ips, strict=True)
         ]
@@ -233,8 +235,8 @@ class ControlPlane(Part):
         props = RunningKubernetesProps(
             cluster_name=cluster["name"],
             control_planes=self.endpoints,
-            talosconfig=later(self.talosconfig),
-            version=later(cluster["kubernetes_version"]),
+            talosconfig=as_resolved(self.talosconfig),
+            version=as_resolved(cluster["kubernetes_version"]),
             held=held,
         )
         name = self._scope.name("running-kubernetes")
@@ -252,7 +254,7 @@ class ControlPlane(Part):
             cluster_name=cluster_name,
             nodes=nodes,
             control_planes=self.endpoints,
-            talosconfig=later(self.talosconfig),
+            talosconfig=as_resolved(self.talosconfig),
             drain_timeout=args.get("drain_timeout", DRAIN_TIMEOUT),
             wait_for=[load(WaitCondition, one) for one in args.get("wait_for", ())],
             load_balancer=naming.api_load_balancer_name(cluster_name) if balancer else "",
@@ -281,14 +283,14 @@ class ControlPlane(Part):
 
     def _declare_bootstrap(self, args: ControlPlaneArgs) -> Bootstrap:
         nodes = self._nodes_by_name
-        server_of = {name: later(node["server"].id) for name, node in nodes.items()}
+        server_of = {name: as_resolved(node["server"].id) for name, node in nodes.items()}
         lacks = pulumi.Output.all(**{name: node["lacks"] for name, node in nodes.items()})
         outside = lacks.apply(lambda of: [name for name in of if of[name].subnet_id])
         props = BootstrapProps(
             cluster_name=args["cluster"]["name"],
-            talosconfig=later(self.talosconfig),
+            talosconfig=as_resolved(self.talosconfig),
             control_planes=[
-                BootstrapNode(**fact(vars(one)), server_id=server_of[one.name])
+                BootstrapNode(**without_dependencies(vars(one)), server_id=server_of[one.name])
                 for one in self.endpoints
             ],
             server_of=server_of,
@@ -298,8 +300,8 @@ class ControlPlane(Part):
                 )
                 for one in self.endpoints
             },
-            subnet_id=later(args["subnet_id"]),
-            outside=later(outside),
+            subnet_id=as_resolved(args["subnet_id"]),
+            outside=as_resolved(outside),
             restore_from=args.get("restore_from"),
             moved_from=args.get("moved_from") or None,
         )
@@ -355,7 +357,7 @@ def _planned(args: ControlPlaneArgs) -> list[PlannedNode]:
             role=naming.ROLE_CONTROL_PLANE,
             pool=naming.CONTROL_PLANE_POOL,
             index=index,
-            location=later(naming.in_turn(locations, index)),
+            location=as_resolved(naming.in_turn(locations, index)),
         )
         for index in range(1, len(cluster["control_plane_addresses"]) + 1)
     ]

@@ -8,7 +8,7 @@ import pulumi
 from oxide_components.cluster.admin_address import current_cidr
 from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.engine.component import child_options, unknown_if_skipped, with_run_error
-from oxide_components.engine.properties import later
+from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.firewall_rules import normalise
 from oxide_components.hetzner.images import Images, given_images
@@ -108,7 +108,9 @@ class Foundation:
         return ApiLoadBalancer(self.scope.name("api"), args, options)
 
     def _declare_ssh_key(self) -> SshKey:
-        props = SshKeyProps(cluster_name=self.config.cluster_name, uid=later(self.identity.uid))
+        props = SshKeyProps(
+            cluster_name=self.config.cluster_name, uid=as_resolved(self.identity.uid)
+        )
         options = self.scope.options(depends_on=[self.identity])
         key = SshKey(self.scope.name("ssh-key"), props, options)
         unknown_if_skipped(key, "key_id")
@@ -133,9 +135,9 @@ class Foundation:
         )
         props = TalosImageProps(
             cluster_name=config.cluster_name,
-            uid=later(self.identity.uid),
+            uid=as_resolved(self.identity.uid),
             architecture=architecture,
-            talos_version=later(self.identity.talos_version),
+            talos_version=as_resolved(self.identity.talos_version),
             schematic_id=config.talos.schematic_id,
             extensions=config.talos.extensions,
             location=config.location,

@@ -17,7 +17,7 @@ from pulumi.runtime import get_root_resource
 from oxide_components.engine.component import child_options
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.program_end import at_program_end
-from oxide_components.engine.properties import later, load
+from oxide_components.engine.properties import as_resolved, load
 from oxide_components.engine.resource import in_this_stack
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
@@ -70,10 +70,10 @@ def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]
 def wanted_system(cluster: ClusterArgs, held: pulumi.Input[str] = "") -> WantedSystem:
     """Return the Talos that explicit arguments ask for. `held` is the setting that pauses it."""
     return WantedSystem(
-        talos_version=later(cluster["talos_version"]),
+        talos_version=as_resolved(cluster["talos_version"]),
         schematic_id=cluster["schematic_id"],
         talos_is_chosen=True,
-        held=lambda _: later(held),
+        held=lambda _: as_resolved(held),
     )
 
 
@@ -88,8 +88,8 @@ def control_plane_rollout(
     return ChangeInputs(
         cluster_name=name,
         control_planes=endpoints,
-        kubeconfig=later(kubeconfig),
-        talosconfig=later(talosconfig),
+        kubeconfig=as_resolved(kubeconfig),
+        talosconfig=as_resolved(talosconfig),
         drain_timeout=args.get("drain_timeout", DRAIN_TIMEOUT),
         wait_for=[load(WaitCondition, one) for one in args.get("wait_for", ())],
         load_balancer=naming.api_load_balancer_name(name) if args.get("load_balancer") else "",
@@ -110,7 +110,7 @@ def update_control_planes(
     system = wanted_system(cluster)
     finished = nodes_as_wanted([nodes], rollout, roster, system, after=after, scope=scope)
     _updates_of(cluster["name"]).control_planes.extend(finished)
-    version = later(cluster["kubernetes_version"])
+    version = as_resolved(cluster["kubernetes_version"])
     all_nodes = ends_of_pools(cluster["name"]).apply(lambda pools: [*finished, *pools])
     kubernetes_upgrade(
         rollout,
@@ -133,8 +133,8 @@ def declare_pool(
             cluster_name=rollout.cluster_name,
             control_planes=rollout.control_planes,
             talosconfig=rollout.talosconfig,
-            version=later(join["kubernetes_version"]),
-            held=later(join.get("held", "")),
+            version=as_resolved(join["kubernetes_version"]),
+            held=as_resolved(join.get("held", "")),
         ),
         child_options(pool, opts),
     )
@@ -149,8 +149,8 @@ def declare_pool(
                 talosconfig=rollout.talosconfig,
                 drain_timeout=rollout.drain_timeout,
                 wait_for=rollout.wait_for,
-                subnet_id=later(join["subnet_id"]),
-                taken_pools=later(join.get("pools", ())),
+                subnet_id=as_resolved(join["subnet_id"]),
+                taken_pools=as_resolved(join.get("pools", ())),
             ),
             child_options(pool, opts, depends_on=[running, repairs.output]),
         )
@@ -173,16 +173,16 @@ def declare_pool(
 
 def _pool_rollout(join: JoinArgs) -> ChangeInputs:
     limits: dict[str, Any] = {
-        key: later(join[key])
+        key: as_resolved(join[key])
         for key in ("drain_timeout", "node_timeout", "wait_for")
         if key in join
     }
     given: Any = join["control_planes"]
     is_output = isinstance(given, pulumi.Output)
     return ChangeInputs(
-        cluster_name=later(join["name"]),
+        cluster_name=as_resolved(join["name"]),
         control_planes=given if is_output else [load(Endpoint, one) for one in given],
-        kubeconfig=later(join["kubeconfig"]),
-        talosconfig=later(join["talosconfig"]),
+        kubeconfig=as_resolved(join["kubeconfig"]),
+        talosconfig=as_resolved(join["talosconfig"]),
         **limits,
     )

@@ -2,8 +2,8 @@
 Limits the dependencies in the state to those that are needed for the order of deletion.
 
 After a failed deletion, the engine walks every path in the dependency graph, which takes
-exponential time in a dense graph. So data is passed through `fact`, and a resource that must wait
-for a chain of resources depends only on the last one.
+exponential time in a dense graph. So data is passed through `without_dependencies`, and a resource
+that must wait for a chain of resources depends only on the last one.
 """
 
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
@@ -18,7 +18,7 @@ from oxide_components.private_names import UnsupportedVersionError
 _T = TypeVar("_T")
 
 
-def fact(value: _T) -> _T:
+def without_dependencies(value: _T) -> _T:
     """
     Return the value without its Pulumi dependencies. Consumers still wait for it to resolve.
 
@@ -27,9 +27,9 @@ def fact(value: _T) -> _T:
     """
     found: Any = value
     if isinstance(value, Mapping):
-        found = {key: fact(entry) for key, entry in value.items()}
+        found = {key: without_dependencies(entry) for key, entry in value.items()}
     elif isinstance(value, list | tuple):
-        found = [fact(entry) for entry in value]
+        found = [without_dependencies(entry) for entry in value]
     elif isinstance(value, pulumi.Output):
 
         async def failed() -> set[pulumi.Resource]:
@@ -53,7 +53,7 @@ def waits_for(resources: Sequence[pulumi.Resource]) -> list[pulumi.Input[pulumi.
     """Return a `depends_on` value that waits for resources without recording a dependency."""
     finished = pulumi.Output.all(*map(_any_output, resources))
     nothing: pulumi.Output[Any] = finished.apply(lambda _: None)
-    return [fact(nothing)]
+    return [without_dependencies(nothing)]
 
 
 def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:

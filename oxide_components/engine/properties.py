@@ -64,14 +64,14 @@ class Properties:
 
 
 @overload
-def later(value: pulumi.Output[_T]) -> _T: ...
+def as_resolved(value: pulumi.Output[_T]) -> _T: ...
 
 
 @overload
-def later(value: pulumi.Input[_T]) -> _T: ...
+def as_resolved(value: pulumi.Input[_T]) -> _T: ...
 
 
-def later(value: Any) -> Any:
+def as_resolved(value: Any) -> Any:
     """
     Cast a Pulumi input to its resolved type, for a field of `Properties`.
 

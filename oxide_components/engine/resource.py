@@ -11,7 +11,7 @@ from pulumi.runtime import settings as runtime
 
 from oxide_components.clients.account import Account, account_of, hcloud_provider
 
-from .dependencies import fact
+from .dependencies import without_dependencies
 from .life_cycle import LifeCycle, P
 from .own_plugin import warn_of_missing_plugin
 from .properties import inputs_of
@@ -40,7 +40,7 @@ class Resource(pulumi.CustomResource, Generic[P]):
 
     `class Node(Resource[NodeProps], life_cycle=NodeLifeCycle)` defines the type `oxide:index:Node`.
     A resource depends only on the resources in its options, and not on the sources of its
-    properties, except for the properties in `asked_by`.
+    properties, except for the properties in `keeps_dependencies`.
     """
 
     type_token: ClassVar[str]
@@ -48,25 +48,25 @@ class Resource(pulumi.CustomResource, Generic[P]):
     life_cycle: ClassVar[type[LifeCycle[Any]]]
     """The lifecycle handler that the plugin runs for this type."""
     _secret_outputs: ClassVar[Sequence[str]]
-    _asked_by: ClassVar[tuple[str, ...]]
+    _keeps_dependencies: ClassVar[tuple[str, ...]]
 
     def __init_subclass__(
         cls,
         life_cycle: type[LifeCycle[P]],
         secret_outputs: Sequence[str] = (),
-        asked_by: Sequence[str] = (),
+        keeps_dependencies: Sequence[str] = (),
     ) -> None:
         """
         Register the type token and the lifecycle handler of a resource class.
 
         Args:
             secret_outputs: The secret properties that the handler adds.
-            asked_by: The name prefixes of properties that keep their dependencies. Before the
-                engine replaces such a dependency, it calls `diff` with the property unknown.
+            keeps_dependencies: The name prefixes of properties that keep their dependencies. Before
+                the engine replaces such a dependency, it calls `diff` with the property unknown.
         """
         super().__init_subclass__()
         cls.type_token, cls.life_cycle = f"{PACKAGE}:index:{cls.__name__}", life_cycle
-        cls._secret_outputs, cls._asked_by = secret_outputs, tuple(asked_by)
+        cls._secret_outputs, cls._keeps_dependencies = secret_outputs, tuple(keeps_dependencies)
 
     def __init__(
         self, name: str, properties: P, opts: pulumi.ResourceOptions | None = None
@@ -74,7 +74,7 @@ class Resource(pulumi.CustomResource, Generic[P]):
         hidden = pulumi.ResourceOptions(additional_secret_outputs=list(self._secret_outputs))
         opts = pulumi.ResourceOptions.merge(opts, hidden)
         values = {
-            key: value if key.startswith(self._asked_by) else fact(value)
+            key: value if key.startswith(self._keeps_dependencies) else without_dependencies(value)
             for key, value in inputs_of(properties).items()
         }
         super().__init__(self.type_token, name, values, opts)

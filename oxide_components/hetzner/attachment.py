@@ -23,7 +23,7 @@ _renaming = threading.Lock()
 
 
 @dataclass(frozen=True, kw_only=True)
-class Lacking:
+class ServerDrift:
     """The properties that are missing from a server. It is truthy if any is missing."""
 
     subnet_id: str = ""
@@ -47,7 +47,7 @@ class Lacking:
 
 
 def restore_missing(
-    project: Project, server_id: str, lacks: Lacking, address: str, say: Callable[[str], None]
+    project: Project, server_id: str, lacks: ServerDrift, address: str, say: Callable[[str], None]
 ) -> str:
     """
     Restore a server's missing network attachment, firewalls, labels and name.

@@ -22,7 +22,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 
 from .api import LOOK, Kind, explained, noun, unless_gone
-from .ownership import belongs, is_bare
+from .ownership import belongs, is_unlabelled
 from .project import REMOVAL_TIMEOUT, Project
 
 SUFFIX = "-deletion"
@@ -86,7 +86,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
             ) from None
 
 
-class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, asked_by=("uses",)):
+class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, keeps_dependencies=("uses",)):
     """Deletes the server or placement group whose `deleted_with` option refers to this resource."""
 
 
@@ -146,7 +146,7 @@ def _candidates(project: Project, props: DeletionProps) -> list[Any]:
         if naming.node_name(one.name, one.labels) == props.name
         # Hetzner still lists a server for some seconds after its deletion.
         and getattr(one, "status", None) != "deleting"
-        and (is_bare(one) or belongs(one.labels, props.cluster_name, _uid(props)))
+        and (is_unlabelled(one) or belongs(one.labels, props.cluster_name, _uid(props)))
     ]
 
 
@@ -158,7 +158,7 @@ def _is_own(thing: Any, props: DeletionProps) -> bool:
         return True
     if props.kind != "server":
         # An older release created it without a uid.
-        return not is_bare(thing) and not thing.servers
+        return not is_unlabelled(thing) and not thing.servers
     stack = props.labels[naming.LABEL_STACK]
     return thing.labels.get(naming.LABEL_STACK, stack) == stack and _is_attached(thing, props)
 

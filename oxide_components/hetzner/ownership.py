@@ -13,7 +13,7 @@ from typing import Any
 import pulumi
 
 from oxide_components.engine.component import computed
-from oxide_components.engine.dependencies import fact
+from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.facts.naming import (
     LABEL_CLUSTER,
     LABEL_INDEX,
@@ -40,7 +40,7 @@ def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOpti
         labels = args.props.get("labels") if args.type_ in KINDS else None
         if labels is None or (isinstance(labels, Mapping) and LABEL_UID in labels):
             return None
-        own = fact(uid())
+        own = without_dependencies(uid())
         marked = (
             # Add it as one entry, so that a preview without the uid still knows the other labels.
             {**labels, LABEL_UID: own}
@@ -80,7 +80,7 @@ def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None
     return theirs == uid if theirs and uid else found.get(LABEL_CLUSTER) == cluster_name
 
 
-def is_bare(thing: Any) -> bool:
+def is_unlabelled(thing: Any) -> bool:
     """Return whether a Hetzner resource has neither a cluster label nor a uid label."""
     return not {LABEL_CLUSTER, LABEL_UID} & {*(thing.labels or {})}
 

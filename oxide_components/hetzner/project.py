@@ -19,7 +19,7 @@ from oxide_components.facts import naming
 
 from . import api
 from .api import KINDS, HetznerObject, Kind, explained
-from .ownership import belongs, by_node, is_bare
+from .ownership import belongs, by_node, is_unlabelled
 
 REMOVAL_TIMEOUT: Final = 300.0
 """The seconds for which a server's deletion is retried. A server is locked while it is created."""
@@ -95,7 +95,9 @@ class Project:
         List the cluster's servers, including unlabelled ones that are named like one of `nodes`.
         """
         found = self.all("server")
-        return [one for one in found if self.owns(one) or (one.name in nodes and is_bare(one))]
+        return [
+            one for one in found if self.owns(one) or (one.name in nodes and is_unlabelled(one))
+        ]
 
     def with_server(self, nodes: Collection[str]) -> set[str]:
         """Return the names in `nodes` that have a server."""

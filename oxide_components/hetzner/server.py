@@ -11,12 +11,12 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.engine.component import apply_all, child_options, computed, with_run_error
-from oxide_components.engine.dependencies import fact, waits_for
-from oxide_components.engine.properties import later
+from oxide_components.engine.dependencies import waits_for, without_dependencies
+from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 
-from .attachment import Lacking
+from .attachment import ServerDrift
 from .deletion import SUFFIX, Deletion, DeletionProps
 from .ownership import with_stack, with_uid
 from .server_types import ServerTypes, ServerTypesProps
@@ -90,16 +90,16 @@ class ServerPool:
         if not self.fallback_types:
             return self
         props = ServerTypesProps(
-            cluster_name=later(self.cluster),
-            uid=later(self.uid),
+            cluster_name=as_resolved(self.cluster),
+            uid=as_resolved(self.uid),
             pool=nodes[0].pool,
             nodes=nodes,
-            server_type=later(self.server_type),
+            server_type=as_resolved(self.server_type),
             fallback_types=self.fallback_types,
-            ssh_key_id=later(self.ssh_key_id),
+            ssh_key_id=as_resolved(self.ssh_key_id),
         )
         # The server that builds the image counts against the project's limits until it is done.
-        built: Any = fact(apply_all(lambda _: None, self.image))
+        built: Any = without_dependencies(apply_all(lambda _: None, self.image))
         options = child_options(self.parent, opts, depends_on=[built])
         return replace(self, _types=ServerTypes(f"{self.name}-types", props, options))
 
@@ -149,16 +149,16 @@ class ServerPool:
         group_id = apply_all(
             lambda id_, spreads: None if spreads is False else int(id_),
             group.id,
-            fact(self.spreads),
+            without_dependencies(self.spreads),
         )
         deletion = Deletion(
             self.resource_name(node) + SUFFIX,
             DeletionProps(
-                cluster_name=later(self.cluster),
+                cluster_name=as_resolved(self.cluster),
                 name=node.name,
-                labels=later(self._all_labels(node)),
-                uses_subnet=later(self.subnet_id),
-                uses_group=later(apply_all(_id_by_name, self._group_name(node), group.id)),
+                labels=as_resolved(self._all_labels(node)),
+                uses_subnet=as_resolved(self.subnet_id),
+                uses_group=as_resolved(apply_all(_id_by_name, self._group_name(node), group.id)),
                 uses_others=[self._firewalls(), *([primary_ip.id] if primary_ip else [])],
             ),
             child_options(self.parent, opts),
@@ -174,13 +174,17 @@ class ServerPool:
             name=node.name,
             server_type=self._type_to_order(node),
             location=node.location,
-            image=fact(self.image),
-            user_data=fact(config.apply(with_run_error(user_data))),
-            ssh_keys=computed(lambda key: [key] if key else None, fact(self.ssh_key_id)),
+            image=without_dependencies(self.image),
+            user_data=without_dependencies(config.apply(with_run_error(user_data))),
+            ssh_keys=computed(
+                lambda key: [key] if key else None, without_dependencies(self.ssh_key_id)
+            ),
             # The server depends on the subnet and the firewalls through its deletion.
-            networks=[hcloud.ServerNetworkArgs(subnet_id=fact(self.subnet_id), ip=address)],
+            networks=[
+                hcloud.ServerNetworkArgs(subnet_id=without_dependencies(self.subnet_id), ip=address)
+            ],
             public_nets=[public_net],
-            firewall_ids=fact(self._firewalls()),
+            firewall_ids=without_dependencies(self._firewalls()),
             placement_group_id=group_id,
             # Keep the disk size on a type change: a larger disk would rule out a smaller type
             # later.
@@ -217,7 +221,7 @@ class ServerPool:
 
     def lacks(
         self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
-    ) -> pulumi.Output[Lacking]:
+    ) -> pulumi.Output[ServerDrift]:
         """
         Return the drift of a server in the state: a missing network, firewall, label or name.
 
@@ -267,7 +271,7 @@ class ServerPool:
         def of_node(chosen: Mapping[str, str] | None, otherwise: str) -> str:
             return (chosen or {}).get(str(node.index), otherwise)
 
-        return apply_all(of_node, fact(self._types.chosen), self.server_type)
+        return apply_all(of_node, without_dependencies(self._types.chosen), self.server_type)
 
     def _group(self, node: PlannedNode) -> hcloud.PlacementGroup:
         """
@@ -278,10 +282,10 @@ class ServerPool:
             name = f"{naming.generation_name(self.name, self.generation)}-group-{number}"
             labels = computed(partial(naming.labels, role=node.role, pool=node.pool), self.cluster)
             props = DeletionProps(
-                cluster_name=later(self.cluster),
+                cluster_name=as_resolved(self.cluster),
                 kind="placement group",
-                name=later(self._group_name(node)),
-                labels=later(computed(with_uid, labels, self.uid)),
+                name=as_resolved(self._group_name(node)),
+                labels=as_resolved(computed(with_uid, labels, self.uid)),
             )
             deletion = Deletion(name + SUFFIX, props, child_options(self.parent, self.opts))
             self._groups[number] = hcloud.PlacementGroup(
@@ -372,9 +376,9 @@ def _lacking(
     own_firewalls: Sequence[int],
     own_labels: Mapping[str, str],
     own_name: str,
-) -> Lacking:
+) -> ServerDrift:
     there = labels or {}
-    return Lacking(
+    return ServerDrift(
         subnet_id="" if address else subnet_id,
         firewall_ids=[id_ for id_ in own_firewalls if id_ not in (firewall_ids or ())],
         labels={key: value for key, value in own_labels.items() if there.get(key) != value},

@@ -145,7 +145,7 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
 class Bootstrap(
     Resource[BootstrapProps],
     life_cycle=BootstrapLifeCycle,
-    asked_by=("control_planes", "server_of"),
+    keeps_dependencies=("control_planes", "server_of"),
 ):
     """The etcd bootstrap of a cluster, or its restore from a snapshot."""
 

@@ -8,7 +8,7 @@ import pulumi
 
 from oxide_components.engine.component import apply_all
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import dump, is_known, later, load, record
+from oxide_components.engine.properties import as_resolved, dump, is_known, load, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
@@ -95,9 +95,9 @@ def after_config_check(
         component=f"{type(component).__name__} {name}",
         cluster_name=cluster["name"],
         node_name=node.name,
-        node_profiles=later(apply_all(profiles, *given)),
-        talos_version=later(cluster["talos_version"]),
-        contract=later(cluster["config_contract"]),
+        node_profiles=as_resolved(apply_all(profiles, *given)),
+        talos_version=as_resolved(cluster["talos_version"]),
+        contract=as_resolved(cluster["config_contract"]),
     )
     check = ConfigCheck(
         f"{name}-config-check", properties, pulumi.ResourceOptions(parent=component)

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, NotRequired, TypedDict
 
 import pulumi
 
-from oxide_components.hetzner.attachment import Lacking
+from oxide_components.hetzner.attachment import ServerDrift
 
 if TYPE_CHECKING:
     # Import only for typing: the plugin loads this module, and pulumi_hcloud is slow to import.
@@ -35,7 +35,7 @@ class NodeInfo(TypedDict):
     """The Hetzner server resource, for use in `depends_on`."""
     names: NotRequired[Sequence[pulumi.Resource]]
     """The reverse DNS resources of the node's public IPs. Default: none."""
-    lacks: NotRequired[pulumi.Output[Lacking]]
+    lacks: NotRequired[pulumi.Output[ServerDrift]]
     """The server's drift according to the state, such as missing labels. Default: none."""
     server_type: pulumi.Input[str]
     """The desired Hetzner server type. An existing server may still have a different one."""

@@ -14,7 +14,7 @@ from typing import Any
 import pulumi
 from hcloud.servers import BoundServer
 
-from oxide_components.engine.dependencies import fact
+from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import dump, is_known, record
 from oxide_components.engine.resource import Resource
@@ -80,12 +80,14 @@ class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKube
             props = replace(props, talosconfig="", control_planes=())
         result = pulumi.runtime.invoke_output(
             self.type_token,
-            fact({**dump(props), "urn": self.urn}),
+            without_dependencies({**dump(props), "urn": self.urn}),
             pulumi.InvokeOutputOptions(parent=self),
         )
         # Fall back to the desired version: Pulumi's mocks return nothing by default.
         version = result.apply(lambda answer: (answer or {}).get("version") or props.version)
-        self.for_new_servers: pulumi.Output[str] = fact(pulumi.Output.unsecret(version))
+        self.for_new_servers: pulumi.Output[str] = without_dependencies(
+            pulumi.Output.unsecret(version)
+        )
 
 
 def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:

@@ -8,7 +8,7 @@ import pulumi
 
 from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import waits_for
-from oxide_components.engine.properties import later
+from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.images import image_for
@@ -70,9 +70,9 @@ def worker_facts(
 ) -> NodeFacts:
     """Return the pool's values for one worker's machine config. They may contain outputs."""
     return NodeFacts(
-        name=later(server_name),
+        name=as_resolved(server_name),
         pool=pool.name,
-        public=later(public),
+        public=as_resolved(public),
         labels=pool.labels,
         annotations=pool.annotations,
         taints=[vars(taint) for taint in pool.taints],
@@ -117,11 +117,13 @@ def planned_workers(
     """Return a pool's desired workers. `location` applies if the pool has none."""
     return [
         PlannedNode(
-            name=later(computed(naming.server_name, cluster, pool.name, index, pool.generation)),
+            name=as_resolved(
+                computed(naming.server_name, cluster, pool.name, index, pool.generation)
+            ),
             role=naming.ROLE_WORKER,
             pool=pool.name,
             index=index,
-            location=pool.location or later(location),
+            location=pool.location or as_resolved(location),
         )
         for index in pool.numbers
     ]

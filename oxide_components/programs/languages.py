@@ -18,8 +18,8 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,
     Setting,
+    descriptions,
     key_of,
-    meanings,
     settings_of,
     unwrapped,
     without_pages,
@@ -75,7 +75,7 @@ def package_schema(version: str) -> dict[str, Any]:
     pool = {**_properties(WorkerPoolConfig, types), "join": _ANY, "rdns": _TEXT}
     pool_inputs = {
         key_of(name): {**pool[key_of(name)], "description": text}
-        for name, text in meanings(WorkerPoolArgs).items()
+        for name, text in descriptions(WorkerPoolArgs).items()
     }
     cluster = _component(Cluster, _properties(Settings, types), _CLUSTER_OUTPUTS)
     workers = _component(WorkerPool, pool_inputs, _POOL_OUTPUTS, "join", "count")
@@ -104,7 +104,7 @@ def _component(
 
 def _properties(kind: Any, types: dict[str, Any]) -> dict[str, Any]:
     """Settings as properties; the types of structures go into `types`."""
-    texts = meanings(kind)
+    texts = descriptions(kind)
     return {
         setting.key: {
             **_type(setting.type, types, setting),

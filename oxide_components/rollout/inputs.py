@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Annotated
 
 from oxide_components.engine.progress import is_interrupted
-from oxide_components.engine.properties import SECRET, later, record
+from oxide_components.engine.properties import SECRET, as_resolved, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.kubernetes.drain import DrainTimeoutError
@@ -84,12 +84,12 @@ def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
         rollout = replace(rollout, etcd_snapshot_directory=None, etcd_snapshot_bucket=None)
     return NodeInputs(
         **vars(rollout),
-        node_name=later(node["name"]),
+        node_name=as_resolved(node["name"]),
         role=node["role"],
         pool=node["pool"],
-        server_id=later(node["server"].id),
-        private_address=later(node["private_address"]),
-        public_address=later(node["address"]),
+        server_id=as_resolved(node["server"].id),
+        private_address=as_resolved(node["private_address"]),
+        public_address=as_resolved(node["address"]),
     )
 
 

@@ -10,13 +10,13 @@ from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_warning
-from oxide_components.engine.properties import dump, is_known, later
+from oxide_components.engine.properties import as_resolved, dump, is_known
 from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import explained
-from oxide_components.hetzner.attachment import Lacking
+from oxide_components.hetzner.attachment import ServerDrift
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
@@ -110,7 +110,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
     def read(self, props: NodeProps) -> NodeProps:
         """Refresh the state from the node. Values that cannot be read stay unchanged."""
         # Clear the recorded drift: the refresh reads the server again.
-        props = replace(props, lacks=Lacking())
+        props = replace(props, lacks=ServerDrift())
         if props.is_skipped:
             return props
         observed = _observe(props)
@@ -131,7 +131,7 @@ class Node(
     Resource[NodeProps],
     life_cycle=NodeLifeCycle,
     secret_outputs=NodeLifeCycle.secret_outputs,
-    asked_by=("server_id",),
+    keeps_dependencies=("server_id",),
 ):
     """One node of the cluster. Its creation or update completes once the node is healthy."""
 
@@ -144,16 +144,16 @@ class Node(
         opts: pulumi.ResourceOptions,
     ) -> "Node":
         """Declare the resource for one node of a Pulumi program."""
-        lacks = node.get("lacks", pulumi.Output.from_input(Lacking()))
+        lacks = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
         properties = NodeProps(
             **vars(node_inputs(node, rollout)),
-            server_type=later(node["server_type"]),
+            server_type=as_resolved(node["server_type"]),
             fallback_types=node.get("fallback_types", ()),
-            made_as=later(node["server"].server_type),
-            made_from=later(node["server"].image),
-            server_urn=later(node["server"].urn),
+            made_as=as_resolved(node["server"].server_type),
+            made_from=as_resolved(node["server"].image),
+            server_urn=as_resolved(node["server"].urn),
             has_deletion=True,
-            lacks=later(lacks.apply(dump)),
+            lacks=as_resolved(lacks.apply(dump)),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
             is_chosen=system.talos_is_chosen,

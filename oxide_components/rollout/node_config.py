@@ -11,7 +11,7 @@ import pulumi
 
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import Properties, Secret, is_known, later, record
+from oxide_components.engine.properties import Properties, Secret, as_resolved, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import WantedNode
@@ -123,13 +123,13 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
         """Declare the resource for one node of a Pulumi program."""
         properties = NodeConfigProps(
             cluster_name=cluster_name,
-            node_name=later(node["name"]),
+            node_name=as_resolved(node["name"]),
             role=node["role"],
             pool=node["pool"],
-            machine_configuration=later(node["machine_configuration"].apply(pack)),
-            server_type=later(node["server_type"]),
+            machine_configuration=as_resolved(node["machine_configuration"].apply(pack)),
+            server_type=as_resolved(node["server_type"]),
             fallback_types=node.get("fallback_types", ()),
-            image_id=later(node.get("image_id", "")),
+            image_id=as_resolved(node.get("image_id", "")),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
             held=system.held(node),

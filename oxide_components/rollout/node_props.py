@@ -5,7 +5,7 @@ from dataclasses import field, replace
 
 from oxide_components.engine.properties import Secret, is_known, record
 from oxide_components.facts.nodes import WantedNode
-from oxide_components.hetzner.attachment import Lacking
+from oxide_components.hetzner.attachment import ServerDrift
 
 from .inputs import NodeInputs
 
@@ -23,7 +23,7 @@ class NodeProps(NodeInputs):
     server_urn: str = ""
     has_deletion: bool = False
     """Whether the state has a `Deletion` resource for the server. False up to Oxide 0.3."""
-    lacks: Lacking = field(default_factory=Lacking)
+    lacks: ServerDrift = field(default_factory=ServerDrift)
     """The server's drift according to the state, such as missing labels, firewalls or network."""
     talos_version: str
     schematic_id: str = ""

@@ -8,7 +8,7 @@ from typing import Any
 import pulumi
 
 from oxide_components.engine.dependencies import waits_for
-from oxide_components.engine.properties import later
+from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.nodes.node_info import NodeInfo
@@ -61,7 +61,7 @@ def broken_nodes_first(
     """
     options = scope.options()
     configs = [NodeConfig.of(node, rollout.cluster_name, system, options) for node in nodes]
-    names = [later(node["name"]) for node in nodes]
+    names = [as_resolved(node["name"]) for node in nodes]
     return Repairs(
         scope.name("repairs"),
         RepairsProps(**vars(replace(rollout, kubeconfig="")), nodes=names),
@@ -107,7 +107,7 @@ def nodes_as_wanted(
             talosconfig=rollout.talosconfig,
             drain_timeout=rollout.drain_timeout,
             wait_for=rollout.wait_for,
-            nodes=later(roster.superseded),
+            nodes=as_resolved(roster.superseded),
             pool=pool,
         ),
         scope.options(depends_on=[roster, *_ends(nodes, turns)], deleted_with=cluster),

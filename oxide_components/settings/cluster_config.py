@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from oxide_components.clients.account import Account, account_of
-from oxide_components.clients.hetzner_client import ERRORS, way_out
+from oxide_components.clients.hetzner_client import ERRORS, suggested_fix
 from oxide_components.errors import (
     SECRET_TEXT,
     WARNING,
@@ -30,7 +30,7 @@ from .parsing.stack_file import StackFile
 from .schema.charts import OFFICIAL
 from .schema.declaration import SECRET, from_program
 from .schema.settings import SETTINGS_BY_KEY, Settings
-from .schema.unread import UNREAD, known
+from .schema.unread import INVALID, known
 
 if TYPE_CHECKING:
     import pulumi
@@ -174,7 +174,7 @@ class ClusterConfig(Settings):
         except ERRORS as error:
             catalogue, location = None, str(settings.given("location"))
             reason = f"and the server types could not be checked: Hetzner: {error}"
-            reader.add(Problem("location", location, reason, way_out(error), level=WARNING))
+            reader.add(Problem("location", location, reason, suggested_fix(error), level=WARNING))
         is_secret = "backup" in reader.secret_keys or not reader.from_stack
         reader.add_all(problems(settings, catalogue, is_secret=is_secret))
         lost = frozenset[str]()
@@ -182,7 +182,7 @@ class ClusterConfig(Settings):
             meant = {**values, **{one.key: one.value for one in misplaced if one.key}}
             lost = catalogue.servers & _server_names(meant, stack) - _server_names(values, stack)
         reader.add_all([*_ignored(misplaced, lost), *others])
-        is_named = settings.given("cluster_name") is not UNREAD
+        is_named = settings.given("cluster_name") is not INVALID
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
         refused, warnings = (
             tuple(one.text(namespace) for one in (map(told, found) if told else found) if one)

@@ -11,7 +11,7 @@ from typing import Any, NotRequired
 
 import pulumi
 
-from oxide_components.engine.properties import later
+from oxide_components.engine.properties import as_resolved
 from oxide_components.facts.addressing import Ranges
 from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.facts.image_factory import installer_image
@@ -177,7 +177,7 @@ def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts)
 
 
 def _machine(cluster: ClusterFacts, node: NodeFacts) -> dict[str, Any]:
-    image = installer_image(cluster["schematic_id"], later(cluster["talos_version"]))
+    image = installer_image(cluster["schematic_id"], as_resolved(cluster["talos_version"]))
     subnets = [cluster["control_subnet_cidr"], cluster["worker_subnet_cidr"]]
     machine: dict[str, Any] = {
         "certSANs": _certificate_names(cluster),

@@ -13,7 +13,7 @@ import pulumi
 from pulumiverse_talos import client, machine
 
 from oxide_components.engine.component import computed, with_explanation, without_skipped
-from oxide_components.engine.dependencies import fact
+from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.formats.newer_documents import split_patches, with_documents
 
 from .keyring import rotation_patches, without_rotation
@@ -84,7 +84,7 @@ def talosconfig(
         client_configuration=computed(_for_functions, client_configuration),
         # Drop the dependencies: an invoke's result is unknown if an argument depends on a skipped
         # resource.
-        endpoints=fact(without_skipped(endpoints)),
+        endpoints=without_dependencies(without_skipped(endpoints)),
         nodes=list(nodes),
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )

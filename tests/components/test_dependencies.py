@@ -15,7 +15,7 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
-from oxide_components.engine.dependencies import fact
+from oxide_components.engine.dependencies import without_dependencies
 from tests.recorded import cluster
 
 from . import recording
@@ -166,7 +166,7 @@ def test_what_a_failed_resource_leaves_open_still_depends_on_it() -> None:
     def program() -> None:
         origin = {pulumi.ComponentResource("test:index:Origin", "origin")}
         facts.extend(
-            fact(pulumi.Output(origin, given("text"), given(is_known)))
+            without_dependencies(pulumi.Output(origin, given("text"), given(is_known)))
             for is_known in (True, False)
         )
 

@@ -47,7 +47,7 @@ def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
     subnet = f"{network.id}-10.0.0.0/24"
     # As the engine hands numbers over.
     given = {"subnet_id": subnet, "labels": LABELS, "firewall_ids": [float(own.id)]}
-    lacks = load(attachment.Lacking, given)
+    lacks = load(attachment.ServerDrift, given)
 
     address = attachment.restore_missing(
         Project("demo", cloud), str(server.id), lacks, "", said.append
@@ -78,7 +78,7 @@ def test_swapped_names_are_set_back_and_those_of_strangers_stay(cloud: Client) -
     said: list[str] = []
 
     for index, server in servers.items():
-        lacks = attachment.Lacking(name=f"demo-worker-{index}")
+        lacks = attachment.ServerDrift(name=f"demo-worker-{index}")
         attachment.restore_missing(Project("demo", cloud), str(server.id), lacks, "", said.append)
 
     names = {one.id: one.name for one in cloud.servers.get_all()}
@@ -92,7 +92,7 @@ def test_a_new_server_leaves_the_name_of_its_node_to_the_one_before_it(cloud: Cl
     labels = naming.labels("demo", pool="worker", index=1)
     before, after = (new_server(cloud, name, labels=labels) for name in ("demo-worker-1", "new"))
 
-    lacks = attachment.Lacking(name="demo-worker-1")
+    lacks = attachment.ServerDrift(name="demo-worker-1")
     attachment.restore_missing(Project("demo", cloud), str(after.id), lacks, "", lambda _: None)
 
     assert cloud.servers.get_by_id(before.id).name == "demo-worker-1"
@@ -103,7 +103,7 @@ def test_an_address_that_another_server_has_is_named(cloud: Client) -> None:
     network = new_network(cloud, "10.0.0.0/24")
     stranger, server = new_server(cloud, "stranger"), new_server(cloud, "demo-cp-1")
     finish(stranger.attach_to_network(network, ip="10.0.0.11"))
-    lacks = attachment.Lacking(subnet_id=f"{network.id}-10.0.0.0/24")
+    lacks = attachment.ServerDrift(subnet_id=f"{network.id}-10.0.0.0/24")
 
     with pytest.raises(
         OxideError,

@@ -11,7 +11,7 @@ from pulumi.provider.server import ProviderServicer
 
 from oxide_components import plugin
 from oxide_components.clients.hetzner_client import hetzner_client
-from oxide_components.engine.dependencies import fact
+from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.servicer import Servicer
 from oxide_components.errors import OxideError
 
@@ -36,7 +36,7 @@ def test_a_changed_constructor_of_output_is_named(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(pulumi.Output, "__init__", lambda _self, _data: None)
 
     with pytest.raises(pulumi.RunError, match=r"^pulumi 3\S+ has .* constructor of Output"):
-        fact(pulumi.Output(None))
+        without_dependencies(pulumi.Output(None))
 
 
 @pytest.mark.parametrize("name", ["_construct", "_construct_inputs"])

@@ -16,7 +16,7 @@ from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
 from oxide_components.settings.groups import Group, groups
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.settings.schema.unread import UnreadError, check
+from oxide_components.settings.schema.unread import InvalidSettingError, check
 
 from .talos import needs_newer_talos
 
@@ -49,14 +49,14 @@ def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
     """
     alike: dict[object, dict[str, Group]] = {}
     for group in _new_groups(settings, catalogue):
-        with suppress(UnreadError):
+        with suppress(InvalidSettingError):
             pool, path = group.pool, _type_path(group, settings)
             offer = pool.server_type, pool.location, group.fallback_path
             alike.setdefault(offer, {}).setdefault(path, group)
             yield from _size_problems(path, group, catalogue)
     for sharing in alike.values():
         (path, first), *others = sharing.items()
-        with suppress(UnreadError):
+        with suppress(InvalidSettingError):
             for problem in _problems_of_offer(first, catalogue):
                 also = f" (also in {listed([name for name, _ in others])})" if others else ""
                 yield replace(problem, setting=path, value=problem.value + also)

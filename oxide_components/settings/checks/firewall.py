@@ -19,7 +19,7 @@ from oxide_components.facts.firewall_rules import (
 )
 from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.settings.schema.settings import ExtraRule, Role, Settings
-from oxide_components.settings.schema.unread import UnreadError, check
+from oxide_components.settings.schema.unread import InvalidSettingError, check
 
 _KEY: Final = "firewall.rules"
 _EXAMPLE: Final = "192.0.2.255/32"
@@ -43,7 +43,7 @@ def opening_problems(settings: Settings) -> Iterator[Problem]:
     yield from rule_problems(rules)
     admins: tuple[str, ...] = ()
     # CIDRs with host bits are reported by `admin_problems`.
-    with suppress(UnreadError, ValueError):
+    with suppress(InvalidSettingError, ValueError):
         admins = normalise(settings.fixed_admin_cidrs)
     opened = {f"firewall.workerPorts[{index}]": port for index, port in enumerate(ports)}
     allow_public = bool(settings.api.given("allow_public"))
@@ -183,7 +183,7 @@ def firewall_problems(
     for index, one in enumerate(extra):
         key = f"{_KEY}[{index}]"
         # Skip a rule that was not parsed completely: its CIDRs may be invalid.
-        with suppress(UnreadError, ValueError):
+        with suppress(InvalidSettingError, ValueError):
             if one.is_for(role) and not any(_entry_problems(key, one)):
                 opened[key], reach[key] = one.rule, one.ports
     own = firewall_rules.rules_for(role, admin_cidrs)

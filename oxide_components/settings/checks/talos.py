@@ -12,7 +12,7 @@ from oxide_components.facts.image_factory import schematic_id, schematic_of
 from oxide_components.formats.newer_documents import newer_parts
 from oxide_components.formats.paths import value_at
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.settings.schema.unread import UNREAD, UnreadError
+from oxide_components.settings.schema.unread import INVALID, InvalidSettingError
 
 from .machine_config_patches import documents, max_pods, user_patch_problems
 
@@ -61,10 +61,10 @@ def _patches(settings: Settings) -> dict[str, Sequence[str]]:
         "talos.patches.controlPlanes": own.given("control_planes"),
         "talos.patches.workers": own.given("workers"),
     }
-    with suppress(UnreadError):
+    with suppress(InvalidSettingError):
         for index, pool in enumerate(settings.worker_pools):
             found[f"workerPools[{index}].configPatches"] = pool.given("config_patches")
-    return {path: texts for path, texts in found.items() if texts is not UNREAD}
+    return {path: texts for path, texts in found.items() if texts is not INVALID}
 
 
 def patch_problems(settings: Settings) -> Iterator[Problem]:

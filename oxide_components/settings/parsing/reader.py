@@ -23,7 +23,7 @@ from oxide_components.formats.split_keys import split_key
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import Setting, key_of, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
-from oxide_components.settings.schema.unread import UNREAD
+from oxide_components.settings.schema.unread import INVALID
 
 from .changed_numbers import changed_number, changed_numbers
 from .raw_values import ParseError, shaped, single, structure, unquoted_date
@@ -36,7 +36,7 @@ _PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
 
 
 class Reader(Report):
-    """Parses raw values into settings. An invalid value is reported and becomes `UNREAD`."""
+    """Parses raw values into settings. An invalid value is reported and becomes `INVALID`."""
 
     def settings(self, values: Mapping[str, Any], texts: Collection[str], stack: str) -> Settings:
         """
@@ -60,13 +60,13 @@ class Reader(Report):
                     command = f'pulumi config set {key} "$(pulumi config get {key})"'
                     fix = f"set it without --secret: `{command}`"
                 reason = "is stored as a secret but shows up in names, plans and messages"
-                return self._unread(key, raw, ParseError(reason, fix))
+                return self._invalid(key, raw, ParseError(reason, fix))
             if raw == "null":
                 # Pulumi passes an empty value as "null".
                 return None
             return structure(raw) if setting and setting.kind in ("array", "object") else raw
         except ParseError as error:
-            return self._unread(key, raw, error)
+            return self._invalid(key, raw, error)
 
     def record(self, path: str, values: dict[str, Any], kind: type[_Record]) -> _Record:
         """Parse a mapping into the dataclass `kind`, and report unknown keys."""
@@ -79,15 +79,15 @@ class Reader(Report):
             from .unknown_keys import report_unknown
 
             if meant := report_unknown(self, path, key, values[key], kind):
-                values = {meant: UNREAD, **values}
+                values = {meant: INVALID, **values}
         return kind(**{one.name: self._setting(path, values, one) for one in declared.values()})
 
     def _setting(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
         """Parse one key of a mapping, which may be missing, empty, or a boolean for an add-on."""
         path, value = inside(above, setting.key), values.get(setting.key)
         is_switch = note.BOOL_OR_MAPPING in setting.notes
-        if value is UNREAD:
-            return UNREAD
+        if value is INVALID:
+            return INVALID
         if value is None:
             if is_switch and setting.key in values and self.from_stack:
                 fix = "set it to true, or remove the key"
@@ -108,11 +108,11 @@ class Reader(Report):
         """Return the default for a missing key or an empty string, or report it as an error."""
         if setting.default is MISSING:
             reason = "is missing" if value is None else "is empty"
-            return self._unread(path, value, ParseError(reason, setting.choices))
+            return self._invalid(path, value, ParseError(reason, setting.choices))
         if value is None or setting.optional or setting.default in ("", ()):
             return setting.default
         fix = f"set a value, or remove the key to use {show(str(setting.default))}"
-        return self._unread(path, value, ParseError("is empty", fix))
+        return self._invalid(path, value, ParseError("is empty", fix))
 
     def _read(self, path: str, value: Any, setting: Setting) -> Any:
         """Coerce a value to the structure of its setting, and parse its parts recursively."""
@@ -129,7 +129,7 @@ class Reader(Report):
             return self._single(path, value, setting)
         except ParseError as error:
             is_hidden = any(note.NEVER_SHOWN in one.notes for one in (setting, *setting.members))
-            return self._unread(path, SECRET_TEXT if is_hidden else value, error)
+            return self._invalid(path, SECRET_TEXT if is_hidden else value, error)
 
     def _single(self, path: str, value: Any, setting: Setting) -> Any:
         if note.ANY_TYPE in setting.notes:
@@ -139,7 +139,7 @@ class Reader(Report):
         if problem := changed_number(path, value, setting, self.file):
             self.add(problem)
             if problem.level == "refused":
-                return UNREAD
+                return INVALID
         return single(value, setting, is_secret=self.is_secret(path))
 
     def _patch(self, path: str, value: Any, setting: Setting) -> Any:
@@ -170,9 +170,9 @@ class Reader(Report):
             found = [self._read(f"{path}[{index}]", one, entry) for index, one in enumerate(value)]
         else:
             found = [self._read(path, value, entry)]
-        if any(one is UNREAD for one in found):
+        if any(one is INVALID for one in found):
             # Drop the whole list: later messages would cite wrong indexes for the other entries.
-            return UNREAD
+            return INVALID
         return tuple(dict.fromkeys(found) if note.UNIQUE in entry.notes else found)
 
     def _mapping(self, path: str, value: Any, setting: Setting) -> Any:
@@ -200,13 +200,13 @@ class Reader(Report):
                 # Hide the key: it may be the rest of a secret that has an unquoted comma.
                 fix = "add the value, or put values that contain a comma in quotes"
                 self.add(Problem(path, SECRET_TEXT, "has a key without a value", fix))
-            elif (read := self._read(inside(path, name), inner, setting.entry)) is not UNREAD:
+            elif (read := self._read(inside(path, name), inner, setting.entry)) is not INVALID:
                 found[name] = read
         return found
 
-    def _unread(self, path: str, value: Any, error: ParseError) -> Any:
+    def _invalid(self, path: str, value: Any, error: ParseError) -> Any:
         self._remember(path, value, error, "refused")
-        return UNREAD
+        return INVALID
 
     def _remember(self, path: str, value: Any, error: ParseError, level: Level) -> None:
         correction = (path, error.right) if error.right else None

@@ -7,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 from oxide_components.facts import versions
 from oxide_components.formats.spellings import chosen
 
-from .declaration import BOOL_OR_MAPPING, Between, Form
+from .declaration import BOOL_OR_MAPPING, Between, Format
 from .kinds import ChartVersion, CiliumVersion, Path, Seconds
 from .unread import Part
 
@@ -23,7 +23,7 @@ ENCRYPTED_VOLUMES: Final = "hcloud-volumes-encrypted"
 
 StorageClass = Annotated[
     str,
-    Form(
+    Format(
         lambda text: chosen(text, (VOLUMES, ENCRYPTED_VOLUMES, NO_STORAGE_CLASS)),
         "is not a storage class of the CSI add-on",
         f"use {VOLUMES}, {ENCRYPTED_VOLUMES} or {NO_STORAGE_CLASS}",

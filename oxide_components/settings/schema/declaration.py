@@ -22,7 +22,7 @@ class Between(NamedTuple):
     most: int
 
 
-class Form(NamedTuple):
+class Format(NamedTuple):
     """An annotation that gives the format of a setting: a parser and its error message."""
 
     convert: Callable[[str], str | None]
@@ -52,7 +52,7 @@ PATH: Final = "path"
 """Marks a file path, in which `~` and environment variables are expanded."""
 
 ANY_TYPE: Final = "any type"
-"""Marks a setting whose `Form` receives the raw value, which need not be a string."""
+"""Marks a setting whose `Format` receives the raw value, which need not be a string."""
 
 NUMBER: Final = "number"
 """
@@ -111,8 +111,8 @@ class Setting(NamedTuple):
         return f"use {', '.join(first)} or {last}"
 
     @property
-    def form(self) -> Form | None:
-        return next((note for note in self.notes if isinstance(note, Form)), None)
+    def form(self) -> Format | None:
+        return next((note for note in self.notes if isinstance(note, Format)), None)
 
     @property
     def bounds(self) -> Between:
@@ -197,11 +197,11 @@ def without_pages(meaning: str) -> str:
 
 
 @cache
-def meanings(kind: type[Any]) -> dict[str, str]:
+def descriptions(kind: type[Any]) -> dict[str, str]:
     """Return the docstring of each field of a dataclass and its bases, as one line each."""
     found: dict[str, str] = {}
     for base in filter(is_dataclass, kind.__bases__):
-        found |= meanings(base)
+        found |= descriptions(base)
     (definition,) = ast.parse(inspect.getsource(kind)).body
     body = cast(ast.ClassDef, definition).body
     for field, below in pairwise(body):

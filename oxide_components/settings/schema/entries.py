@@ -10,7 +10,7 @@ from oxide_components.formats.spellings import EVERY_PORT, MAX_PORT
 
 from . import kinds
 from .declaration import Between
-from .unread import Part, UnreadError
+from .unread import InvalidSettingError, Part
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -99,7 +99,7 @@ class WorkerPoolConfig(Part):
     def numbers(self) -> list[int]:
         """The numbers at the end of the nodes' names. Empty for an autoscaled pool."""
         if self.count is None and self.autoscale is None:
-            raise UnreadError("count")
+            raise InvalidSettingError("count")
         return [one for one in range(1, (self.count or 0) + 1) if one not in self.without]
 
     @property

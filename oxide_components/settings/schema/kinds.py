@@ -21,7 +21,7 @@ from oxide_components.formats.patch_text import patch_text
 from oxide_components.formats.spellings import EVERY_PORT, MAX_PORT, chosen, location
 from oxide_components.formats.user_files import public_key
 
-from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, Between, Form
+from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, Between, Format
 
 _DASH: Final = r"\s*(?:[-:\u2010-\u2015\u2212]|\.\.|to)\s*"
 _DURATION: Final = (
@@ -32,9 +32,9 @@ _DURATION: Final = (
 _SELECTOR: Final = r"[A-Za-z0-9._/-]+((==?|!=)[A-Za-z0-9._-]+)?"
 
 
-def _form(reason: str, fix: str) -> Callable[[Callable[[str], str | None]], Form]:
-    """Return a decorator that turns a parser into a `Form` with this error reason and fix."""
-    return lambda convert: Form(convert, reason, fix)
+def _form(reason: str, fix: str) -> Callable[[Callable[[str], str | None]], Format]:
+    """Return a decorator that turns a parser into a `Format` with this error reason and fix."""
+    return lambda convert: Format(convert, reason, fix)
 
 
 def _matching(pattern: str, text: str) -> str | None:
@@ -137,7 +137,7 @@ def _direction(text: str) -> str:
     return next((one for one, others in names.items() if text.lower() in others), text)
 
 
-def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form, str]:
+def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Format, str]:
     """
     Return the annotations of a version setting, with a `v` prefix if `example` has one.
 
@@ -159,7 +159,7 @@ def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form
             right = known.get(right) or known.get(f"{right}0") or ""
         return f"{mark}{right}" if right else None
 
-    return Form(full, "is not a full version", f"write one like {example}", newest), NUMBER
+    return Format(full, "is not a full version", f"write one like {example}", newest), NUMBER
 
 
 _CHARTS: Final = (
@@ -168,24 +168,24 @@ _CHARTS: Final = (
     versions.METRICS_SERVER_CHART_VERSION,
 )
 _CHART_RELEASES: Final = {one.series: str(one) for one in map(versions.parse, _CHARTS) if one}
-_NAME: Final = Form(
+_NAME: Final = Format(
     _dns_label,
     "is not a valid DNS label",
     "use lower-case letters, digits and inner hyphens",
     lambda text: _dns_label(re.sub(r"[\W_]+", "-", text).strip("-")),
 )
-_SCHEMATIC: Final = Form(
+_SCHEMATIC: Final = Format(
     lambda text: _matching("[0-9a-f]{64}", text.lower()),
     "is not an Image Factory schematic ID",
     "use the 64 hexadecimal digits that factory.talos.dev shows",
 )
-_LABEL_VALUE: Final = Form(
+_LABEL_VALUE: Final = Format(
     lambda text: text if is_label_value(text) else None,
     f"is not a label value: at most {MAX_NAME_LENGTH} letters, digits, '-', '_' or '.', with a "
     "letter or digit at both ends",
     "change the value, or use an annotation",
 )
-_EFFECT: Final = Form(
+_EFFECT: Final = Format(
     partial(chosen, choices=TAINT_EFFECTS),
     f"is not one of {', '.join(TAINT_EFFECTS)}",
     "use NoSchedule, or one of the other effects",
@@ -196,10 +196,10 @@ NodeNumber = Annotated[int, Between(1, MAX_SERVERS_PER_NETWORK), UNIQUE]
 Generation = Annotated[int, Between(1, 999)]
 """A pool's generation. It is bounded because it becomes part of server names."""
 Id = Annotated[int, Between(1, 2**53)]
-DURATION: Final = Form(_seconds)
+DURATION: Final = Format(_seconds)
 Seconds = Annotated[int, Between(1, 86400), DURATION]
 Location = Annotated[
-    str, Form(location, "is not a location", f"use one of {', '.join(sorted(ZONES))}")
+    str, Format(location, "is not a location", f"use one of {', '.join(sorted(ZONES))}")
 ]
 ServerType = Annotated[str, _server_type]
 FallbackType = Annotated[str, _server_type, UNIQUE]
@@ -211,7 +211,7 @@ KubernetesVersion = Annotated[
 CiliumVersion = Annotated[str, *_version(versions.DEFAULT_CILIUM_VERSION, versions.CILIUM_RELEASES)]
 ChartVersion = Annotated[str, *_version(_CHARTS[0], _CHART_RELEASES)]
 Name = Annotated[str, _NAME]
-NodeName = Annotated[str, Form(str.lower), UNIQUE]
+NodeName = Annotated[str, Format(str.lower), UNIQUE]
 HostName = Annotated[str, _host_name]
 Host = Annotated[str, _host, UNIQUE]
 Range = Annotated[str, _ip_range, UNIQUE]
@@ -219,16 +219,18 @@ AdminRange = Annotated[str, _admin_range, UNIQUE]
 ImageReference = Annotated[str, _image, NUMBER]
 Extension = Annotated[str, _extension, UNIQUE]
 Schematic = Annotated[str, _SCHEMATIC]
-Patch = Annotated[str, Form(patch_text, "is not a patch", "write YAML text or a mapping"), ANY_TYPE]
+Patch = Annotated[
+    str, Format(patch_text, "is not a patch", "write YAML text or a mapping"), ANY_TYPE
+]
 Schedule = Annotated[
     str,
-    Form(
+    Format(
         cron_schedule, "is not a cron schedule", "write five fields of numbers, such as 0 3 * * *"
     ),
 ]
 AgeKey = Annotated[
     str,
-    Form(public_key, "is not a public age key", "use the key that `age-keygen` prints: age1..."),
+    Format(public_key, "is not a public age key", "use the key that `age-keygen` prints: age1..."),
 ]
 PortNumber = Annotated[int, _port_number, UNIQUE]
 PortRange = Annotated[str, _port_range, NUMBER]
@@ -237,4 +239,4 @@ AnyText = Annotated[str, ANY_TEXT]
 Path = Annotated[str, PATH]
 Effect = Annotated[str, _EFFECT]
 Role = Literal["controlPlane", "worker", "all"]
-RuleDirection = Annotated[Direction, Form(_direction)]
+RuleDirection = Annotated[Direction, Format(_direction)]

@@ -1,8 +1,8 @@
 """
 Lets validation continue after a setting could not be parsed.
 
-Accessing such a setting raises UnreadError, which ends the current check. That is safe, because the
-parse error is already reported and rejects the configuration.
+Accessing such a setting raises InvalidSettingError, which ends the current check. That is safe,
+because the parse error is already reported and rejects the configuration.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,41 +15,41 @@ from oxide_components.errors import Problem
 _Asked = ParamSpec("_Asked")
 _T = TypeVar("_T")
 
-UNREAD: Final[Any] = object()
+INVALID: Final[Any] = object()
 """The placeholder for a value that could not be parsed. Its error is already reported."""
 
 
-class UnreadError(Exception):
+class InvalidSettingError(Exception):
     """A check accessed a setting that could not be parsed."""
 
 
 class Part:
-    """The base class of settings groups. Accessing an unparsed field raises UnreadError."""
+    """The base class of settings groups. Accessing an unparsed field raises InvalidSettingError."""
 
     def __getattribute__(self, name: str) -> Any:
         value = super().__getattribute__(name)
-        if value is UNREAD:
-            raise UnreadError(name)
+        if value is INVALID:
+            raise InvalidSettingError(name)
         return value
 
     def given(self, name: str) -> Any:
         """
-        Return a field without raising UnreadError, so the result may be `UNREAD`.
+        Return a field without raising InvalidSettingError, so the result may be `INVALID`.
 
         Use the result only to pass it on, or to test whether the field is set.
         """
         return vars(self)[name]
 
     def but(self, **changes: Any) -> Self:
-        """Return a copy with some fields changed. Unlike `dataclasses.replace`, allow `UNREAD`."""
+        """Return a copy with some fields changed. Unlike `dataclasses.replace`, allow `INVALID`."""
         return type(self)(**{**vars(self), **changes})
 
 
-def known(value: Callable[[], _T], otherwise: _T = UNREAD) -> _T:
+def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:
     """Return `value()`, or `otherwise` if it accesses a setting that could not be parsed."""
     try:
         return value()
-    except UnreadError:
+    except InvalidSettingError:
         return otherwise
 
 
@@ -57,8 +57,8 @@ def check(found_by: Callable[_Asked, Iterator[Problem]]) -> Callable[_Asked, Ite
     """Decorate a check so that it stops silently when it accesses an unparsed setting."""
 
     @wraps(found_by)
-    def until_unread(*args: _Asked.args, **options: _Asked.kwargs) -> Iterator[Problem]:
-        with suppress(UnreadError):
+    def until_invalid(*args: _Asked.args, **options: _Asked.kwargs) -> Iterator[Problem]:
+        with suppress(InvalidSettingError):
             yield from found_by(*args, **options)
 
-    return until_unread
+    return until_invalid

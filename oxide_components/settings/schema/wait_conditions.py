@@ -9,20 +9,20 @@ from oxide_components.errors import WARNING, Problem
 from oxide_components.formats import json_path
 
 from . import kinds
-from .declaration import Between, Form, key_of
+from .declaration import Between, Format, key_of
 from .unread import Part
 
-_RESOURCE = Form(
+_RESOURCE = Format(
     lambda text: text.lower() if re.fullmatch(r"\w[\w.-]*", text, re.ASCII) else None,
     "is not a resource type",
     "write one like statefulsets or volumes.longhorn.io, and select objects with name or selector",
 )
-_NAME = Form(
+_NAME = Format(
     lambda text: text if re.fullmatch(r"[\w.:-]+", text, re.ASCII) else None,
     "is not the name of an object",
     "write one name, or use selector for several objects",
 )
-_JSON_PATH = Form(
+_JSON_PATH = Format(
     json_path.normalised,
     "is not a supported JSONPath expression",
     """write one like '{.status.phase}' or '{.status.conditions[?(@.type=="Ready")].status}'""",
