@@ -66,7 +66,7 @@ def hetzner_client(
     token: str,
     endpoint: str | None,
     *,
-    patience: float,
+    timeout: float,
     in_all: bool = False,
     given_up: Callable[[], bool] = lambda: False,
 ) -> Client:
@@ -74,7 +74,7 @@ def hetzner_client(
     Return a client that retries each request until it succeeds, fails permanently or times out.
 
     Args:
-        patience: The timeout in seconds for one request, including retries.
+        timeout: The timeout in seconds for one request, including retries.
         in_all: Whether the timeout applies to all requests together instead.
         given_up: Returns true to stop retrying, for example after Ctrl-C.
     """
@@ -85,14 +85,14 @@ def hetzner_client(
     require("hcloud", base, "_retry_max_retries", "request")
     # Disable the client's own retries, which would ignore the deadline.
     base._retry_max_retries = 0
-    ask, common_end = base.request, time.monotonic() + patience
+    ask, common_end = base.request, time.monotonic() + timeout
 
     def request(method: str, url: str, **options: Any) -> Any:
         if not (token.isascii() and token.isprintable()):
             # The error of `requests` would show the token.
             reason = "the token contains a line break or another invalid character"
             raise APIException("unauthorized", reason, None)
-        end, pause = (common_end if in_all else time.monotonic() + patience), _FIRST_PAUSE
+        end, pause = (common_end if in_all else time.monotonic() + timeout), _FIRST_PAUSE
         while True:
             left = max(end - time.monotonic(), 0.1)
             try:

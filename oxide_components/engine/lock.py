@@ -12,7 +12,7 @@ from oxide_components.errors import OxideError
 
 from .progress import comes_true, log_progress
 
-PATIENCE = 1800.0
+LOCK_TIMEOUT = 1800.0
 """The timeout in seconds for acquiring the lock: enough for two nodes to join or reboot."""
 
 _held = threading.local()
@@ -74,7 +74,7 @@ def _file_lock(path: Path) -> Iterator[None]:
         return False
 
     seen = _last_sign_of_life(path)
-    while not comes_true(is_ours, PATIENCE):
+    while not comes_true(is_ours, LOCK_TIMEOUT):
         before, seen = seen, _last_sign_of_life(path)
         if seen == before:
             raise OxideError(

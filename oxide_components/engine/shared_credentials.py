@@ -22,7 +22,7 @@ CREDENTIALS: Final = frozenset({"kubeconfig", "talosconfig"})
 NOT_RECORDED: Final = CREDENTIALS | {"etcd_snapshot_bucket"}
 """The names of all secret properties that node resources receive but do not save in the state."""
 
-PATIENCE: Final = 10.0
+WAIT_TIMEOUT: Final = 10.0
 """
 The seconds that a refresh waits for another resource to supply the credentials. It reads resources
 in parallel, and with `--target` it may never read that resource.
@@ -61,11 +61,11 @@ class SharedCredentials:
 
     def with_credentials(self, props: P, names: Set[str]) -> P:
         """
-        Return `props` with the named credentials from the cache. Wait up to `PATIENCE` for them.
+        Return `props` with the named credentials from the cache, waiting up to `WAIT_TIMEOUT`.
         """
         with self._change:
             found = self._found.setdefault(getattr(props, "cluster_name", ""), {})
-            self._change.wait_for(lambda: found.keys() >= names, PATIENCE)
+            self._change.wait_for(lambda: found.keys() >= names, WAIT_TIMEOUT)
             return replace(props, **{name: found[name] for name in found.keys() & names})
 
 

@@ -11,7 +11,7 @@ from oxide_components.clients.hetzner_client import ERRORS, hetzner_client
 from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
 
-PATIENCE = 120.0
+REQUEST_TIMEOUT = 120.0
 """The default timeout in seconds for one request, including retries."""
 
 CLEANUP_GRACE = 60.0
@@ -78,20 +78,20 @@ def listing(hetzner: Client, kind: Kind) -> Any:
     return getattr(hetzner, f"{noun(kind)}s".replace("-", "_"))
 
 
-def client(account: Account, patience: float = PATIENCE) -> Client:
+def client(account: Account, timeout: float = REQUEST_TIMEOUT) -> Client:
     """Return a Hetzner client that stops retrying on Ctrl-C. Raise OxideError without a token."""
-    return _client(account, patience=patience, given_up=is_interrupted)
+    return _client(account, timeout=timeout, given_up=is_interrupted)
 
 
-def look(account: Account, patience: float | None = None) -> Client:
+def look(account: Account, timeout: float | None = None) -> Client:
     """Return a client for a preview or a refresh, with one short timeout for all requests."""
-    return _client(account, patience=patience or LOOK, in_all=True, given_up=is_interrupted)
+    return _client(account, timeout=timeout or LOOK, in_all=True, given_up=is_interrupted)
 
 
-def cleaner(account: Account, patience: float) -> Client:
+def cleaner(account: Account, timeout: float) -> Client:
     """Return a client for deleting billed resources, which retries for a while after Ctrl-C."""
     return _client(
-        account, patience=patience, in_all=True, given_up=lambda: is_interrupted(CLEANUP_GRACE)
+        account, timeout=timeout, in_all=True, given_up=lambda: is_interrupted(CLEANUP_GRACE)
     )
 
 

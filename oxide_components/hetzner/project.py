@@ -38,9 +38,9 @@ class Project:
         self.cluster, self.client, self.uid = cluster, client, uid
 
     @classmethod
-    def of(cls, run: Run, cluster: str, patience: float = api.PATIENCE) -> Self:
-        """Return the project of a cluster, with a timeout of `patience` seconds per request."""
-        return cls(cluster, api.client(run.account, patience), run.cluster(cluster).uid)
+    def of(cls, run: Run, cluster: str, timeout: float = api.REQUEST_TIMEOUT) -> Self:
+        """Return the project of a cluster, with a timeout of `timeout` seconds per request."""
+        return cls(cluster, api.client(run.account, timeout), run.cluster(cluster).uid)
 
     @classmethod
     def for_preview(cls, run: Run, cluster: str) -> Self:

@@ -25,7 +25,7 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.settings.catalogue import catalogue_of
 
-from .api import LOOK, PATIENCE, cleaner, explained
+from .api import LOOK, REQUEST_TIMEOUT, cleaner, explained
 from .ownership import with_uid
 from .project import REMOVAL_TIMEOUT, Project
 from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
@@ -66,9 +66,9 @@ class ServerTypesProps(Properties):
         """Return whether a server is a trial server of this pool."""
         return bool(self.trial_labels.items() <= server.labels.items())
 
-    def servers(self, patience: float) -> dict[str, BoundServer]:
+    def servers(self, timeout: float) -> dict[str, BoundServer]:
         """Return the cluster's servers by the names of their nodes."""
-        found = Project.of(self.run, self.cluster_name, patience).servers(
+        found = Project.of(self.run, self.cluster_name, timeout).servers(
             [node.name for node in self.nodes]
         )
         return {naming.node_name(one.name, one.labels): one for one in found}
@@ -93,7 +93,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
     def create(self, props: ServerTypesProps) -> ServerTypesProps:
         """Choose the types. A node that has a server keeps its type, also for `--replace`."""
         _delete_trial_servers(props)
-        servers = props.servers(PATIENCE)
+        servers = props.servers(REQUEST_TIMEOUT)
         has = {name: one.server_type.name for name, one in servers.items()}
         chosen = {name: kind for name, kind in has.items() if kind in props.fallback_types}
         if new := [node for node in props.nodes if node.name not in servers]:

@@ -166,7 +166,7 @@ def _needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
     return not (is_usable and _first_ready(api, [olds.serving]))
 
 
-def _selected(olds: ApiGateProps, news: ApiGateProps, patience: float) -> ApiGateProps:
+def _selected(olds: ApiGateProps, news: ApiGateProps, timeout: float) -> ApiGateProps:
     """Select a ready control plane for the Kubernetes provider, preferring the current one."""
     if not news.can_fail_over:
         return news
@@ -182,7 +182,7 @@ def _selected(olds: ApiGateProps, news: ApiGateProps, patience: float) -> ApiGat
         nonlocal serving
         return bool(serving := _first_ready(api, servers))
 
-    if comes_true(is_found, patience) and olds.serving not in (None, serving):
+    if comes_true(is_found, timeout) and olds.serving not in (None, serving):
         log_info(news.urn, f"Pulumi now uses the Kubernetes API at {serving}")
     return replace(news, serving=serving)
 

@@ -19,7 +19,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.hetzner.api import LOOK, PATIENCE
+from oxide_components.hetzner.api import LOOK, REQUEST_TIMEOUT
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
@@ -67,8 +67,8 @@ class RosterProps(DrainInputs):
         """Nodes that an earlier run removed or replaced, and whose servers may still exist."""
         return [*(self.superseded or ()), *(self.leaving or ())]
 
-    def project(self, patience: float = LOOK) -> Project:
-        return Project.of(self.run, self.cluster_name, patience)
+    def project(self, timeout: float = LOOK) -> Project:
+        return Project.of(self.run, self.cluster_name, timeout)
 
     def with_server(self, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
         """Return the nodes that have a server, or all of them if Hetzner is unreachable."""
@@ -77,11 +77,11 @@ class RosterProps(DrainInputs):
             names = self.project().with_server(names)
         return [node for node in nodes if node.name in names]
 
-    def without_deleted(self, patience: float) -> Self:
+    def without_deleted(self, timeout: float) -> Self:
         """Return a copy without the removed nodes whose servers have been deleted."""
         if not self.departing:
             return self
-        there = self.project(patience).with_server({node.name for node in self.departing})
+        there = self.project(timeout).with_server({node.name for node in self.departing})
         superseded, leaving = (
             tuple(node for node in nodes or () if node.name in there)
             for nodes in (self.superseded, self.leaving)
@@ -159,7 +159,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
             # existing nodes.
             raise OxideError(refusal)
-        olds = _with_restarted(olds.without_deleted(PATIENCE), news, PATIENCE)
+        olds = _with_restarted(olds.without_deleted(REQUEST_TIMEOUT), news, REQUEST_TIMEOUT)
         now, superseded = who_leaves(olds, news)
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
@@ -206,7 +206,7 @@ def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode],
     return [node for node in removed if node not in superseded], [*earlier, *superseded]
 
 
-def _with_restarted(olds: RosterProps, news: RosterProps, patience: float) -> RosterProps:
+def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> RosterProps:
     """Return `olds` plus the removed nodes whose servers were powered on again before deletion.
 
     Such a node rejoins Kubernetes and etcd, so it has to be removed again.
@@ -215,7 +215,7 @@ def _with_restarted(olds: RosterProps, news: RosterProps, patience: float) -> Ro
     left = [node for node in olds.leaving or () if node.name not in listed]
     if not (left and news.run.has_program):
         return olds
-    servers = olds.project(patience).by_node()
+    servers = olds.project(timeout).by_node()
     running = {name for name, one in servers.items() if one.status not in ("off", "deleting")}
     return replace(olds, nodes=[*olds.planned, *(node for node in left if node.name in running)])
 

@@ -105,9 +105,9 @@ class AutoscaledPoolProps(ChangeInputs):
         is_unlisted = group.startswith(f"{self.id}-") and group not in self.groups
         return is_unlisted or bool(server.labels.get(naming.LABEL_CONFIG) != self.config)
 
-    def servers(self, patience: float = REMOVAL_TIMEOUT) -> list[BoundServer]:
+    def servers(self, timeout: float = REMOVAL_TIMEOUT) -> list[BoundServer]:
         """Return the pool's servers that are in the same private network as the control planes."""
-        found = Project.of(self.run, self.cluster_name, patience).servers()
+        found = Project.of(self.run, self.cluster_name, timeout).servers()
         addresses = {node.name: node.private_address for node in self.control_planes}
         networks = (
             link.network.id

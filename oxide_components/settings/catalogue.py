@@ -132,7 +132,7 @@ class Hetzner(Account):
         """
         if not self.is_known:
             return None
-        client = hetzner_client(self.token, self.endpoint, patience=TIMEOUT, in_all=True)
+        client = hetzner_client(self.token, self.endpoint, timeout=TIMEOUT, in_all=True)
         return _look(client, settings)
 
 

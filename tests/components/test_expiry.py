@@ -56,7 +56,7 @@ def test_the_preview_of_a_renewal_says_so(warnings: list[str]) -> None:
 def test_a_refresh_names_the_renewal_and_then_uses_the_new_credentials(
     warnings: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("oxide_components.engine.shared_credentials.PATIENCE", 0)
+    monkeypatch.setattr("oxide_components.engine.shared_credentials.WAIT_TIMEOUT", 0)
     engine, old, new = Engine(ApiGate), _gate(-1), _gate(365)
     engine.recorded(old, old)
     with monkeypatch.context() as rejected:

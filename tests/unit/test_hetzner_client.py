@@ -88,7 +88,7 @@ def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
 )
 def test_what_may_pass_is_asked_again(answer: tuple[int, Any]) -> None:
     hetzner = Hetzner(answer, answer, (200, LOCATIONS))
-    with asked(hetzner, patience=5) as client:
+    with asked(hetzner, timeout=5) as client:
         assert client.locations.get_all() == []
     assert hetzner.requests == 3
 
@@ -106,7 +106,7 @@ def test_what_may_pass_is_asked_again(answer: tuple[int, Any]) -> None:
 )
 def test_a_definite_refusal_ends_at_once(answer: tuple[int, Any]) -> None:
     hetzner = Hetzner(answer)
-    with asked(hetzner, patience=5) as client, pytest.raises(APIException):
+    with asked(hetzner, timeout=5) as client, pytest.raises(APIException):
         client.locations.get_all()
     assert hetzner.requests == 1
 
@@ -114,7 +114,7 @@ def test_a_definite_refusal_ends_at_once(answer: tuple[int, Any]) -> None:
 def test_one_request_ends_with_its_time() -> None:
     hetzner = Hetzner((503, b""))
     begin = time.monotonic()
-    with asked(hetzner, patience=0.3) as client, pytest.raises(APIException):
+    with asked(hetzner, timeout=0.3) as client, pytest.raises(APIException):
         client.locations.get_all()
     assert time.monotonic() - begin < 1
     assert hetzner.requests > 2
@@ -124,7 +124,7 @@ def test_a_slow_hetzner_takes_no_more_than_the_time_for_all_requests() -> None:
     hetzner = Hetzner((200, LOCATIONS))
     hetzner.seconds = 0.3
     begin = time.monotonic()
-    with asked(hetzner, patience=0.5, in_all=True) as client:
+    with asked(hetzner, timeout=0.5, in_all=True) as client:
         client.locations.get_all()
         with pytest.raises(RequestException):
             client.locations.get_all()
@@ -133,7 +133,7 @@ def test_a_slow_hetzner_takes_no_more_than_the_time_for_all_requests() -> None:
 
 def test_nobody_waits_after_an_interruption() -> None:
     hetzner = Hetzner((503, b""))
-    with asked(hetzner, patience=60, given_up=lambda: True) as client, pytest.raises(APIException):
+    with asked(hetzner, timeout=60, given_up=lambda: True) as client, pytest.raises(APIException):
         client.locations.get_all()
     assert hetzner.requests == 1
 
@@ -143,7 +143,7 @@ def test_nobody_waits_after_an_interruption() -> None:
 )
 def test_a_token_that_was_copied_badly_is_refused_and_not_shown(token: str) -> None:
     hetzner = Hetzner((200, LOCATIONS))
-    with asked(hetzner, token, patience=0.1) as client, pytest.raises(module.ERRORS) as raised:
+    with asked(hetzner, token, timeout=0.1) as client, pytest.raises(module.ERRORS) as raised:
         client.locations.get_all()
 
     assert "planted" not in str(raised.value)

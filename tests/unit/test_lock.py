@@ -81,7 +81,7 @@ def test_who_waits_for_one_cluster_holds_up_no_change_of_another(holder: IO[str]
 
 @pytest.mark.usefixtures("holder")
 def test_one_that_never_lets_go_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lock, "PATIENCE", 0.0)
+    monkeypatch.setattr(lock, "LOCK_TIMEOUT", 0.0)
     with pytest.raises(OxideError, match="another run on this machine may be stuck"):  # noqa: SIM117
         with lock.cluster_lock(TESTED):
             pass
@@ -137,7 +137,7 @@ for _ in range(2):
 def test_a_process_whose_threads_overlap_lets_a_waiting_one_in(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(lock, "PATIENCE", 10.0)
+    monkeypatch.setattr(lock, "LOCK_TIMEOUT", 10.0)
     with subprocess.Popen([sys.executable, "-c", OVERLAP], stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout is not None
@@ -151,7 +151,7 @@ def test_a_process_whose_threads_overlap_lets_a_waiting_one_in(
 def test_a_holder_that_waits_for_the_users_conditions_is_not_taken_for_hung(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(lock, "PATIENCE", 0.5)
+    monkeypatch.setattr(lock, "LOCK_TIMEOUT", 0.5)
     waits = "for _ in range(15): time.sleep(0.1); keep_others_waiting()"
     script = f"import time; from {lock.__name__} import keep_others_waiting{HOLD}"
     command = [sys.executable, "-c", script.replace("input()", waits)]

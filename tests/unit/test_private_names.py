@@ -29,7 +29,7 @@ def test_an_hcloud_without_its_internals_is_named(
     monkeypatch.setattr(hcloud.Client, "__init__", changed)
 
     with pytest.raises(OxideError, match=rf"^hcloud 2\S+ has .* {name}, .*requirements\.txt"):
-        hetzner_client("token", "http://127.0.0.1:1/v1", patience=1)
+        hetzner_client("token", "http://127.0.0.1:1/v1", timeout=1)
 
 
 def test_a_changed_constructor_of_output_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
