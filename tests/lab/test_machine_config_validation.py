@@ -4,10 +4,12 @@ import json
 import os
 import random
 import subprocess
+from base64 import b64decode
 from pathlib import Path
 
 import pytest
 import yaml
+from cryptography import x509
 
 from lab import paths
 from oxide_components.kubernetes.kubeconfig import people_kubeconfig
@@ -46,6 +48,27 @@ def test_talos_accepts_the_documents_of_every_role(generated: Path, role: str) -
     file = generated / f"{role}.yaml"
 
     assert "is valid for cloud mode" in _talosctl("validate", "--mode=cloud", f"--config={file}")
+
+
+def test_the_defaults_on_the_security_page_are_those_of_the_configs(generated: Path) -> None:
+    plane, worker = (
+        next(yaml.safe_load_all((generated / f"{role}.yaml").read_text()))
+        for role in ("controlplane", "worker")
+    )
+    api_server = plane["cluster"]["apiServer"]
+    (pod_security,) = (plugin["configuration"] for plugin in api_server["admissionControl"])
+
+    assert pod_security["defaults"]["enforce"] == "baseline"
+    assert pod_security["exemptions"]["namespaces"] == ["kube-system"]
+    assert api_server["auditPolicy"]["rules"] == [{"level": "Metadata"}]
+    assert plane["cluster"]["secretboxEncryptionSecret"]
+    assert worker["machine"]["kubelet"]["defaultRuntimeSeccompProfileEnabled"]
+    assert worker["cluster"]["discovery"]["enabled"]
+    for section in ("machine", "cluster"):
+        assert worker[section]["token"]
+        assert not worker[section]["ca"]["key"]
+        ca = x509.load_pem_x509_certificate(b64decode(plane[section]["ca"]["crt"]))
+        assert (ca.not_valid_after_utc - ca.not_valid_before_utc).days == 3650
 
 
 def test_talos_accepts_the_patches_of_all_recipes_together(generated: Path, tmp_path: Path) -> None:
