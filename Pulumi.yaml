@@ -96,3 +96,6 @@ config:
   backup:
     default: {}
     description: 'Backup and restore of etcd. Its keys: directory, bucket, schedule, restoreFrom, ageKeyFile, secretsFile, movedFrom.'
+  credentials:
+    default: {}
+    description: 'The CAs of the cluster. Its keys: generation.'

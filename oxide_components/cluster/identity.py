@@ -78,6 +78,8 @@ class ClusterIdentityArgs(Ranges):
     """Find out and record the operator's own public address. Default: false."""
     allows_current: NotRequired[bool]
     """Whether adminCidrs has the entry `current`. Default: false."""
+    generation: NotRequired[int | None]
+    """The setting `credentials.generation`, if it is above 1. Default: None."""
     secrets_file: NotRequired[str | None]
     """File that the cluster's secrets come from. Default: None, they are made."""
     fixed_addresses: NotRequired[Mapping[str, str]]

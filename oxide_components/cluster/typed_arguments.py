@@ -510,6 +510,16 @@ class BackupDict(TypedDict, total=False):
     """
 
 
+class CredentialDict(TypedDict, total=False):
+    """The CAs of the cluster."""
+
+    generation: int | None
+    """
+    Generation of the Talos and Kubernetes CAs, 1 to 999. A higher number rotates them in the next
+    three updates. It cannot be lowered or removed. Default: `1`.
+    """
+
+
 class ClusterDict(TypedDict, total=False):
     """All settings of a cluster."""
 
@@ -624,3 +634,5 @@ class ClusterDict(TypedDict, total=False):
     """Settings for rolling updates of existing nodes."""
     backup: BackupDict | None
     """Backup and restore of etcd."""
+    credentials: CredentialDict | None
+    """The CAs of the cluster."""

@@ -9,6 +9,7 @@ import pulumiverse_talos as talos
 
 from oxide_components.engine.component import (
     apply_all,
+    computed,
     secret_after,
     unknown_if_skipped,
     with_run_error,
@@ -22,6 +23,7 @@ from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
 from oxide_components.nodes.api_gate import ApiGate, ApiGateProps
 from oxide_components.nodes.bootstrap import Bootstrap
 from oxide_components.nodes.node_info import NodeInfo
+from oxide_components.talos.keyring import rotated_kubeconfig, without_rotation
 
 from .api_load_balancer import LoadBalancerAccess
 from .control_plane_args import ControlPlaneArgs
@@ -43,7 +45,10 @@ class ApiAccess:
     ) -> None:
         """`nodes` are the control planes by name. `node_names` also has the workers."""
         self._cluster_name = args["cluster"]["name"]
-        self._raw = _admin_kubeconfig(args, nodes, bootstrap, scope)
+        issued = _admin_kubeconfig(args, nodes, bootstrap, scope)
+        self._raw = apply_all(
+            rotated_kubeconfig, issued.kubeconfig_raw, args["client_configuration"]
+        )
         direct = {name: node["address"] for name, node in nodes.items()}
         by_address = self._kubeconfig(direct)
         self.gate = ApiGate(
@@ -59,7 +64,7 @@ class ApiAccess:
                 talosconfig=as_resolved(talosconfig),
                 can_fail_over=len(nodes) > 1,
             ),
-            scope.options(depends_on=[self._raw]),
+            scope.options(depends_on=[issued]),
         )
         self.has_checked_address: pulumi.Output[bool] | None = None
         if len(nodes) > 1:
@@ -81,9 +86,7 @@ class ApiAccess:
             contexts = list(addresses.items())
             return with_run_error(people_kubeconfig)(text, self._cluster_name, contexts, host)
 
-        return pulumi.Output.secret(
-            pulumi.Output.all(self._raw.kubeconfig_raw, current, hosts).apply(rewritten)
-        )
+        return pulumi.Output.secret(pulumi.Output.all(self._raw, current, hosts).apply(rewritten))
 
 
 def _admin_kubeconfig(
@@ -99,7 +102,7 @@ def _admin_kubeconfig(
 
     raw = talos.cluster.Kubeconfig(
         scope.name("kubeconfig"),
-        client_configuration=args["client_configuration"],
+        client_configuration=computed(without_rotation, args["client_configuration"]),
         node=of_contact("private_address"),
         endpoint=of_contact("address"),
         opts=scope.options(depends_on=[bootstrap]),

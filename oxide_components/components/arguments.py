@@ -54,6 +54,7 @@ def identity(config: ClusterConfig) -> ClusterIdentityArgs:
         "untested_versions": config.rollout.untested_versions,
         "detect_admin_cidrs": config.admin_cidrs is None,
         "allows_current": config.allows_current,
+        "generation": generation if (generation := config.credentials.generation) > 1 else None,
         "secrets_file": config.backup.secrets_file,
         "fixed_addresses": _fixed_addresses(config),
         "gateway_api": config.stored("cilium", download) if config.cilium.gateway_api else "",

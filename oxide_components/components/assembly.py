@@ -31,6 +31,7 @@ from . import arguments
 from .autoscaling import autoscaled_pools
 from .control_plane import ControlPlane
 from .foundation import Foundation, FoundationParts
+from .rotation import guard_providers
 from .standalone import ends_of_pools
 from .summary import print_summary, what_next
 from .worker_pool import WorkerPool
@@ -89,9 +90,10 @@ class Assembly:
             self.plane.provider_kubeconfig,
             self.scope.options(),
         )
-        self._declare_destroy_guard([*finished, *late, versions, cilium])
+        last = [*finished, *late, versions, cilium]
+        self._declare_destroy_guard([*last, *self._finish_rotation(last)])
         self.versions = versions.after(finished, is_held=bool(arguments.held(self.config)))
-        self._set_outputs()
+        self._set_outputs(finished)
         if self.config.admin_cidrs is None:
             warn_of_new_address(self.identity.admin_cidrs)
         print_summary(
@@ -190,15 +192,24 @@ class Assembly:
             self.base, join, self._rollout, self.addons.credentials, self.in_cluster, finished
         )
 
+    def _finish_rotation(self, last: Sequence[pulumi.Resource]) -> list[pulumi.Resource]:
+        if not (rotation := self.base.rotation):
+            return []
+        guard_providers(self.plane.kubeconfig)
+        pools = ends_of_pools(self.config.cluster_name)
+        return [rotation.finish(self.plane.provider_kubeconfig, last, pools)]
+
     def _declare_destroy_guard(self, finished: Sequence[pulumi.Resource]) -> None:
         dns_names = [name for node in self.nodes for name in node.get("names", ())]
         last = [*finished, *self.plane.targets, *self.base.for_new_servers, *dns_names]
         pools = ends_of_pools(self.config.cluster_name)
         destroy_guard(self.config, self.base.network.network_id, last, pools, self.scope)
 
-    def _set_outputs(self) -> None:
+    def _set_outputs(self, finished: Sequence[pulumi.Resource]) -> None:
         plane = self.plane
         plane.join = arguments.join_of_others(self.base, self._join, self._rollout)
+        if self.base.rotation:
+            plane.join["machine_secrets"] = self.base.rotation.secrets_after(finished)
         plane.outputs = {
             "endpoint": plane.endpoint,
             "adminCidrs": self.base.admin_cidrs,

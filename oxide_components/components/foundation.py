@@ -21,6 +21,7 @@ from .api_load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
 from .firewall import Firewall, FirewallArgs
 from .image import Image
 from .network import Network, NetworkArgs
+from .rotation import Rotation
 from .talos_secrets import TalosSecrets, TalosSecretsArgs
 
 
@@ -53,7 +54,7 @@ class Foundation:
         self.ssh_key = self._declare_ssh_key()
         self.own_images: dict[str, TalosImage] = {}
         self.images = self._declare_images(parts.image)
-        self._declare_secrets()
+        self.rotation = self._declare_secrets()
 
     @property
     def for_new_servers(self) -> list[pulumi.Resource]:
@@ -153,8 +154,15 @@ class Foundation:
         unknown_if_skipped(snapshot, "image_id")
         return snapshot
 
-    def _declare_secrets(self) -> None:
+    def _declare_secrets(self) -> Rotation | None:
+        """Declare the secrets. Rotated CAs take the place of the original ones in its outputs."""
         args = TalosSecretsArgs(
             config_contract=self.identity.contract, secrets_file=self.config.backup.secrets_file
         )
         self.secrets.declare(args, protect=self.config.deletion_protection)
+        if self.config.credentials.generation == 1:
+            return None
+        rotation = Rotation(self.config, self.identity, self.secrets, self.scope)
+        self.secrets.machine_secrets = rotation.machine_secrets
+        self.secrets.client_configuration = rotation.client_configuration
+        return rotation

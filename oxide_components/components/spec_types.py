@@ -11,6 +11,7 @@ from oxide_components.cluster.typed_arguments import (
     AddonsDict,
     AutoscaleDict,
     BackupDict,
+    CredentialDict,
     ExtraRuleDict,
     MetadataAccessDict,
     RolloutDict,
@@ -201,6 +202,8 @@ class ControlPlaneSettings(TypedDict, total=False):
     """Settings for rolling updates of existing nodes. Default: the default of each key."""
     backup: BackupDict | None
     """Backup and restore of etcd. Default: the default of each key."""
+    credentials: CredentialDict | None
+    """The CAs of the cluster. Default: the default of each key."""
 
 
 class FirewallSpec(TypedDict, total=False):

@@ -17,6 +17,7 @@ from pulumi.runtime import mocks, rpc, test
 
 from oxide_components.formats import go_yaml
 from oxide_components.settings.cilium_values import merge
+from oxide_components.talos.keyring import Keyring
 
 CERTIFICATE = {"cert": "Y2VydA==", "key": "c2VjcmV0LWtleQ=="}
 
@@ -211,6 +212,8 @@ class _ProviderMocks(mocks.Mocks):
             outputs["kubeconfigRaw"] = KUBECONFIG
         elif args.typ == "oxide:index:ClusterIdentity":
             outputs |= IDENTITY | {"admin_cidrs": ["203.0.113.7/32"]}
+        elif args.typ == "oxide:index:Authorities":
+            outputs["keyring"] = Keyring.create(2, None).dump()
         elif args.typ == "oxide:index:Roster":
             outputs |= {"superseded": [], "leaving": []}
         elif args.typ == "oxide:index:SshKey":

@@ -314,6 +314,15 @@ class BackupSettings(Part):
 
 
 @dataclass(frozen=True, kw_only=True)
+class CredentialSettings(Part):
+    """The CAs of the cluster."""
+
+    generation: kinds.Generation = 1
+    """Generation of the Talos and Kubernetes CAs, 1 to 999. A higher number rotates them in the
+    next three updates (docs/rotation.md). It cannot be lowered or removed."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class Settings(Part):
     """
     All settings of a cluster.
@@ -430,6 +439,8 @@ class Settings(Part):
     """Settings for rolling updates of existing nodes."""
     backup: Annotated[BackupSettings, SECRET] = BackupSettings()
     """Backup and restore of etcd."""
+    credentials: CredentialSettings = CredentialSettings()
+    """The CAs of the cluster."""
 
     @property
     def pools(self) -> tuple[WorkerPoolConfig, ...]:

@@ -1,0 +1,123 @@
+"""The resources of a cluster with `credentials.generation` above 1. Other clusters have none."""
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import pulumi
+from pulumi.runtime import get_root_resource
+
+from oxide_components.cluster.identity import ClusterIdentity
+from oxide_components.engine.component import apply_all, unknown_if_skipped
+from oxide_components.engine.dependencies import waits_for
+from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.scope import Scope
+from oxide_components.facts.rotation import PAGE
+from oxide_components.rotation.authorities import Authorities, AuthoritiesProps, first_keyring
+from oxide_components.rotation.rotation_pass import RotationPass, RotationPassProps
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.talos.keyring import AUTHORITIES, Keyring
+from oxide_components.talos.provider_functions import ClientConfiguration, MachineSecrets
+
+from .talos_secrets import TalosSecrets
+
+
+class Rotation:
+    """Declares the rotated CAs, and holds the secrets that nodes and clients get in this run."""
+
+    machine_secrets: pulumi.Output[MachineSecrets]
+    client_configuration: pulumi.Output[ClientConfiguration]
+
+    def __init__(
+        self,
+        config: ClusterConfig,
+        identity: ClusterIdentity,
+        secrets: TalosSecrets,
+        scope: Scope,
+    ) -> None:
+        self._scope, original = scope, secrets.machine_secrets
+        first = _or_none(identity.first_generation).apply(lambda found: int(found or 1))
+        self._props = props = AuthoritiesProps(
+            cluster_name=config.cluster_name,
+            generation=config.credentials.generation,
+            first_generation=as_resolved(first),
+            original=as_resolved(original.apply(_authorities_of)),
+        )
+        # The dependency keeps the other secrets in the state as long as these keys.
+        options = scope.options(depends_on=[identity, secrets], protect=config.deletion_protection)
+        self._authorities = authorities = Authorities(scope.name("authorities"), props, options)
+        unknown_if_skipped(authorities, "keyring")
+        text = authorities.keyring
+        if pulumi.runtime.is_dry_run():
+            # With keys of its own, the first preview still has its credentials and all its checks.
+            text = apply_all(
+                lambda known, *given: known or first_keyring(props.generation, *given),
+                _or_none(text),
+                first,
+                props.original,
+            )
+        self._keyring = text = pulumi.Output.secret(text)
+        self.machine_secrets = apply_all(
+            lambda keys, others: Keyring.load(keys).machine_secrets(others), text, original
+        )
+        self.client_configuration = text.apply(lambda one: Keyring.load(one).client_configuration())
+
+    def secrets_after(self, nodes: Sequence[pulumi.Resource]) -> pulumi.Output[MachineSecrets]:
+        """The machine secrets for other pools, which must not get a pass before these nodes."""
+        if pulumi.runtime.is_dry_run():
+            # The wait would make them unknown.
+            return self.machine_secrets
+        return apply_all(lambda found, *_: found, self.machine_secrets, *waits_for(nodes))
+
+    def finish(
+        self,
+        kubeconfig: pulumi.Output[str],
+        after: Sequence[pulumi.Resource],
+        pools: pulumi.Output[Sequence[pulumi.Resource]],
+    ) -> pulumi.Resource:
+        """Declare the end of the pass. It waits for all resources that record credentials."""
+        stage = self._keyring.apply(lambda text: str(Keyring.load(text).stage))
+        # The dependency keeps the keys in the state if a destroy is refused.
+        earlier = pools.apply(lambda others: [self._authorities, *waits_for([*after, *others])])
+        return RotationPass(
+            self._scope.name("rotation-pass"),
+            RotationPassProps(
+                cluster_name=self._props.cluster_name,
+                kubeconfig=as_resolved(kubeconfig),
+                generation=self._props.generation,
+                first_generation=self._props.first_generation,
+                stage=as_resolved(pulumi.Output.unsecret(stage)),
+            ),
+            self._scope.options(depends_on=earlier),
+        )
+
+
+def _or_none(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
+    """None in place of an unknown value. A preview treats a missing output as unknown too."""
+    return pulumi.Output.from_input(output.future())
+
+
+def _authorities_of(secrets: MachineSecrets) -> str:
+    return json.dumps({name: dict(secrets["certs"][name]) for name in AUTHORITIES}, sort_keys=True)
+
+
+def guard_providers(kubeconfig: pulumi.Output[str]) -> None:
+    """
+    Reject a Kubernetes provider of the program that would take new CAs for a new cluster.
+
+    Pulumi would delete and create all of its resources. Only programs in Python can be checked.
+    """
+
+    def check(args: pulumi.ResourceTransformationArgs) -> None:
+        if args.type_ != "pulumi:providers:kubernetes":
+            return
+        given = args.props if isinstance(args.props, Mapping) else vars(args.props)
+        if given.get("kubeconfig") is kubeconfig and given.get("cluster_identifier") is None:
+            raise pulumi.RunError(
+                f"the Kubernetes provider {args.name} has no cluster_identifier, so a rotation of "
+                "the CAs would replace all of its resources. If it exists already, add one in an "
+                f"update without credentials.generation first ({PAGE})"
+            )
+
+    if get_root_resource() is not None:
+        pulumi.runtime.register_stack_transformation(check)
