@@ -10,7 +10,7 @@ from oxide_components.addons.gateway_api import GatewayApi, GatewayApiProps, dig
 from oxide_components.addons.metadata_policy import metadata_rules
 from oxide_components.addons.objects import named, options_after
 from oxide_components.addons.random_secrets import IpsecKey, IpsecKeyProps
-from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.argument_keys import key_problems, require_mapping
 from oxide_components.engine.component import child_options, computed, with_run_error
 from oxide_components.engine.properties import as_resolved
 from oxide_components.errors import refuse
@@ -77,6 +77,8 @@ class CiliumRelease(pulumi.ComponentResource):
         args: CiliumReleaseSpec | CiliumReleaseArgs | Assembly,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
+        if not isinstance(args, Assembly):
+            require_mapping(f"CiliumRelease {name}", args)
         if isinstance(args, Assembly) or "control_plane" in args:
             cluster = args if isinstance(args, Assembly) else compose(name, args)
             opts = _options(cluster, opts)

@@ -4,12 +4,14 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 import pulumi
 
 from oxide_components.clients.account import Account, account_of
 from oxide_components.engine.argument_keys import unknown_arguments
 from oxide_components.engine.component import with_run_error
+from oxide_components.engine.program_end import running_program
 from oxide_components.errors import ConfigError, Problem
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.hetzner.api import SERVER
@@ -39,6 +41,9 @@ _LINKS: Final[Mapping[str, type[Part]]] = {
 
 _EXPLICIT_KEYS: Final = "cluster_name, network_zone or config_contract"
 
+_names: WeakKeyDictionary[Any, dict[str, str]] = WeakKeyDictionary()
+"""For each program, the titles of its control planes by the names of their clusters."""
+
 
 def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     """Declare a composed cluster up to Cilium. Raises RunError with the problems of all parts."""
@@ -46,6 +51,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     plane = open_control_plane(title, cilium_spec)
     specs, account = _Specs(plane, title, cilium_spec), account_of(plane.options)
     config = with_run_error(specs.validated)(account)
+    _claim_name(config.cluster_name, plane)
     scope = Operations(plane, labelled(lambda: identity.uid)).scope
     identity = declare_identity(config, scope, pulumi.Output.from_input(_unless_misordered(plane)))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
@@ -53,6 +59,17 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     pools: Any = list(zip(plane.pools, config.pools[1:], strict=True))
     parts = Parts(**links, control_plane=plane, pools=pools)
     return Assembly(config, account, identity, parts, scope)
+
+
+def _claim_name(name: str, plane: ControlPlane) -> None:
+    """Reject a second cluster with this name. Both have the stack's name by default."""
+    program = running_program()
+    owner = _names.setdefault(program, {}).setdefault(name, plane.title) if program else plane.title
+    if owner != plane.title:
+        raise pulumi.RunError(
+            f"{plane.title}:cluster_name: {name} is also the name of the cluster of {owner}; "
+            "set a different cluster_name for each cluster"
+        )
 
 
 async def _unless_misordered(plane: ControlPlane) -> list[pulumi.Resource]:

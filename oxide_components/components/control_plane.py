@@ -7,6 +7,7 @@ from typing import Any, NotRequired, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
+from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved, dump, load
@@ -112,6 +113,7 @@ class ControlPlane(Part):
             after: Resources that must exist before the first server, and until the last one is
                 deleted.
         """
+        require_mapping(f"ControlPlane {name}", args)
         self._is_protected, self._after = protect, list(after)
         self.pools: list[Part] = []
         self.order_error: pulumi.RunError | None = None

@@ -6,7 +6,7 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.argument_keys import key_problems, require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import WARNING, Problem, refuse, show
 from oxide_components.facts import naming
@@ -69,6 +69,7 @@ class Firewall(Part):
         args: FirewallSpec | FirewallArgs,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
+        require_mapping(f"Firewall {name}", args)
         if "cluster_name" not in args:
             super().__init__(naming.TYPE_FIREWALL, name, opts, args)
             return

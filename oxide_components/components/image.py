@@ -4,6 +4,7 @@ from typing import Final
 
 import pulumi
 
+from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.hetzner.images import Images
 
 from .part import Part
@@ -28,6 +29,7 @@ class Image(Part):
     def __init__(
         self, name: str, args: ImageSpec, opts: pulumi.ResourceOptions | None = None
     ) -> None:
+        require_mapping(f"Image {name}", args)
         super().__init__(_TYPE, name, opts, args)
 
     def finish(self, ids: pulumi.Input[Images]) -> None:

@@ -5,7 +5,7 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.argument_keys import key_problems, require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
@@ -62,6 +62,7 @@ class Network(Part):
             protect: Whether Pulumi rejects the deletion of the network. A cluster's
                 `deletion_protection` does the same.
         """
+        require_mapping(f"Network {name}", args)
         self._is_protected = protect
         if "cluster_name" not in args and "network_zone" not in args:
             super().__init__(naming.TYPE_NETWORK, name, opts, args)

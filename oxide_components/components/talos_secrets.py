@@ -5,7 +5,7 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumiverse_talos as talos
 
-from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.argument_keys import key_problems, require_mapping
 from oxide_components.engine.component import unknown_if_skipped, with_run_error
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
@@ -52,6 +52,7 @@ class TalosSecrets(Part):
             protect: Whether Pulumi rejects the deletion of the secrets. A cluster's
                 `deletion_protection` does the same.
         """
+        require_mapping(f"TalosSecrets {name}", args)
         self._is_protected = protect
         if "config_contract" not in args:
             super().__init__(naming.TYPE_TALOS_SECRETS, name, opts, args)

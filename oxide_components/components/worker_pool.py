@@ -5,7 +5,7 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.engine.argument_keys import missing_arguments
+from oxide_components.engine.argument_keys import missing_arguments, require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.errors import ConfigError, Problem
@@ -59,6 +59,7 @@ class WorkerPool(Part):
         args: WorkerPoolSpec | WorkerPoolArgs,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
+        require_mapping(f"WorkerPool {name}", args)
         if "control_plane" in args:
             plane = open_control_plane(f"WorkerPool {name}", args)
             opts = pulumi.ResourceOptions.merge(providers_of(plane), opts)

@@ -4,7 +4,18 @@ import difflib
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
+import pulumi
+
 from oxide_components.errors import Problem
+
+
+def require_mapping(title: str, args: object) -> None:
+    """Raise RunError if `args` is not a dictionary, as when `opts` is passed in its place."""
+    if not isinstance(args, Mapping):
+        raise pulumi.RunError(
+            f"{title}: `args` has the type {type(args).__name__}; pass a dictionary of arguments, "
+            "or {} for the defaults"
+        )
 
 
 def unknown_arguments(

@@ -19,7 +19,7 @@ def at_program_end(
     loop in the middle of the program. If `function` raises after the program has failed, the
     program's own error is raised instead, because Pulumi reports only one.
     """
-    program = _running_coroutine()
+    program = running_program()
 
     async def call() -> _T:
         while getattr(program, "cr_running", False) and not or_when():
@@ -32,7 +32,8 @@ def at_program_end(
     return pulumi.Output.from_input(call())
 
 
-def _running_coroutine() -> Any:
+def running_program() -> Any:
+    """Return the coroutine that runs the program. None outside of an event loop."""
     try:
         task = asyncio.current_task()
     except RuntimeError:

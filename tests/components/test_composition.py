@@ -268,6 +268,23 @@ def test_two_composed_clusters_share_a_program_but_no_component() -> None:
     assert "secrets: the argument is part of a different cluster" in line
 
 
+def test_two_composed_clusters_cannot_both_have_the_name_of_the_stack() -> None:
+    unnamed = {"cluster_name": None}
+    (line,), _ = _failure(lambda: _compose("a", plane=unnamed) and _compose("b", plane=unnamed))
+
+    assert line.startswith("ControlPlane b-cp:cluster_name: test is also the name of the cluster")
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["Network", "Firewall", "Image", "TalosSecrets", "ControlPlane", "WorkerPool", "CiliumRelease"],
+)
+def test_options_in_place_of_the_arguments_are_rejected(name: str) -> None:
+    (line,), _ = _failure(lambda: getattr(oxide, name)("one", pulumi.ResourceOptions()))
+
+    assert line.startswith(f"{name} one: `args` has the type ResourceOptions")
+
+
 @pytest.mark.parametrize(
     ("component", "args", "problems"),
     [

@@ -16,7 +16,7 @@ from tests.soak import SOAK
 from . import node_events
 from .examples import example_stack, virtualenv_with
 from .packages import ROOT, wheel_of_checkout
-from .stacks import SERVER, TRACEBACK, Stack, ready_rows, typed
+from .stacks import HEALTHY, SERVER, TRACEBACK, Stack, ready_rows, typed
 from .versions_seen import running, touched
 
 CONTROL_PLANES = [f"composed-cp-{index}" for index in range(1, 4 if SOAK else 2)]
@@ -119,6 +119,34 @@ def test_access_status_and_plan_work(stack: Stack) -> None:
     assert all(node in status.stdout for node in CONTROL_PLANES)
     assert plan.returncode == 0, plan.stdout + plan.stderr
     assert "no changes" in plan.stdout
+
+
+@pytest.mark.parametrize(
+    ("command", "expected"),
+    [
+        (("config", WORKERS[0]), "example.com/patched"),
+        (("diagnose",), HEALTHY),
+        (("secrets",), "bootstraptoken"),
+    ],
+    ids=["config", "diagnose", "secrets"],
+)
+def test_the_other_commands_work(stack: Stack, command: tuple[str, ...], expected: str) -> None:
+    done = stack.oxide(*command)
+    # Keep the secrets out of a failure's report.
+    is_shown = expected in done.stdout
+
+    assert (done.returncode, is_shown) == (0, True), done.stderr
+
+
+def test_the_stack_cannot_be_converted_to_a_cluster_component(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    text = program.read_text()
+    program.write_text('import oxide_components\n\noxide_components.Cluster("composed")\n')
+    run = stack.run("preview")
+    program.write_text(text)
+
+    assert run.code != 0
+    assert "composed is the name of a cluster that has servers" in run.text
 
 
 def test_destroy_leaves_nothing(stack: Stack) -> None:
