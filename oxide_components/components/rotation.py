@@ -12,7 +12,7 @@ from oxide_components.engine.component import apply_all, unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
-from oxide_components.facts.rotation import PAGE
+from oxide_components.facts.rotation import PAGE, Stage
 from oxide_components.rotation.authorities import Authorities, AuthoritiesProps, first_keyring
 from oxide_components.rotation.rotation_pass import RotationPass, RotationPassProps
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -45,22 +45,18 @@ class Rotation:
         )
         # The dependency keeps the other secrets in the state as long as these keys.
         options = scope.options(depends_on=[identity, secrets], protect=config.deletion_protection)
-        self._authorities = authorities = Authorities(scope.name("authorities"), props, options)
-        unknown_if_skipped(authorities, "keyring")
-        text = authorities.keyring
-        if pulumi.runtime.is_dry_run():
-            # With keys of its own, the first preview still has its credentials and all its checks.
-            text = apply_all(
-                lambda known, *given: known or first_keyring(props.generation, *given),
-                _or_none(text),
-                first,
-                props.original,
-            )
-        self._keyring = text = pulumi.Output.secret(text)
+        self._authorities = Authorities(scope.name("authorities"), props, options)
+        self._keyring = _keyring_of(self._authorities, props)
         self.machine_secrets = apply_all(
-            lambda keys, others: Keyring.load(keys).machine_secrets(others), text, original
+            lambda keys, given: keys.machine_secrets(given) if keys else given,
+            self._keyring,
+            original,
         )
-        self.client_configuration = text.apply(lambda one: Keyring.load(one).client_configuration())
+        self.client_configuration = apply_all(
+            lambda keys, given: keys.client_configuration() if keys else given,
+            self._keyring,
+            secrets.client_configuration,
+        )
 
     def secrets_after(self, nodes: Sequence[pulumi.Resource]) -> pulumi.Output[MachineSecrets]:
         """The machine secrets for other pools, which must not get a pass before these nodes."""
@@ -76,7 +72,7 @@ class Rotation:
         pools: pulumi.Output[Sequence[pulumi.Resource]],
     ) -> pulumi.Resource:
         """Declare the end of the pass. It waits for all resources that record credentials."""
-        stage = self._keyring.apply(lambda text: str(Keyring.load(text).stage))
+        stage = self._keyring.apply(lambda keys: str(keys.stage if keys else Stage()))
         # The dependency keeps the keys in the state if a destroy is refused.
         earlier = pools.apply(lambda others: [self._authorities, *waits_for([*after, *others])])
         return RotationPass(
@@ -90,6 +86,27 @@ class Rotation:
             ),
             self._scope.options(depends_on=earlier),
         )
+
+
+def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Output[Keyring | None]:
+    """Return the keys of this run (secret). None if `--target` skips the start of the rotation."""
+    or_none = authorities.keyring
+    unknown_if_skipped(authorities, "keyring")
+    text: pulumi.Output[Any]
+    if pulumi.runtime.is_dry_run():
+        # With keys of its own, the first preview still has credentials for its checks.
+        text = apply_all(
+            lambda known, *given: known or first_keyring(props.generation, *given),
+            _or_none(or_none),
+            props.first_generation,
+            props.original,
+        )
+    else:
+        # A cluster that starts above generation 1 has no CAs without this resource.
+        text = apply_all(
+            lambda first: or_none if first == 1 else authorities.keyring, props.first_generation
+        )
+    return pulumi.Output.secret(text.apply(lambda found: Keyring.load(found) if found else None))
 
 
 def _or_none(output: pulumi.Output[Any]) -> pulumi.Output[Any]:

@@ -28,6 +28,7 @@ ADDITIONS = {
     "reverse DNS": {"control_planes": 3, "workers": 2, "network": {"rdns": "{name}.example.com"}},
     "add-ons": {"addons": {**_FULL["addons"], "metrics_server": True}},
     "IPsec": {"cilium": {"encryption": "ipsec"}},
+    "rotation": {"credentials": {"generation": 2}},
 }
 
 
