@@ -4,6 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from lab.instance import Lab
+from oxide_components.facts.naming import LABEL_KUBERNETES
+from oxide_components.kubernetes.objects import TAINTS
 
 from .released_state import released_stack, use_checkout
 from .stacks import Stack
@@ -56,5 +58,33 @@ def test_a_released_stack_is_told_which_refresh_lets_it_be_destroyed(
     failed = stack.run("destroy", "--yes", "--skip-preview")
     assert "`pulumi refresh --target '**hcloud:index/**'`" in failed.text
     stack.ok("refresh", "--target", "**hcloud:index/**", "--yes")
+    stack.destroy()
+    assert stack.cloud_objects() == {}
+
+
+def test_a_new_worker_follows_an_upgrade_and_a_server_outside_the_state_is_recovered(
+    new_stack: Callable[..., Stack],
+) -> None:
+    stack = new_stack("astray", controlPlanes="1", workers="0", kubernetesVersion="1.35.4")
+    stack.up()
+    stack.set("kubernetesVersion", "1.36.8")
+    stack.up()
+    assert stack.cloud.servers.get_by_name("astray-cp-1").labels[LABEL_KUBERNETES] == "1.36.8"
+    assert stack.planned() == {}
+
+    stack.set_all({"workerPools[0].name": "a", "workerPools[0].count": 1})
+    assert "oxide recover" not in stack.ok("preview").text
+    stack.up()
+    taint = "workerPools[0].taints[0]"
+    stack.set_all({f"{taint}.key": "own", f"{taint}.effect": "NoSchedule"})
+    stack.up()
+    node = stack.nodes()["astray-a-1"]
+    assert node["status"]["nodeInfo"]["kubeletVersion"] == "v1.36.8"
+    assert node["metadata"]["annotations"][TAINTS] == "own:NoSchedule"
+
+    stack.ok("state", "delete", "--yes", "--target-dependents", stack.server_urn("astray-a-1"))
+    assert "astray-a-1 has a server that is not in the state" in stack.ok("preview").text
+    assert stack.recover().code == 0
+    assert stack.planned() == {}
     stack.destroy()
     assert stack.cloud_objects() == {}
