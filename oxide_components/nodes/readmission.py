@@ -99,6 +99,10 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
     rebuild(node, talosctl, image_id=wanted.image_id, config=wanted.config)
     # Have its `Node` resource check it later in this run: the image may have an older Talos.
     _give_turn(node)
+    server = node.project.by_node().get(name)
+    if server and server.server_type.name not in (wanted.server_type, *wanted.fallback_types):
+        # The old type may keep it from joining, and only its own update changes that.
+        return
     health = Health(talosctl, node.api, cluster.control_planes)
     wait_for(
         name,

@@ -10,6 +10,8 @@ from contextlib import suppress
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import POOL_NODE_LABEL
 from oxide_components.facts.nodes import Endpoint
+from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason
 from oxide_components.kubernetes.places import Change, Placement, placement
@@ -46,7 +48,7 @@ class Gate:
         self._control_planes, self._skipped = cluster.control_planes, cluster.skip_nodes
         self._change = Change(staying=cluster.run.cluster(cluster.cluster_name).staying)
         self._health = Health(talosctl, api, cluster.control_planes)
-        self._meanwhile = meanwhile
+        self._meanwhile, self._cluster = meanwhile, cluster
 
     def before_control_plane(
         self, name: str, *, goes_down: bool, timeout: float = GATE_TIMEOUT
@@ -115,8 +117,12 @@ class Gate:
         Workers in `expected` that have not joined yet count as unavailable.
         """
 
+        # Removed workers are deleted after the update, whether they are in service or not.
+        left_out = {name, *self._skipped, *self._cluster.run.departing}
+        unavailable: list[str] = []
+
         def reason() -> str | None:
-            nodes, left_out = self._api.list_nodes(), {name, *self._skipped}
+            nodes = self._api.list_nodes()
             out = [
                 node
                 for node in nodes
@@ -127,11 +133,16 @@ class Gate:
             missing = sorted({*expected} - left_out - {node.name for node in nodes})
             if len(out) + len(missing) < most:
                 return None
-            names = ", ".join([*(node.name for node in out), *missing])
+            unavailable[:] = [*(node.name for node in out), *missing]
+            names = ", ".join(unavailable)
             why = f"{names} of pool {pool} not in service (rollout.maxUnavailable is {most})"
             return why + _uncordon_hint(out)
 
-        wait_for(f"the other workers before {name}", self._urn, timeout, reason, self._meanwhile)
+        def cause() -> str:
+            return self._gone_reason(unavailable) if timeout else ""
+
+        what = f"the other workers before {name}"
+        wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
 
     def before_drain(self, name: str, timeout: float = GATE_TIMEOUT) -> Placement:
         """Wait until no pod on the node needs another node that is currently unavailable."""
@@ -157,6 +168,14 @@ class Gate:
     def _cause(self, node: Endpoint) -> str:
         machine = TalosNode(self._talosctl, node.name, node.private_address, self._control_planes)
         return self._health.cause(machine)
+
+    def _gone_reason(self, names: Collection[str]) -> str:
+        run, cluster = self._cluster.run, self._cluster.cluster_name
+        declared = run.cluster(cluster).wanted.keys() & names
+        with suppress(OxideError):
+            if gone := declared and declared - Project.of(run, cluster, LOOK).with_server(declared):
+                return f"{', '.join(sorted(gone))} has no server: `pulumi up --refresh` creates one"
+        return ""
 
     def _quorum_reason(self, relied_on: Sequence[Endpoint]) -> str | None:
         """Return why the healthy members in `relied_on` are not a quorum, or None if they are."""

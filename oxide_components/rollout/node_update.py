@@ -154,11 +154,13 @@ def _unfinished(news: NodeProps, olds: NodeProps | None, turn: Turn | None) -> N
     if news.wanted.config and (not config or (turn and turn.has_taints)):
         config = pack(news.wanted.config)
     upgrade = turn.upgrade if turn else None
+    # The image of a new server may be from before the extensions changed.
+    is_unknown = had is news and _planned(news, None).needs_schematic
     return replace(
         news,
         server_type=had.server_type,
         talos_version=had.talos_version,
-        schematic_id=had.schematic_id,
+        schematic_id="" if is_unknown else had.schematic_id,
         machine_configuration=config,
         boots_other=upgrade.boots_other if upgrade else had.boots_other,
         pending=True,

@@ -20,7 +20,7 @@ from oxide_components.engine.properties import Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
-from oxide_components.facts.nodes import WantedNode
+from oxide_components.facts.nodes import Endpoint, WantedNode
 from oxide_components.hetzner.api import LOOK
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
@@ -48,6 +48,8 @@ class RepairsProps(ChangeInputs):
     nodes: Sequence[str] = ()
     wanted: str = ""
     """A hash of the desired state of these nodes. Empty if it is unknown in a preview."""
+    removed: Sequence[Endpoint] | None = None
+    """The control planes that the settings no longer have, and whose servers still run."""
     last_kubeconfig: Secret = ""
     """Output: the last kubeconfig fetched. Used when no control plane responds, for example after a
     change to a server type that does not boot.
@@ -68,7 +70,8 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
     tells_changes = True
     secret_outputs = ("last_kubeconfig",)
 
-    def filled(self, _olds: RepairsProps | None, news: RepairsProps) -> RepairsProps:
+    def filled(self, olds: RepairsProps | None, news: RepairsProps) -> RepairsProps:
+        news = replace(news, removed=(olds and _removed(olds, news)) or None)
         if not all(map(is_known, (news.cluster_name, *news.nodes))):
             return news
         declared = news.run.cluster(news.cluster_name).wanted
@@ -80,7 +83,8 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
 
     def diff(self, olds: RepairsProps, news: RepairsProps) -> bool:
         news.run.cluster(olds.cluster_name).repair_ids.update(olds.repair_ids or {})
-        return bool(olds.pending) or olds.wanted != news.wanted
+        # A control plane that has gone down since the last run would block the removal forever.
+        return bool(olds.pending or news.removed) or olds.wanted != news.wanted
 
     def create(self, props: RepairsProps) -> RepairsProps:
         return self.update(props, props)
@@ -91,9 +95,9 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         # A new control plane count changes every config. Before the bootstrap, that must not
         # restart any node.
         is_resized = len(olds.control_planes) != len(news.control_planes)
+        news = replace(news, control_planes=[*news.control_planes, *(news.removed or ())])
         try:
             servers = Project.of(news.run, news.cluster_name, LOOK).by_node()
-            news = _with_removed(olds, news, servers)
             if not servers.keys().isdisjoint(news.nodes):
                 with news.locked() as talosctl:
                     kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
@@ -108,14 +112,17 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         return _recorded(news, kubeconfig, is_done)
 
 
-def _with_removed(
-    olds: RepairsProps, news: RepairsProps, servers: dict[str, BoundServer]
-) -> RepairsProps:
-    """Add the control planes that `Roster` has not removed yet, because they still vote in etcd."""
-    left_out = {one.name for one in news.control_planes}
-    left_out |= {name for name, server in servers.items() if server.status == "off"}
-    removed = [one for one in olds.control_planes if one.name in servers.keys() - left_out]
-    return replace(news, control_planes=[*news.control_planes, *removed])
+def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
+    """Return the control planes that `Roster` has not removed yet. They still vote in etcd."""
+    if not (is_known(news.control_planes) and all(is_known(x.name) for x in news.control_planes)):
+        return []
+    wanted = {one.name for one in news.control_planes}
+    found = [one for one in (*olds.control_planes, *(olds.removed or ())) if one.name not in wanted]
+    with suppress(OxideError):
+        servers = Project.of(news.run, olds.cluster_name, LOOK).by_node() if found else {}
+        running = {name for name, one in servers.items() if one.status not in ("off", "deleting")}
+        return [one for one in found if one.name in running]
+    return found
 
 
 def _recorded(props: RepairsProps, kubeconfig: str, is_done: bool) -> RepairsProps:
@@ -222,14 +229,16 @@ class _Repair:
         ]
         # Control planes first: the state of workers is unknown until the Kubernetes API is back.
         control_planes = [one for one in wanted if one.role == ROLE_CONTROL_PLANE]
-        self._repair(control_planes)
+        if self._repair(control_planes):
+            self._repair([one for one in control_planes if one.name not in self._run.repaired])
         is_done = not self._failed
         self._repair([one for one in wanted if one not in control_planes])
         return is_done
 
-    def _repair(self, group: Sequence[WantedNode]) -> None:
+    def _repair(self, group: Sequence[WantedNode]) -> bool:
+        """Return whether this has brought the Kubernetes API back, which shows more of each node."""
         if not group:
-            return
+            return False
         listed: dict[str, KubeNode] | None = None
         with suppress(ApiUnavailableError):
             api = KubernetesApi(self._cluster.kubeconfig, LOOK_UP_TIMEOUT)
@@ -253,6 +262,7 @@ class _Repair:
             with self._attempt(node) as is_free:
                 if is_free:
                     node.wait_until_back()
+        return listed is None and bool(repaired) and not self._failed
 
     def _observe(self, wanted: WantedNode, listed: dict[str, KubeNode] | None) -> Turn:
         """Find out whether a node is down. For a worker, this needs no extra request."""

@@ -300,7 +300,7 @@ class WatchedNode(ClusterNode):
                 "plane is healthy. Repair them first: `oxide diagnose` shows the problem"
             )
         reset = f"`hcloud server reset {self.props.server_id}`"
-        fix = f"reinstall it with `oxide replace {self.name}`, or add it to rollout.skipNodes"
+        fix = f"reinstall it with `{self._replace_command()}`, or add it to rollout.skipNodes"
         if self.is_control_plane and not self._has_quorum():
             # Do not advise `oxide replace`: it needs the other members to have quorum.
             fix = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
@@ -308,6 +308,13 @@ class WatchedNode(ClusterNode):
             f"{reason}. Check the server's console at Hetzner for the cause. If a setting is the "
             f"cause, revert it. Otherwise reset the server ({reset}); if that does not help, {fix}"
         )
+
+    def _replace_command(self) -> str:
+        command = f"oxide replace {self.name}"
+        with suppress(OxideError):
+            if (server := self.server()) and server.protection.get("rebuild"):
+                return f"hcloud server disable-protection {server.id} delete rebuild && {command}"
+        return command
 
     def _has_quorum(self) -> bool:
         """Return whether another control plane has a healthy etcd member, which implies quorum."""

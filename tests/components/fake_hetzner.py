@@ -1,7 +1,7 @@
 """A server at Hetzner, under a node of the fake cluster."""
 
 from datetime import UTC, datetime
-from types import SimpleNamespace
+from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
 from hcloud import APIException
@@ -44,6 +44,7 @@ class FakeServer:
     id = 11
     created = datetime(2025, 1, 1, tzinfo=UTC)
     public_net = None
+    protection = MappingProxyType({})
 
     def __init__(self, cluster: FakeCluster, name: str, server_type: str = "cpx21") -> None:
         self._cluster = cluster

@@ -297,3 +297,80 @@ def test_a_type_change_behind_a_closed_firewall_stops_at_the_first_control_plane
     assert not life.up(replace(good, control_plane_type=1), closed).ok
     assert {name for name, _ in life.world.touched} <= {"demo-cp-1"}
     _reverts(life, good)
+
+
+def test_a_node_whose_first_update_fails_still_gets_the_new_extensions() -> None:
+    life, first = Life(1), replace(SINGLE, extensions=0)
+    assert not life.up(first, Trouble(talos_refusals=9999)).ok
+    second, server = replace(first, extensions=1), life.world.server_named("demo-worker-1")
+    server.dead = True
+    assert not life.up(second).ok
+    life.world.boot(server)
+    life.world.sleep(100)
+
+    _reverts(life, second)
+
+
+def test_a_removed_control_plane_with_a_bad_type_comes_back_with_the_good_one() -> None:
+    life = _started(THREE, Flaw("type", "boot", "demo-cp-3"))
+    assert not life.up(replace(THREE, control_plane_type=BAD)).ok
+    assert not life.up(replace(SINGLE, control_plane_type=BAD), Trouble(apply_refusals=9)).ok
+    assert not life.world.server_named("demo-cp-3").on
+
+    _reverts(life, THREE)
+
+
+def test_a_control_plane_that_breaks_during_a_scale_down_is_repaired_by_the_next_run() -> None:
+    five = replace(SINGLE, control_planes=5)
+    life = _started(five, Flaw("sysctl", "etcd", "demo-cp-3", after_reboot=True))
+    assert life.up(replace(five, sysctl=BAD)).ok
+    server = life.world.server_named("demo-cp-3")
+    server.dead = True
+    life.world.sleep(100)
+    assert not life.up(THREE).ok
+    life.world.boot(server)
+    life.world.sleep(100)
+
+    _reverts(life, THREE)
+
+
+def test_a_control_plane_that_hangs_is_rebuilt_once_the_others_serve_the_api() -> None:
+    life, bad = Life(1), replace(THREE, extensions=0, api_argument=BAD)
+    life.world.flaws += [Flaw("api_argument", "api"), Flaw("talos", "boot", "demo-cp-1")]
+    assert not life.up(bad).ok
+    assert not life.up(replace(bad, talos=BAD)).ok
+
+    _reverts(life, replace(THREE, extensions=0))
+
+
+def test_a_dead_worker_that_is_removed_does_not_hold_up_its_pool() -> None:
+    life = _started(replace(SINGLE, pools={"worker": Pool(count=2)}))
+    life.world.server_named("demo-worker-2").dead = True
+    life.world.sleep(100)
+
+    _reverts(life, replace(WITH_POOL, sysctl=1))
+
+
+def test_a_worker_that_waits_for_a_deleted_server_names_the_fix() -> None:
+    life, wish = Life(1), replace(SINGLE, pools={"worker": Pool(count=2)})
+    assert not life.up(wish, Trouble(api_refusals=9999)).ok
+    life.world.server_named("demo-worker-1").dead = True
+    assert not life.up(wish).ok
+    del life.world.servers[life.world.server_named("demo-worker-2").id]
+    life.world.boot(life.world.server_named("demo-worker-1"))
+    life.world.sleep(100)
+
+    (fix,) = (x for x in advice_in(life.up(wish).failures.values()) if "--refresh" in x.command)
+    fix.follow(life)
+    life.check_agreement()
+
+
+def test_the_advice_to_replace_a_node_lifts_its_protection() -> None:
+    life = _started(SINGLE)
+    server = life.world.server_named("demo-worker-1")
+    server.dead = server.protected = True
+    run = life.up(replace(SINGLE, sysctl=1))
+
+    (fix,) = (one for one in advice_in(run.failures.values()) if "oxide replace" in one.command)
+    fix.follow(life)
+    life.settle()
