@@ -17,6 +17,8 @@ class ClusterRun:
     """Names of the control planes whose servers this run replaces."""
     staying: list[PlannedNode] = field(default_factory=list)
     """The nodes that should already exist and are not being removed, as reported so far."""
+    removed: set[str] = field(default_factory=set)
+    """Names of the nodes that the settings no longer have, with or without a server."""
     wanted: dict[str, WantedNode] = field(default_factory=dict)
     """The desired state of each node, by name. It is known before any node or server changes."""
     older_records: dict[str, tuple[str, bool]] = field(default_factory=dict, repr=False)

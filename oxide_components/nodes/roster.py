@@ -23,10 +23,12 @@ from oxide_components.hetzner.api import LOOK, REQUEST_TIMEOUT
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 
 from . import departures
 from .cluster_node import DrainInputs
 from .foresight import foresee
+from .reaching import fresh_kubeconfig
 from .readmission import readmit
 from .removal import leaving_order, let_leave
 from .roster_refusals import kind_refusal, move_refusal, quorum_refusal, taken_refusal
@@ -133,6 +135,8 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         if news.run.has_program:
             earlier = {node.name for node in olds.with_server(olds.superseded or ())}
             departures.block_deletion(news.run, (earlier | olds.names) - news.names)
+            recorded = olds.names.union(node.name for node in olds.superseded or ())
+            news.run.cluster(olds.cluster_name).removed.update(recorded - news.names)
         if (
             set(olds.planned) == set(news.planned)
             and olds.autoscaled_pools == news.autoscaled_pools
@@ -159,7 +163,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
             # existing nodes.
             raise OxideError(refusal)
-        olds = _with_restarted(olds.without_deleted(REQUEST_TIMEOUT), news, REQUEST_TIMEOUT)
+        olds = _with_restarted(_without_finished(olds, news), news, REQUEST_TIMEOUT)
         now, superseded = who_leaves(olds, news)
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
@@ -204,6 +208,24 @@ def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode],
     is_relieved = any(node.role == ROLE_WORKER for node in _new(olds, news))
     superseded = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
     return [node for node in removed if node not in superseded], [*earlier, *superseded]
+
+
+def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
+    """Forget the removed nodes without a server, except workers that still have a Node object.
+
+    If someone deletes the server of a replaced worker, `ReplacedWorkers` still has to remove it.
+    """
+    left = olds.without_deleted(REQUEST_TIMEOUT)
+    known = news.names.union(node.name for node in left.departing)
+    if not (gone := [node for node in olds.superseded or () if node.name not in known]):
+        return left
+    with suppress(OxideError), news.locked() as talosctl:
+        kubeconfig = fresh_kubeconfig(
+            talosctl, olds.control_planes, olds.cluster_name, LOOK_UP_TIMEOUT
+        )
+        names = {node.name for node in KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT).list_nodes()}
+        gone = [node for node in gone if node.name in names]
+    return replace(left, superseded=[*(left.superseded or ()), *gone])
 
 
 def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> RosterProps:

@@ -118,7 +118,8 @@ class Gate:
         """
 
         # Removed workers are deleted after the update, whether they are in service or not.
-        left_out = {name, *self._skipped, *self._cluster.run.departing}
+        run = self._cluster.run.cluster(self._cluster.cluster_name)
+        left_out = {name, *self._skipped, *run.removed}
         unavailable: list[str] = []
 
         def reason() -> str | None:

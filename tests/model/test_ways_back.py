@@ -374,3 +374,14 @@ def test_the_advice_to_replace_a_node_lifts_its_protection() -> None:
     (fix,) = (one for one in advice_in(run.failures.values()) if "oxide replace" in one.command)
     fix.follow(life)
     life.settle()
+
+
+@pytest.mark.parametrize("count", [2, 3], ids=["same nodes", "more nodes"])
+def test_a_replaced_worker_whose_server_is_deleted_leaves_kubernetes(count: int) -> None:
+    life = _started(WITH_POOL)
+    second = replace(WITH_POOL, pools={**WITH_POOL.pools, "worker": Pool(count=1, generation=2)})
+    assert not life.up(_with_pool(second, pool_sysctl=1), Trouble(apply_refusals=9)).ok
+    del life.world.servers[life.world.server_named("demo-worker-1").id]
+    life.world.sleep(100)
+
+    _reverts(life, _with_pool(replace(second, udev=1), count=count))
