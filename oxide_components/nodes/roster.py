@@ -23,12 +23,11 @@ from oxide_components.hetzner.api import LOOK, REQUEST_TIMEOUT
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
-from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 
 from . import departures
 from .cluster_node import DrainInputs
 from .foresight import foresee
-from .reaching import fresh_kubeconfig
+from .reaching import answering, working_api
 from .readmission import readmit
 from .removal import leaving_order, let_leave
 from .roster_refusals import kind_refusal, move_refusal, quorum_refusal, taken_refusal
@@ -220,11 +219,9 @@ def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
     if not (gone := [node for node in olds.superseded or () if node.name not in known]):
         return left
     with suppress(OxideError), news.locked() as talosctl:
-        kubeconfig = fresh_kubeconfig(
-            talosctl, olds.control_planes, olds.cluster_name, LOOK_UP_TIMEOUT
-        )
-        names = {node.name for node in KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT).list_nodes()}
-        gone = [node for node in gone if node.name in names]
+        if reachable := answering(talosctl, olds.control_planes)[0]:
+            api = working_api(talosctl, reachable, olds.cluster_name, [one.name for one in gone])
+            gone = [node for node in gone if api.node(node.name)]
     return replace(left, superseded=[*(left.superseded or ()), *gone])
 
 

@@ -199,7 +199,8 @@ def _warn_if_unrecorded(props: NodeProps) -> None:
     if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
         return
     has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
-    if has_server and not any(word.startswith("--replace") for word in engine_command()):
+    replaces = ("--replace", "--target-replace")
+    if has_server and not any(word.startswith(replaces) for word in engine_command()):
         log_warning(
             props.urn,
             f"{props.node_name} has a server that is not in the state, so creating one will fail. "

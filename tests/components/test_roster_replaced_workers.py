@@ -184,7 +184,7 @@ def test_workers_whose_successors_were_never_made_stay_through_the_next_change(
     assert {text.split(" will be removed")[0] for text in once_relieved} >= set(old)
 
 
-def test_replaced_workers_whose_servers_are_deleted_are_forgotten(
+def test_replaced_workers_are_forgotten_without_server_and_node_object(
     cluster: FakeCluster, announced: list[str]
 ) -> None:
     second = update_roster(_generation(roster_props(3, 1), 1), _generation(roster_props(3, 1), 2))
@@ -195,6 +195,8 @@ def test_replaced_workers_whose_servers_are_deleted_are_forgotten(
     ByText(RosterLifeCycle()).diff("demo", second, more)
 
     assert announced == []
+    assert update_roster(second, more)["superseded"] == second["superseded"]
+    del cluster.nodes["demo-worker-1"]
     assert update_roster(second, more)["superseded"] == []
 
 
