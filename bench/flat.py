@@ -24,7 +24,7 @@ from oxide_components.facts.versions import (
     DEFAULT_TALOS_VERSION,
     contract_of,
 )
-from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
+from oxide_components.kubernetes.kubeconfig import external_kubeconfig, server_url
 from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import CiliumModes
@@ -254,7 +254,7 @@ raw = talos.cluster.Kubeconfig(
 )
 kubeconfig: pulumi.Output[str] = pulumi.Output.all(raw.kubeconfig_raw, *public).apply(
     lambda values: served(
-        people_kubeconfig(
+        external_kubeconfig(
             values[0], cluster, list(zip(control_planes, values[1:], strict=True)), None
         ),
         values[1],

@@ -52,7 +52,10 @@ class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
                 log_info(props.urn, f"{name}: asking the cloud controller to initialize the node")
                 mark = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
                 # Send the resourceVersion, so that a concurrent change is not overwritten.
-                version, spec = {"resourceVersion": node.version}, {"taints": [*node.taints, mark]}
+                version, spec = (
+                    {"resourceVersion": node.resource_version},
+                    {"taints": [*node.taints, mark]},
+                )
                 api.patch_node(name, {"metadata": version, "spec": spec})
             wait_until(
                 f"node {name} to be initialized by the cloud controller "

@@ -23,7 +23,7 @@ from .preview import next_run
 from .recorded_cluster import RecordedCluster, recorded_clusters
 from .stack import PulumiCli
 from .stack_secrets import stack_secrets
-from .survey import PATIENT, Survey
+from .survey import THOROUGH_TIMEOUT, Survey
 from .survey_nodes import NodeReport
 from .terminal import spans
 
@@ -157,7 +157,7 @@ def _compare(
 ) -> int:
     names = {one.cluster for one in configs}
     clusters = [one for one in recorded_clusters(pulumi) if one.name in names]
-    reports = {node.name: node for one in clusters for node in Survey(one, PATIENT).nodes}
+    reports = {node.name: node for one in clusters for node in Survey(one, THOROUGH_TIMEOUT).nodes}
     masks = Masks(run.secrets)
     earlier = Masks(patch for one in clusters for patch in _recorded_secret_patches(one))
     # Nodes with the same result share one section.

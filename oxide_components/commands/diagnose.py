@@ -11,13 +11,13 @@ from .finding import Finding, Severity
 from .findings import findings, verdict
 from .recorded_cluster import recorded_cluster
 from .stack import PulumiCli
-from .survey import PATIENT, Survey, Topic
+from .survey import THOROUGH_TIMEOUT, Survey, Topic
 from .terminal import spans, wrapped
 
 
 def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     """Print the findings with their fixes. Return 0 if the cluster is known to be healthy."""
-    survey = Survey(recorded_cluster(pulumi), PATIENT)
+    survey = Survey(recorded_cluster(pulumi), THOROUGH_TIMEOUT)
     found = findings(survey)
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))

@@ -142,7 +142,7 @@ def _health(report: NodeReport) -> Iterator[Finding]:
         yield Finding(name, report.unhealthy, step)
     elif seen.node and seen.node.is_cordoned:
         resume = "run `pulumi up`, which resumes the change"
-        step = resume if seen.node.is_marked else f"run `kubectl uncordon {name}`"
+        step = resume if seen.node.has_cordon_annotation else f"run `kubectl uncordon {name}`"
         yield Finding(name, "accepts no new pods: it is cordoned", step)
 
 

@@ -22,7 +22,7 @@ from oxide_components.formats.paths import value_at
 from oxide_components.formats.user_files import secrets_problem, whole_path
 from oxide_components.kubernetes.addon_guard import CSI_DRIVER
 from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.kubernetes.kubeconfig import people_kubeconfig
+from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.rollout.etcd_snapshot import take
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -59,7 +59,7 @@ def move_in(file: str, node: str | None) -> str:
         raw = ask(talosctl, endpoint, "kubeconfig", "-")
         cluster = go_yaml.load(raw)["clusters"][0]
         name, server = str(cluster["name"]), str(cluster["cluster"]["server"])
-        api = KubernetesApi(people_kubeconfig(raw, name, [(name, endpoint.public_address)], None))
+        api = KubernetesApi(external_kubeconfig(raw, name, [(name, endpoint.public_address)], None))
         nodes = api.list_nodes(CONTROL_PLANE)
         found = list(differences(api, nodes[0], go_yaml.load_all(machine), server))
         _keep_secrets(secrets)

@@ -10,7 +10,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.nodes.removal import leaving_order
 from oxide_components.nodes.replaced_workers import ReplacedWorkers
-from oxide_components.nodes.roster import Roster, RosterProps, who_leaves
+from oxide_components.nodes.roster import Roster, RosterProps, nodes_to_remove
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
 from oxide_components.rollout.inputs import NodeInputs
@@ -113,7 +113,7 @@ def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
         if roster and roster.kind == Roster.type_token:
             olds, news = roster.both(RosterProps)
             if olds and news and is_known(news.nodes):
-                for node in leaving_order(who_leaves(olds, news)[is_late]):
+                for node in leaving_order(nodes_to_remove(olds, news)[is_late]):
                     yield NodeStep(news.cluster_name, node.name, node.role, _GONE, Effect.DELETED)
 
 

@@ -32,7 +32,7 @@ from .other_changes import other_changes
 from .preview import Preview, Step, next_run
 from .recorded_cluster import recorded_clusters
 from .stack import PulumiCli, PulumiError, apis_of, exported, for_stack
-from .survey import PATIENT, Survey, Topic
+from .survey import THOROUGH_TIMEOUT, Survey, Topic
 from .terminal import columns, spans
 
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
@@ -43,7 +43,7 @@ _COMPANIONS: Final = {one.type_token for one in (Deletion, NodeConfig, Repairs, 
 
 _IMAGE_MINUTES: Final = 2
 """Estimated minutes for building a Talos image."""
-_BIRTH_MINUTES: Final = 6
+_NEW_CLUSTER_MINUTES: Final = 6
 """Estimated extra minutes for a new cluster, to start etcd, Kubernetes and Cilium."""
 
 
@@ -84,7 +84,7 @@ def plan_of(preview: Preview) -> Plan:
     if any(step.op != "same" for step in preview.of(TalosImage.type_token)):
         minutes += _IMAGE_MINUTES
     if not any(old for old, _ in nodes):
-        minutes += _BIRTH_MINUTES
+        minutes += _NEW_CLUSTER_MINUTES
     costs = [facts["cost"] for facts in preview.facts.values() if "cost" in facts]
     now, lowest, highest = _amounts(preview, costs, nodes)
     return Plan(
@@ -221,7 +221,7 @@ def _refreshed(pulumi: PulumiCli) -> Plan:
     """
     unknown, can_refresh = [], True
     for cluster in recorded_clusters(pulumi):
-        survey = Survey(cluster, PATIENT)
+        survey = Survey(cluster, THOROUGH_TIMEOUT)
         gaps = (
             one for one in survey.unknown if one in (Topic.SERVERS, Topic.DRIFT, Topic.COMPONENTS)
         )
@@ -250,7 +250,7 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
         comes_back = {one.node: one.effect == Effect.REBOOTED for one in drained}
         try:
             yield from _blocked_drains(api, comes_back)
-            yield from _homeless(api, [node for node in comes_back if comes_back[node]])
+            yield from _disrupted_pods(api, [node for node in comes_back if comes_back[node]])
         except OxideError as error:
             yield f"PDBs and pods were not checked, because {name} does not answer: {error}"
 
@@ -273,7 +273,7 @@ def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Itera
         yield f"The drain of {listed([*waiting])} will wait for pods of {why}"
 
 
-def _homeless(api: KubernetesApi, nodes: Iterable[str]) -> Iterator[str]:
+def _disrupted_pods(api: KubernetesApi, nodes: Iterable[str]) -> Iterator[str]:
     """Yield messages about pods that are down during their node's restart, or are lost in it."""
     found = [placement(api, {node}, comes_back=True) for node in nodes]
     if pods := [str(pod) for one in found for pod in one.verdicts if pod.stays or pod.needs]:

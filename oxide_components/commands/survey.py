@@ -32,7 +32,7 @@ from .survey_workloads import Backups, Component, backups_of, components_of
 
 _T = TypeVar("_T")
 
-PATIENT: Final = 10.0
+THOROUGH_TIMEOUT: Final = 10.0
 """Seconds that `oxide diagnose` and `oxide plan --refresh` wait for a first response."""
 
 _AFTER_ANSWER: Final = 10.0
@@ -133,7 +133,7 @@ class Survey:
                 one.observed.is_voting for one in self.nodes if one.observed.is_control_plane
             ]
             if all(one is False for one in members):
-                self.may_have_etcd_data = etcd.may_hold_data(patient, control_planes)
+                self.may_have_etcd_data = etcd.may_have_data(patient, control_planes)
         if not self.is_reachable:
             self.unknown[Topic.API] = "no control plane answers"
             self._look_up_address()

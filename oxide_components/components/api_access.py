@@ -19,7 +19,7 @@ from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.kubernetes.kubeconfig import people_kubeconfig, server_url
+from oxide_components.kubernetes.kubeconfig import external_kubeconfig, server_url
 from oxide_components.nodes.api_gate import ApiGate, ApiGateProps
 from oxide_components.nodes.bootstrap import Bootstrap
 from oxide_components.nodes.node_info import NodeInfo
@@ -84,7 +84,7 @@ class ApiAccess:
         def rewritten(values: Sequence[Any]) -> str:
             text, host, addresses = values
             contexts = list(addresses.items())
-            return with_run_error(people_kubeconfig)(text, self._cluster_name, contexts, host)
+            return with_run_error(external_kubeconfig)(text, self._cluster_name, contexts, host)
 
         return pulumi.Output.secret(pulumi.Output.all(self._raw, current, hosts).apply(rewritten))
 

@@ -27,7 +27,7 @@ MERGE_PATCH = "application/merge-patch+json"
 _JSON = "application/json"
 _Body = Mapping[str, Any] | None
 
-_KEPT = 30.0
+_MAX_IDLE = 30.0
 """Idle seconds after which connections are reopened, because a NAT may have dropped them."""
 
 _timed_out: set[str] = set()
@@ -87,7 +87,7 @@ class KubernetesApi:
         self, server: str, method: str, path: str, body: _Body = None, content_type: str = _JSON
     ) -> tuple[int, bytes]:
         """Send a request to one server, and return the status and body."""
-        if time.monotonic() - self._asked_at > _KEPT:
+        if time.monotonic() - self._asked_at > _MAX_IDLE:
             self._pools = {}
         self._asked_at = time.monotonic()
         # Keep a local reference: another thread may replace `_pools` at any time.

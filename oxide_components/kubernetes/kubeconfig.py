@@ -27,7 +27,7 @@ class Credentials:
     client_key: bytes = field(repr=False)
 
 
-def people_kubeconfig(
+def external_kubeconfig(
     raw: str, cluster_name: str, hosts: Sequence[tuple[str, str]], first_host: str | None
 ) -> str:
     """Rewrite Talos' kubeconfig for external use, with one context per (name, address) host.
@@ -61,7 +61,7 @@ def people_kubeconfig(
 
 
 def credentials(kubeconfig: str) -> Credentials:
-    """Parse the servers and client credentials from a kubeconfig of `people_kubeconfig`."""
+    """Parse the servers and client credentials from a kubeconfig of `external_kubeconfig`."""
     try:
         parsed = go_yaml.load(kubeconfig)
         user = parsed["users"][0]["user"]

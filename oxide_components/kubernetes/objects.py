@@ -39,9 +39,8 @@ class KubeNode:
         metadata = self.raw.get("metadata") or {}
         self.name: str = metadata.get("name", "")
         self.labels: Mapping[str, str] = metadata.get("labels") or {}
-        self.version: str = metadata.get("resourceVersion", "")
-        """The object's `resourceVersion`."""
-        self.is_marked = CORDONED in (metadata.get("annotations") or {})
+        self.resource_version: str = metadata.get("resourceVersion", "")
+        self.has_cordon_annotation = CORDONED in (metadata.get("annotations") or {})
         """Whether it has the `oxide/cordoned` annotation, which `kubectl uncordon` leaves."""
 
         self.change: str = (metadata.get("annotations") or {}).get(CHANGING, "")
@@ -67,14 +66,14 @@ class KubeNode:
         """The Talos version that the kubelet reports, such as v1.13.9."""
 
     @property
-    def is_left_out(self) -> bool:
+    def needs_restoring(self) -> bool:
         """Whether the node still has Oxide's cordon annotation or load balancer exclusion."""
-        return self.is_marked or self.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE
+        return self.has_cordon_annotation or self.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE
 
     @property
-    def is_taken_out(self) -> bool:
+    def is_cordoned_by_oxide(self) -> bool:
         """Whether the node is currently cordoned by Oxide."""
-        return self.is_marked and self.is_cordoned
+        return self.has_cordon_annotation and self.is_cordoned
 
     def addresses(self, *kinds: str) -> list[str]:
         """Return the node's addresses of the given types, such as InternalIP."""

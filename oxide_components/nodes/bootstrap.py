@@ -32,7 +32,7 @@ from .waiting import revive_kubelet, wait_for
 BOOT_TIMEOUT = 900.0
 """Seconds to wait for all control planes to respond, including server start and first boot."""
 
-POWER_PATIENCE = 60.0
+POWER_CHECK_AFTER = 60.0
 """Seconds to wait for a control plane before checking at Hetzner that its server is running."""
 
 ETCD_TIMEOUT = 600.0
@@ -221,7 +221,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) 
     """
     holds: dict[str, bool] = {}
     looked_at: set[str] = set()
-    has_data = etcd.keeps_data if props.restore_from else etcd.holds_data
+    has_data = etcd.has_data_unless_resetting if props.restore_from else etcd.has_data
     begin = time.monotonic()
 
     def silent_reason() -> str | None:
@@ -234,7 +234,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) 
                     return None
             except TalosError as error:
                 reason = reason or f"{node.name}: {error}"
-                if node.name not in looked_at and time.monotonic() - begin >= POWER_PATIENCE:
+                if node.name not in looked_at and time.monotonic() - begin >= POWER_CHECK_AFTER:
                     looked_at.add(node.name)
                     _look_at_server(props, node.name, is_new=is_new)
         return reason
@@ -303,7 +303,7 @@ def _bootstrap_again(talosctl: Talosctl, machine: TalosNode, props: BootstrapPro
     # Do not retry with a snapshot that etcd could not read.
     if not service.is_given_up or "snapshot" in service.event:
         return
-    if not any(etcd.holds_data(talosctl, node) for node in nodes):
+    if not any(etcd.has_data(talosctl, node) for node in nodes):
         log_warning(props.urn, f"{machine.name}: bootstrapping etcd again: {service.event}")
         _bootstrap_refusal(talosctl, nodes[0], snapshot)
 

@@ -28,7 +28,7 @@ ANSWER_TIMEOUT = 5.0
 timeout counts as unknown, not as deleted.
 """
 
-QUORUM_PATIENCE = 30.0
+QUORUM_TIMEOUT = 30.0
 """Seconds to wait for the other etcd members to be healthy before replacing a control plane. This
 allows for a leader election.
 """
@@ -313,7 +313,7 @@ def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | No
             return "; ".join(found) or None
 
         try:
-            wait_until(f"etcd without {names}", news.urn, QUORUM_PATIENCE, reason)
+            wait_until(f"etcd without {names}", news.urn, QUORUM_TIMEOUT, reason)
         except OxideError:
             return (
                 f"{names} cannot be replaced, etcd would lose its quorum: {'; '.join(found)}. Its "

@@ -103,7 +103,7 @@ class ClusterNode:
     def put_back(self) -> None:
         """Remove Oxide's cordon and load balancer exclusion, even those of an interrupted run."""
         node = self._include_in_services()
-        if node and node.is_marked:
+        if node and node.has_cordon_annotation:
             self.api.set_unschedulable(self.name, False)
 
     def set_balancer_target(self, *, on: bool) -> bool:

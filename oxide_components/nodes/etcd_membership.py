@@ -52,7 +52,7 @@ class Membership:
             if by_itself:
                 by_itself = False
                 machine = TalosNode(self.talosctl, name, self.node.private_address, self.staying)
-                machine.run("etcd", "leave", timeout=60)
+                machine.run_once("etcd", "leave", timeout=60)
             else:
                 etcd.remove_member(self.talosctl, self.staying[0], member)
             return f"{name} is still a member" if self.member() else None

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from oxide_components.errors import UntouchedError
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.kubernetes.kubeconfig import people_kubeconfig
+from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 NEVER_UP = (
@@ -36,7 +36,7 @@ def fresh_kubeconfig(
     """Fetch a kubeconfig from the first control plane, with a context for each of them."""
     raw = ask(talosctl, control_planes[0], "kubeconfig", "-", timeout=timeout)
     hosts = [(node.name, node.public_address) for node in control_planes]
-    return people_kubeconfig(raw, cluster_name, hosts, None)
+    return external_kubeconfig(raw, cluster_name, hosts, None)
 
 
 def working_api(

@@ -36,7 +36,7 @@ def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
                 f"{', '.join(names)} cannot be added back, no control plane answers: {silence}"
             )
         others = [one for one in cluster.control_planes if one.name not in names]
-        if not etcd.may_hold_data(talosctl, list(dict.fromkeys([*reachable, *others]))):
+        if not etcd.may_have_data(talosctl, list(dict.fromkeys([*reachable, *others]))):
             # The cluster was never bootstrapped, so the removal only powered the servers off.
             for name in names:
                 Project.of(cluster.run, cluster.cluster_name).power(name, on=True)

@@ -1,6 +1,6 @@
 """Remove nodes from a running cluster without losing pods or etcd's quorum.
 
-`let_leave` runs all checks first, then calls `RemovedNode.leave` for one node at a time. Steps that
+`remove_nodes` runs all checks first, then calls `RemovedNode.leave` for one node at a time. Steps that
 an earlier run completed are skipped.
 """
 
@@ -52,7 +52,7 @@ def leaving_order(nodes: Iterable[PlannedNode]) -> list[PlannedNode]:
     return sorted(nodes, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.pool, -node.index))
 
 
-def let_leave(
+def remove_nodes(
     removed: Sequence[PlannedNode],
     cluster: DrainInputs,
     *,
@@ -142,7 +142,7 @@ def _has_no_cluster(
     reachable: Sequence[Endpoint],
 ) -> bool:
     """Return whether etcd was never bootstrapped: each control plane has no server or no data."""
-    if etcd.may_hold_data(talosctl, reachable):
+    if etcd.may_have_data(talosctl, reachable):
         return False
     there = project.with_server({node.name for node in recorded})
     if any(node.name in there and node not in reachable for node in staying):
@@ -151,7 +151,7 @@ def _has_no_cluster(
     if not there and not any(project.owns(one) for _, one in project.namesakes()):
         return False
     # Also check the removed control planes: they may hold the only copy of etcd's data.
-    return not etcd.may_hold_data(talosctl, [node for node in recorded if node.name in there])
+    return not etcd.may_have_data(talosctl, [node for node in recorded if node.name in there])
 
 
 def _refuse_without_server(

@@ -18,7 +18,7 @@ from . import departures
 from .cluster_node import DrainInputs
 from .conditions import OF_REMOVED_POOL, UnmetConditionError
 from .foresight import foresee
-from .removal import ProtectedError, let_leave
+from .removal import ProtectedError, remove_nodes
 
 
 @record
@@ -52,7 +52,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:
         """Remove the replaced workers. There are none, unless the first run was interrupted."""
-        let_leave(props.nodes, props, recorded=props.control_planes)
+        remove_nodes(props.nodes, props, recorded=props.control_planes)
         return props
 
     def delete(self, props: ReplacedWorkersProps) -> None:
@@ -64,7 +64,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             return
         pool = _whole_pool(props)
         try:
-            let_leave(pool, props, recorded=props.control_planes)
+            remove_nodes(pool, props, recorded=props.control_planes)
         except (ProtectedError, LeftBehindError):
             raise
         except UnmetConditionError as error:

@@ -29,7 +29,7 @@ from .cluster_node import DrainInputs
 from .foresight import foresee
 from .reaching import answering, working_api
 from .readmission import readmit
-from .removal import leaving_order, let_leave
+from .removal import leaving_order, remove_nodes
 from .roster_refusals import kind_refusal, move_refusal, quorum_refusal, taken_refusal
 
 _STEPS = "reset, removed from Kubernetes, then its server is deleted"
@@ -163,12 +163,12 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # existing nodes.
             raise OxideError(refusal)
         olds = _with_restarted(_without_finished(olds, news), news, REQUEST_TIMEOUT)
-        now, superseded = who_leaves(olds, news)
+        now, superseded = nodes_to_remove(olds, news)
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
             if names := _readmitted(olds, news):
                 readmit(names, news)
-            let_leave(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
+            remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             _make_room(olds, news, {node.name for node in began} - news.names)
         except UntouchedError:
             # Record nothing: no removal has started, so reverting the count must work without the
@@ -190,7 +190,9 @@ class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
     """Replaced workers that are still to be removed, once the new workers are Ready."""
 
 
-def who_leaves(olds: RosterProps, news: RosterProps) -> tuple[list[PlannedNode], list[PlannedNode]]:
+def nodes_to_remove(
+    olds: RosterProps, news: RosterProps
+) -> tuple[list[PlannedNode], list[PlannedNode]]:
     """Return the nodes to remove now, and the workers to remove once new workers are Ready.
 
     If this run adds no workers, only those that an earlier run replaced are deferred.
@@ -250,7 +252,7 @@ def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
 
 
 def _announce(olds: RosterProps, news: RosterProps) -> None:
-    now, superseded = who_leaves(olds, news)
+    now, superseded = nodes_to_remove(olds, news)
     for node in leaving_order(now):
         from_etcd = "removed from etcd, " if node.role == ROLE_CONTROL_PLANE else ""
         log_info(news.urn, f"{node.name} will be removed: drained, {from_etcd}{_STEPS}")

@@ -76,5 +76,5 @@ def revive_kubelet(machine: TalosNode, urn: str | None) -> None:
     """
     kubelet = machine.service("kubelet")
     if kubelet.is_given_up:
-        machine.run("service", "kubelet", "start")
+        machine.run_once("service", "kubelet", "start")
         log_warning(urn, f"{machine.name}: restarting its kubelet: {kubelet.event}")

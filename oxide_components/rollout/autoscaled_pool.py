@@ -49,13 +49,19 @@ from oxide_components.nodes.conditions import (
 
 from . import autoscaler_groups
 from .gates import Gate
-from .homeless import HomelessError, homeless_reason, owners_of, wait_for_places, waiting_pods
 from .inputs import ChangeInputs
+from .pending_pods import (
+    PendingPodsError,
+    owners_of,
+    unschedulable_reason,
+    wait_for_places,
+    waiting_pods,
+)
 
-_CUT_OFF = ""
+_INTERRUPTED = ""
 """Replaces the recorded config when a refresh finds nodes that an interrupted run left cordoned."""
 
-_KEPT = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
+_SCALE_DOWN_DISABLED = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
 
 _one_removal = threading.Lock()
 """Serializes the removal of pools, because each removal edits the autoscaler's Deployment."""
@@ -138,7 +144,7 @@ class AutoscaledNode(ClusterNode):
         autoscaler can create a replacement.
         """
         api, pool = self.api, self._pool
-        if not ((node := api.node(self.name)) and node.is_taken_out):
+        if not ((node := api.node(self.name)) and node.is_cordoned_by_oxide):
             wait_for_conditions(api, pool, self.name)
         has_room = len(pool.servers()) < pool.most
         gate.before_worker(self.name, pool.pool, pool.max_unavailable)
@@ -195,8 +201,10 @@ class AutoscaledNode(ClusterNode):
 
         Without it, the autoscaler would delete the drained node before its pods run elsewhere.
         """
-        if (node := self.api.node(self.name)) and node.is_marked:
-            self.api.patch_node(self.name, {"metadata": {"annotations": {_KEPT: value}}})
+        if (node := self.api.node(self.name)) and node.has_cordon_annotation:
+            self.api.patch_node(
+                self.name, {"metadata": {"annotations": {_SCALE_DOWN_DISABLED: value}}}
+            )
 
 
 class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
@@ -257,7 +265,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                 f"{error}. The remaining nodes were not changed. Run `pulumi up` again to resume"
             )
             # Recording the new config is safe: the next run finds outdated servers at Hetzner.
-            homeless = error.owners if isinstance(error, HomelessError) else ()
+            homeless = error.owners if isinstance(error, PendingPodsError) else ()
             raise UnfinishedError(reason, replace(props, homeless=homeless)) from None
         return replace(props, homeless=())
 
@@ -274,7 +282,11 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         except OxideError:
             # A refresh must succeed even if the cluster is down.
             return props
-        return replace(props, config=_CUT_OFF) if any(node.is_marked for node in nodes) else props
+        return (
+            replace(props, config=_INTERRUPTED)
+            if any(node.has_cordon_annotation for node in nodes)
+            else props
+        )
 
     def delete(self, props: AutoscaledPoolProps) -> None:
         """Drain and delete all nodes of the pool.
@@ -337,15 +349,15 @@ def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: Autoscaled
         api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
         names = [AutoscaledNode(api, props, server).name for server in outdated]
         erased = placement(api, names).erased_reason()
-        homeless = homeless_reason(api, names, props.pool, props.expected)
+        unschedulable = unschedulable_reason(api, names, props.pool, props.expected)
         warn_of_conditions(api, props)
     except OxideError:
         # An unreachable cluster must not fail the preview. The update checks again.
         return
     if erased:
         raise LeftBehindError(erased)
-    if homeless:
-        log_warning(props.urn, homeless)
+    if unschedulable:
+        log_warning(props.urn, unschedulable)
 
 
 def _refuse_protected(servers: Iterable[BoundServer]) -> None:
@@ -362,7 +374,7 @@ def _replace_all(
     # cannot run pods.
     old = {node.name for node in api.list_nodes(f"{NODE_GROUP_LABEL}={props.id}")} - staying
     names = sorted(old | {AutoscaledNode(api, props, server).name for server in outdated})
-    if reason := homeless_reason(api, names, props.pool, props.expected):
+    if reason := unschedulable_reason(api, names, props.pool, props.expected):
         raise OxideError(reason)
     with props.locked() as talosctl:
         gate = Gate(talosctl, api, props)

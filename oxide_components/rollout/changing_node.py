@@ -184,7 +184,7 @@ class ChangingNode(WatchedNode):
         """
         if not self.props.wait_for or self._has_waited or self.is_new or self.is_down:
             return False
-        return not ((node := self.node()) and node.is_taken_out)
+        return not ((node := self.node()) and node.is_cordoned_by_oxide)
 
     def _may_go_down(self) -> bool:
         with suppress(OxideError):

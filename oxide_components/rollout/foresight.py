@@ -53,11 +53,15 @@ def foresee_restart(node: NodeInputs) -> None:
         run.is_api_silent = True
         return
     lasting = {*node.skip_nodes}
-    lasting |= {name for name, one in others.items() if one.is_cordoned and not one.is_marked}
+    lasting |= {
+        name for name, one in others.items() if one.is_cordoned and not one.has_cordon_annotation
+    }
     pods = found.pods(Answer.NOT_NOW)
     if any(pod.blocked_by.keys() <= lasting for pod in pods):
         raise OxideError(f"{node.node_name} cannot be drained. {reason}")
-    returning = {name for name, one in others.items() if one.is_taken_out or _was_uncordoned(one)}
+    returning = {
+        name for name, one in others.items() if one.is_cordoned_by_oxide or _was_uncordoned(one)
+    }
     if any(returning.isdisjoint(pod.blocked_by) for pod in pods):
         log_warning(node.urn, f"The drain of {node.node_name} will wait. {reason}")
 

@@ -129,7 +129,7 @@ class Gate:
                 for node in nodes
                 if node.labels.get(POOL_NODE_LABEL) == pool
                 and node.name not in left_out
-                and (node.is_taken_out or not node.is_ready)
+                and (node.is_cordoned_by_oxide or not node.is_ready)
             ]
             missing = sorted({*expected} - left_out - {node.name for node in nodes})
             if len(out) + len(missing) < most:

@@ -131,7 +131,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         # A refresh must succeed even if the cluster is down.
         with suppress(Exception):
             api = KubernetesApi(props.kubeconfig, timeout=5)
-            behind = _others(api, props, api.list_nodes())
+            behind = _not_at_version(api, props, api.list_nodes())
             if not set(behind) <= {*props.skip_nodes, *(props.left_out or ())}:
                 return replace(props, pending=True)
         return props
@@ -154,7 +154,7 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     version, skipped = props.version, set(props.skip_nodes)
     api = KubernetesApi(props.kubeconfig)
     nodes = api.list_nodes()
-    behind = _others(api, props, nodes)
+    behind = _not_at_version(api, props, nodes)
     if props.held or (set(behind) <= skipped and not is_due):
         return behind
     # Validate the step from the oldest running component. An unfinished upgrade can be reverted
@@ -204,9 +204,9 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
             # Record a manifests failure only if all components were upgraded. Otherwise, reverting
             # the version would have to run talosctl again.
             with suppress(OxideError):
-                is_behind = not set(_others(api, props, api.list_nodes())) <= skipped
+                is_behind = not set(_not_at_version(api, props, api.list_nodes())) <= skipped
             raise (OxideError if is_behind else _ManifestsError)(str(error)) from None
-    behind = _others(api, props, api.list_nodes())
+    behind = _not_at_version(api, props, api.list_nodes())
     if missed := [name for name in behind if name not in skipped]:
         raise OxideError(
             f"still not at Kubernetes {version} after the upgrade: {', '.join(missed)}"
@@ -229,7 +229,7 @@ def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
     return show
 
 
-def _others(
+def _not_at_version(
     api: KubernetesApi, props: KubernetesVersionProps, nodes: Sequence[KubeNode]
 ) -> list[str]:
     """Return the names of the control plane pods and nodes that do not run the desired version."""

@@ -116,7 +116,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         observed = _observe(props)
         if observed.is_registered is not None:
             node = observed.node
-            if node is None or node.is_left_out or mark_of(node, props.server_id):
+            if node is None or node.needs_restoring or mark_of(node, props.server_id):
                 props = replace(props, pending=True)
             if node and node.talos_version:
                 props = replace(props, talos_version=node.talos_version)
@@ -247,7 +247,7 @@ def _observe(props: NodeProps) -> Observed:
     with suppress(Exception):
         found = found.with_kubernetes(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT))
     with suppress(Exception):
-        client = hetzner_api.client(props.run.account, server_type.PREVIEW_PATIENCE)
+        client = hetzner_api.client(props.run.account, server_type.PREVIEW_TIMEOUT)
         found = found.with_server(client.servers.get_by_id(int(props.server_id)))
     # Query Talos only if the node is Ready: an unreachable node costs one timeout per control
     # plane.
@@ -267,7 +267,7 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
     """
     _check_step(olds.talos_version, news)
     if needs_new_type(olds, news) and is_known(news.server_type):
-        client = hetzner_api.client(news.run.account, server_type.PREVIEW_PATIENCE)
+        client = hetzner_api.client(news.run.account, server_type.PREVIEW_TIMEOUT)
         server_type.preview(client, news, news.server_type)
         # Do not warn after a failed change: going back to the old type is the fix.
         if olds.server_type and not olds.pending:

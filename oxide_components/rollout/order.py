@@ -137,17 +137,17 @@ def kubernetes_upgrade(
     return [KubernetesVersion(scope.name("kubernetes-version"), props, options)]
 
 
-_Turn = tuple[NodeInfo, str | None]
+_Link = tuple[NodeInfo, str | None]
 """A node, and the name of the node whose update it waits for."""
 
 
-def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Turn]) -> list[pulumi.Resource]:
+def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Link]) -> list[pulumi.Resource]:
     """Return the node resources that no other node waits for."""
     followed = {before for _, before in turns}
     return [one for name, one in made.items() if name not in followed]
 
 
-def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Turn]:
+def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Link]:
     """Return all nodes in update order, each with the node that it waits for.
 
     Control planes are updated one at a time. The first `workers_at_once` workers wait for the last

@@ -162,7 +162,7 @@ def _awaits_bootstrap(
     """
     there = [one for one in last.control_planes if one.name in servers]
     is_incomplete = any(name not in servers for name in last.nodes)
-    return is_incomplete and bool(there) and not etcd.may_hold_data(talosctl, there)
+    return is_incomplete and bool(there) and not etcd.may_have_data(talosctl, there)
 
 
 def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
@@ -192,7 +192,7 @@ def _lock(cluster: ChangeInputs, name: str) -> threading.Lock:
 
 def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
     """Return whether an unfinished removal has cordoned the node and removed its etcd member."""
-    if not (node.endpoint and observed.node and observed.node.is_taken_out) or node.mark:
+    if not (node.endpoint and observed.node and observed.node.is_cordoned_by_oxide) or node.mark:
         return False
     with suppress(TalosError):
         members = etcd.members_of_any(node.talosctl, node.props.control_planes)
@@ -285,7 +285,7 @@ class _Repair:
         """Update the node if it is down, and return whether any step ran."""
         node, observed = turn.node, turn.observed
         if not observed.is_down:
-            if observed.node and observed.node.is_taken_out:
+            if observed.node and observed.node.is_cordoned_by_oxide:
                 # A failed run left the node cordoned, which would block the other nodes' gates.
                 node.put_back()
             return False

@@ -41,7 +41,7 @@ class Revival:
         with suppress(TalosError):
             revive_kubelet(self._machine, self._urn)
             if self._endpoint and (service := self._machine.service("etcd")).is_given_up:
-                if etcd.holds_data(self._talosctl, self._endpoint) and self._has_pods():
+                if etcd.has_data(self._talosctl, self._endpoint) and self._has_pods():
                     return False
                 log_warning(self._urn, f"rebooting {self._name} to restart etcd: {service.event}")
                 self._machine.reboot()
@@ -56,7 +56,7 @@ class Revival:
         elif self._missing_since is None:
             self._missing_since = now
         elif now - self._missing_since >= REGISTRATION_TIMEOUT:
-            self._machine.run("service", "kubelet", "restart")
+            self._machine.run_once("service", "kubelet", "restart")
             done = "its kubelet was restarted to register it again"
             log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {done}")
             # Restart only once: if the kubelet still does not register, the cause is elsewhere.
@@ -69,5 +69,5 @@ class Revival:
             return False
         with suppress(ApiUnavailableError):
             node = self._api.node(self._name)
-            return node is not None and not node.is_taken_out
+            return node is not None and not node.is_cordoned_by_oxide
         return True

@@ -38,10 +38,10 @@ SHUTDOWN_TIMEOUT = 180.0
 _CHANGE_TIME = 60
 """Seconds within which Hetzner completes most server type changes."""
 
-PREVIEW_PATIENCE = 5.0
+PREVIEW_TIMEOUT = 5.0
 """Timeout in seconds for the Hetzner requests that validate a new server type in a preview."""
 
-_SILENCE = 300.0
+_SKIP_CHECKS_FOR = 300.0
 """Seconds for which a preview skips server type checks after Hetzner was unreachable."""
 
 
@@ -89,7 +89,7 @@ def preview(client: Client, node: NodeInputs, wanted: str) -> None:
         lasting, passing = _obstacles(client, server, wanted, node)
     except ERRORS as error:
         if not is_permanent(error):
-            cluster.skip_type_checks_until = time.monotonic() + _SILENCE
+            cluster.skip_type_checks_until = time.monotonic() + _SKIP_CHECKS_FOR
         return
     if lasting:
         raise OxideError(f"{node.node_name}: {lasting}")
@@ -239,7 +239,7 @@ def prepare(node: ChangingNode, server: BoundServer, wanted: str) -> TypeChange:
     def back_in_service() -> None:
         if is_off := server.status == "off":
             start(node, server)
-        if is_off or ((found := node.node()) and found.is_left_out):
+        if is_off or ((found := node.node()) and found.needs_restoring):
             node.finish()
 
     with back_on_failure(node.urn, node.name, back_in_service):

@@ -12,7 +12,7 @@ from oxide_components.kubernetes.objects import TAINTS
 from oxide_components.kubernetes.scheduling import Pod, Taint, tolerations_of
 from oxide_components.talos.config_diff import documents_by_name, taints_of
 
-_PATIENCE = 60.0
+_CONFLICT_TIMEOUT = 60.0
 """Seconds to keep retrying while concurrent changes to the Node object cause conflicts."""
 
 
@@ -74,9 +74,9 @@ def replace(
             return
         # Send the resourceVersion: the patch replaces the whole list, and must not overwrite a
         # concurrent change.
-        metadata = {"resourceVersion": node.version, "annotations": {TAINTS: own or None}}
+        metadata = {"resourceVersion": node.resource_version, "annotations": {TAINTS: own or None}}
         stop_if_interrupted(f"changing the taints of {name}")
         api.patch_node(name, {"metadata": metadata, "spec": {"taints": kept + wanted}})
 
     silence = (ApiUnavailableError,)
-    wait_until(f"the taints of {name}", urn, _PATIENCE, change, interval=1, silence=silence)
+    wait_until(f"the taints of {name}", urn, _CONFLICT_TIMEOUT, change, interval=1, silence=silence)

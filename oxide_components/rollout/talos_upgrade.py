@@ -100,7 +100,9 @@ class TalosUpgrade:
         node, image = self.node, installer_image(self.wanted.schematic, self.wanted.version)
         node.say(f"pulling Talos {self.wanted.version}")
         try:
-            node.machine.run("image", "pull", "--namespace=system", image, timeout=STEP_TIMEOUT)
+            node.machine.run_once(
+                "image", "pull", "--namespace=system", image, timeout=STEP_TIMEOUT
+            )
         except TalosError as error:
             raise OxideError(f"{node.name} keeps Talos {self.running}: {error}") from None
 
@@ -158,7 +160,9 @@ class TalosUpgrade:
         def reason() -> str | None:
             stop_if_interrupted(f"installing Talos {system.version}")
             try:
-                node.machine.run("upgrade", f"--image={image}", "--no-reboot", timeout=STEP_TIMEOUT)
+                node.machine.run_once(
+                    "upgrade", f"--image={image}", "--no-reboot", timeout=STEP_TIMEOUT
+                )
             except TalosError as error:
                 # An installation that a killed run started is still running. Wait for it.
                 if _BUSY in str(error) + error.output:
@@ -191,7 +195,7 @@ class TalosUpgrade:
         This can happen after a failed downgrade.
         """
         node, version, running = self.node, self.wanted.version, self.running
-        needed = etcd.left_behind_by(node.talosctl, node.endpoint) if node.endpoint else None
+        needed = etcd.minor_needed_by_data(node.talosctl, node.endpoint) if node.endpoint else None
         brings = etcd_of(version)
         if needed is None or brings is None or brings >= needed:
             return

@@ -131,7 +131,7 @@ class Turn:
         if found.is_registered is not None:
             node.mark = mark_of(found.node, node.props.server_id)
             if self._was_marked is None:
-                self._was_marked = bool(node.mark or (found.node and found.node.is_left_out))
+                self._was_marked = bool(node.mark or (found.node and found.node.needs_restoring))
         self.observed = found
         if self.history.created_as and node.boot_id and not node.went_down:
             # The new server has responded, so it is on. This saves a Hetzner request per new node.

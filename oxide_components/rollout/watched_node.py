@@ -29,13 +29,13 @@ from .revival import Revival
 ANSWER_TIMEOUT = 60.0
 """Seconds to wait for a node's Talos API before changing the node."""
 
-BOOT_PATIENCE = 60.0
+POWER_CHECK_AFTER = 60.0
 """Seconds to wait for a new server's Talos API before checking at Hetzner that it is running."""
 
 DOWN_AFTER = 20.0
 """Seconds that a node must stay down before it is allowed to skip the gates."""
 
-JOIN_PATIENCE = 180.0
+JOIN_TIMEOUT = 180.0
 """Seconds to wait for an etcd member that was added but has not started (it has no name yet). After
 that, the member counts as stale.
 """
@@ -114,7 +114,7 @@ class WatchedNode(ClusterNode):
 
     def await_first_boot(self) -> None:
         """Wait for a new server to boot, unless it is powered off or deleted."""
-        if self.boot_id or self.was_awaited or self._answers_within(BOOT_PATIENCE):
+        if self.boot_id or self.was_awaited or self._answers_within(POWER_CHECK_AFTER):
             return
         if (server := self.server()) and server.status != "off":
             self.wait_booted()
@@ -179,7 +179,7 @@ class WatchedNode(ClusterNode):
         This does not wait for Ready: in a new cluster, repairs run before the bootstrap and before
         Cilium is installed.
         """
-        if self.is_control_plane and not etcd.may_hold_data(self.talosctl, self._existing()):
+        if self.is_control_plane and not etcd.may_have_data(self.talosctl, self._existing()):
             return
         if self.is_control_plane or self.node() is not None:
             self._wait(self._down_reason)
@@ -196,8 +196,8 @@ class WatchedNode(ClusterNode):
         if self.is_new or not observed.is_down:
             return False
         is_off = observed.power in (Power.OFF, Power.GONE)
-        is_taken_out = observed.node is not None and observed.node.is_taken_out
-        if self.is_down or self.went_down or is_off or is_taken_out:
+        is_cordoned_by_oxide = observed.node is not None and observed.node.is_cordoned_by_oxide
+        if self.is_down or self.went_down or is_off or is_cordoned_by_oxide:
             return True
         self.is_down = not comes_true(self.has_recovered, DOWN_AFTER, interval=2)
         return self.is_down
@@ -242,16 +242,16 @@ class WatchedNode(ClusterNode):
         first_seen: dict[str, float] = {}
 
         def reason() -> str | None:
-            if etcd.holds_data(self.talosctl, me):
+            if etcd.has_data(self.talosctl, me):
                 return None
             # Check membership first and data second, so that a node that joins in between is not
             # mistaken for a stale member. Query this node too: in a new cluster, etcd may not run
             # on the others yet.
             member = etcd.member_of(etcd.members_of_any(self.talosctl, [*others, me]), me)
-            if member is None or etcd.holds_data(self.talosctl, me):
+            if member is None or etcd.has_data(self.talosctl, me):
                 return None
             now = time.monotonic()
-            if not member.name and now < first_seen.setdefault(member.id, now) + JOIN_PATIENCE:
+            if not member.name and now < first_seen.setdefault(member.id, now) + JOIN_TIMEOUT:
                 return "its etcd member has not started"
             if reasons := etcd.unhealthy_reasons(self.talosctl, others):
                 why = "; ".join(reasons)
@@ -286,7 +286,7 @@ class WatchedNode(ClusterNode):
         if self._answers_within(ANSWER_TIMEOUT):
             return True
         node = self.node()
-        if node is None or not node.is_marked:
+        if node is None or not node.has_cordon_annotation:
             return False
         rest = self.props.node_timeout - max(node.not_ready_for, ANSWER_TIMEOUT)
         return rest > 0 and self._answers_within(rest)

@@ -25,7 +25,7 @@ from oxide_components.facts.rotation import PAGE, Pass
 from oxide_components.hetzner.api import LOOK
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.kubeconfig import people_kubeconfig
+from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.talos.keyring import Keyring, rotated_kubeconfig
 
 from .progress import is_finished, lagging_reason
@@ -142,7 +142,7 @@ def _api(keyring: Keyring, props: AuthoritiesProps) -> KubernetesApi:
     if not hosts:
         raise OxideError("no control plane has a server")
     raw = rotated_kubeconfig(_EMPTY_KUBECONFIG, keyring.client_configuration())
-    return KubernetesApi(people_kubeconfig(raw, props.cluster_name, hosts, None), LOOK_UP_TIMEOUT)
+    return KubernetesApi(external_kubeconfig(raw, props.cluster_name, hosts, None), LOOK_UP_TIMEOUT)
 
 
 def _announce(props: AuthoritiesProps, generation: int, next_pass: Pass) -> None:

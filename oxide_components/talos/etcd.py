@@ -31,7 +31,7 @@ _COLUMN = re.compile(r"\s{2,}")
 _TOO_NEW = re.compile(
     r'version \\*"(\d+)\.(\d+)\.\d+\\*" is not supported|determined-cluster-version": *"(\d+)\.(\d+)'
 )
-_GOING_BACK = "downgrade job in progress"
+_DOWNGRADE_ENABLED = "downgrade job in progress"
 """Part of etcd's error message while a downgrade is enabled."""
 
 
@@ -49,7 +49,7 @@ class Member:
     """Whether the member is a learner, which does not vote yet."""
 
 
-def holds_data(talosctl: Talosctl, node: Endpoint) -> bool:
+def has_data(talosctl: Talosctl, node: Endpoint) -> bool:
     """Return whether a control plane has etcd data on its disk, whether or not etcd is running.
 
     Raises TalosError if the disk is not mounted, because the answer is then unknown.
@@ -63,20 +63,20 @@ def holds_data(talosctl: Talosctl, node: Endpoint) -> bool:
     return found is not None and "member" in found
 
 
-def keeps_data(talosctl: Talosctl, node: Endpoint) -> bool:
+def has_data_unless_resetting(talosctl: Talosctl, node: Endpoint) -> bool:
     """Return whether a control plane has etcd data. Raise TalosError while it is being reset.
 
     During a reset, the disk still shows data that is about to be erased.
     """
     if "stage: resetting" in ask(talosctl, node, "get", "machinestatus", "--output=yaml"):
         raise TalosError("its reset has not finished")
-    return holds_data(talosctl, node)
+    return has_data(talosctl, node)
 
 
-def may_hold_data(talosctl: Talosctl, control_planes: Iterable[Endpoint]) -> bool:
+def may_have_data(talosctl: Talosctl, control_planes: Iterable[Endpoint]) -> bool:
     """Return whether any of the control planes has etcd data, or cannot be checked."""
     with suppress(TalosError):
-        return any(holds_data(talosctl, node) for node in control_planes)
+        return any(has_data(talosctl, node) for node in control_planes)
     return True
 
 
@@ -210,7 +210,7 @@ def prepare_for_minor(
     if all(state.get("STORAGE", "").startswith(f"{minor}.") for _, state in states) and (
         # Confirm that the downgrade is enabled. Otherwise the cluster version may be about to rise
         # after an upgrade of the members.
-        _GOING_BACK in _downgrade(talosctl, via, "validate", below)
+        _DOWNGRADE_ENABLED in _downgrade(talosctl, via, "validate", below)
     ):
         return None
     stop_if_interrupted("the downgrade of etcd")
@@ -227,7 +227,7 @@ def _downgrade(talosctl: Talosctl, via: Endpoint, *words: str) -> str:
     return ""
 
 
-def left_behind_by(talosctl: Talosctl, node: Endpoint) -> Minor | None:
+def minor_needed_by_data(talosctl: Talosctl, node: Endpoint) -> Minor | None:
     """Return the etcd minor version that a node's data needs, if its own etcd is too old for it.
 
     Return None if etcd is running, or fails for a different reason.

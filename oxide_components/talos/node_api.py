@@ -100,7 +100,7 @@ class TalosNode:
         mode = "staged" if staged else "no-reboot"
         with self._talosctl.file(config) as file:
             try:
-                self.run("apply-config", f"--mode={mode}", f"--file={file}", timeout=60)
+                self.run_once("apply-config", f"--mode={mode}", f"--file={file}", timeout=60)
             except TalosError as error:
                 if not staged and _NEEDS_REBOOT.search(str(error) + error.output):
                     return False
@@ -141,7 +141,7 @@ class TalosNode:
         replies.
         """
         try:
-            self.run("reboot", "--wait=false", timeout=60)
+            self.run_once("reboot", "--wait=false", timeout=60)
         except TalosError as error:
             if not is_lost(error):
                 raise
@@ -150,7 +150,7 @@ class TalosNode:
         """Run an idempotent talosctl command, retrying it through each control plane."""
         return self._through(*args, timeout=timeout)[1]
 
-    def run(self, *args: str, timeout: float = 30) -> str:
+    def run_once(self, *args: str, timeout: float = 30) -> str:
         """Run a talosctl command that must not be repeated.
 
         It is sent exactly once, through a control plane that has just reached the node.

@@ -23,7 +23,7 @@ _running: set[subprocess.Popen[str]] = set()
 _MISSING = f"talosctl is not on PATH; install the version of your talosVersion ({TALOSCTL_PAGE}) and run `pulumi up` again"
 _VERSION = re.compile(r"v\d+\.\d+\.\d+[\w.-]*")
 
-INTERRUPTED_PATIENCE = 10.0
+INTERRUPT_GRACE = 10.0
 """Seconds that a running call may continue after Ctrl-C. Most calls finish in that time, which
 avoids half-finished operations.
 """
@@ -200,7 +200,7 @@ def _awaited(wait: Callable[[float], _T], timeout: float) -> _T:
         except subprocess.TimeoutExpired:
             passed = time.monotonic() - begin
             # Calls that start after Ctrl-C, to return a node to service, get the grace period too.
-            given_up = is_interrupted(INTERRUPTED_PATIENCE) and passed >= INTERRUPTED_PATIENCE
+            given_up = is_interrupted(INTERRUPT_GRACE) and passed >= INTERRUPT_GRACE
             if given_up or passed >= timeout:
                 raise
 

@@ -115,7 +115,7 @@ def leaving_cluster(
     monkeypatch.setattr(readmission, "_renew", renew)
     monkeypatch.setattr(roster, "UnfinishedError", unfinished)
     monkeypatch.setattr(foresight, "Talosctl", lambda _talosconfig: cluster)
-    monkeypatch.setattr(reaching, "people_kubeconfig", lambda *_: "kubeconfig")
+    monkeypatch.setattr(reaching, "external_kubeconfig", lambda *_: "kubeconfig")
     for module in (reaching, foresight):
         monkeypatch.setattr(module, "KubernetesApi", lambda *_: cluster)
     return cluster

@@ -15,7 +15,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.rollout import autoscaled_pool, homeless
+from oxide_components.rollout import autoscaled_pool, pending_pods
 from oxide_components.rollout.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
@@ -234,7 +234,7 @@ def _leave_pods_without_a_place(monkeypatch: pytest.MonkeyPatch, seconds: float 
 
     pod = {"metadata": {"ownerReferences": [{"uid": "web"}]}}
     monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [pod])
-    for module in (autoscaled_pool, homeless):
+    for module in (autoscaled_pool, pending_pods):
         monkeypatch.setattr(module, "waiting_pods", waiting)
 
 
@@ -260,7 +260,7 @@ def test_pods_that_had_no_node_before_do_not_hold_up_the_replacement(
     """A queue may be longer than the pool can become."""
     pod = {"metadata": {"ownerReferences": [{"uid": "queue"}]}}
     monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [pod])
-    for module in (autoscaled_pool, homeless):
+    for module in (autoscaled_pool, pending_pods):
         monkeypatch.setattr(module, "waiting_pods", lambda *_: {"default/queue-9"})
     props = pool.props()
     ByText(AutoscaledPoolLifeCycle()).update("demo", props, props)
@@ -436,7 +436,7 @@ def test_pods_of_others_without_a_place_do_not_stop_the_roll_out(
     monkeypatch.setattr(pool.cluster, "items", lambda _: pods)
 
     api: Any = pool.cluster
-    assert homeless.waiting_pods(api, {"web"}) == {"default/web"}
+    assert pending_pods.waiting_pods(api, {"web"}) == {"default/web"}
 
 
 def test_no_server_goes_while_the_cluster_does_not_answer(pool: Pool) -> None:

@@ -141,10 +141,10 @@ def _props() -> dict[str, Any]:
     }
 
 
-def _answers(holds_data: dict[int, bool | None], bootstrap_says: str = "done") -> dict[str, str]:
+def _answers(has_data: dict[int, bool | None], bootstrap_says: str = "done") -> dict[str, str]:
     """Answers of control planes with data (True), without (False), or silent (None)."""
     answers = {}
-    for index, data in holds_data.items():
+    for index, data in has_data.items():
         if data is None:
             continue
         node = f"10.0.0.1{index}"
@@ -377,7 +377,7 @@ def test_a_control_plane_that_a_killed_run_has_left_off_is_started_once(
 ) -> None:
     talos.answer(_answers({1: False, 2: None, 3: False}))
     monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 30.0)
-    monkeypatch.setattr(bootstrap, "POWER_PATIENCE", 0.0)
+    monkeypatch.setattr(bootstrap, "POWER_CHECK_AFTER", 0.0)
     monkeypatch.setattr("oxide_components.engine.progress.time.sleep", lambda _seconds: None)
     started: list[str] = []
 
@@ -765,7 +765,7 @@ def _living(members: list[int], *silent: int) -> dict[str, str]:
 @pytest.fixture
 def begun(monkeypatch: pytest.MonkeyPatch, talos: FakeTalos) -> None:
     """A process whose engine has replaced nothing yet, and a cluster that is well."""
-    monkeypatch.setattr(bootstrap_refusals, "QUORUM_PATIENCE", 0)
+    monkeypatch.setattr(bootstrap_refusals, "QUORUM_TIMEOUT", 0)
     _sees(monkeypatch, ALL)
     talos.answer(_living([1, 2, 3]))
 

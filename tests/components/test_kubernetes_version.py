@@ -174,7 +174,7 @@ def test_a_refresh_finds_a_node_that_has_come_back_with_an_older_version(
     fakes: Any = living.cluster
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
     monkeypatch.setattr(
-        kubernetes_version, "_others", lambda _api, _version, _nodes: ["demo-worker-2"]
+        kubernetes_version, "_not_at_version", lambda _api, _version, _nodes: ["demo-worker-2"]
     )
     props = living.props("demo-cp-1", version="1.35.4", skip_nodes=skipped)
 
@@ -227,7 +227,7 @@ def test_a_node_that_was_left_out_is_upgraded_once_it_is_back(
     name = "demo-worker-2"
     fakes: Any = living.cluster
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fakes)
-    monkeypatch.setattr(kubernetes_version, "_others", lambda *_: [name])
+    monkeypatch.setattr(kubernetes_version, "_not_at_version", lambda *_: [name])
     skipping = living.props(
         "demo-cp-1", version="1.35.4", cilium_version="1.19.6", skip_nodes=[name]
     )

@@ -12,7 +12,7 @@ import yaml
 from cryptography import x509
 
 from lab import paths
-from oxide_components.kubernetes.kubeconfig import people_kubeconfig
+from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.talos.config_diff import load_documents
 from oxide_components.talos.machine_config import to_patch
@@ -124,7 +124,7 @@ def test_what_talos_reads_as_a_text_anyway_gives_the_config_of_the_release(gener
 
 def test_kubectl_reads_the_names_that_were_typed(tmp_path: Path) -> None:
     for name in ("4e21", "0x1", "08", "y", "on", "1-30"):
-        (tmp_path / "kubeconfig").write_text(people_kubeconfig(RAW, name, CONTROL_PLANES, None))
+        (tmp_path / "kubeconfig").write_text(external_kubeconfig(RAW, name, CONTROL_PLANES, None))
         contexts = subprocess.run(
             [
                 paths.BIN / "kubectl",

@@ -84,7 +84,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "Node objects|does not converge",
     ),
     "nobody leaves": (
-        lambda patch: patch.setattr(roster, "who_leaves", lambda *_: ([], [])),
+        lambda patch: patch.setattr(roster, "nodes_to_remove", lambda *_: ([], [])),
         _SCALE_DOWN,
         "has not been removed from the cluster",
     ),

@@ -80,7 +80,7 @@ def test_a_rebuild_is_refused_before_it_does_harm() -> None:
         _rebuild(life, "demo-cp-1")
 
     other.config, other.dead = config, True
-    with pytest.raises(UntouchedError, match=r"quorum without demo-cp-1: .* demo-cp-2"):
+    with pytest.raises(UntouchedError, match=r"quorum without demo-cp-1 after 60 s: demo-cp-2"):
         _rebuild(life, "demo-cp-1")
     assert world.touched == []
 

@@ -46,7 +46,7 @@ def test_ctrl_c_ends_a_call_that_takes_minutes(
     monkeypatch: pytest.MonkeyPatch,
     shown: Callable[[str], None] | None,
 ) -> None:
-    monkeypatch.setattr(talosctl, "INTERRUPTED_PATIENCE", 0.2)
+    monkeypatch.setattr(talosctl, "INTERRUPT_GRACE", 0.2)
     threading.Timer(0.5, progress.interrupt).start()
     begin = time.monotonic()
 

@@ -43,7 +43,7 @@ from .pending_creates import SAFE_TO_RECREATE, PendingCreate, existing_ids, pend
 RESTART_TIMEOUT = 600.0
 """Seconds to wait for a control plane that a killed run restarted, including image pulls."""
 
-API_PATIENCE = 20.0
+API_TIMEOUT = 20.0
 """Seconds to wait for the Kubernetes API if the state shows no interrupted operation."""
 
 _HCLOUD_PREFIX = "hcloud:index/"
@@ -315,7 +315,7 @@ def wait_for_api(deployment: Mapping[str, Any]) -> bool:
     All control planes must be ready, because a provider uses only one and fails if it is down.
     """
     was_killed = bool(deployment.get("deployment", {}).get("pending_operations"))
-    seconds = RESTART_TIMEOUT if was_killed else API_PATIENCE
+    seconds = RESTART_TIMEOUT if was_killed else API_TIMEOUT
     reasons = [why for _, one in apis_of(deployment) for why in _wait_for_one(one, seconds)]
     if reasons:
         print(

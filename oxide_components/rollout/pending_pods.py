@@ -18,7 +18,7 @@ may not exist yet, or the scheduler may not have seen it.
 """
 
 
-class HomelessError(OxideError):
+class PendingPodsError(OxideError):
     """Some evicted pods are still pending. `owners` holds the UIDs of their controllers."""
 
     def __init__(self, reason: str, owners: Collection[str]) -> None:
@@ -26,7 +26,7 @@ class HomelessError(OxideError):
         self.owners = sorted(owners)
 
 
-def homeless_reason(
+def unschedulable_reason(
     api: KubernetesApi, leaving: Collection[str], pool: str, expected: ExpectedNode | None
 ) -> str | None:
     """Return why the `leaving` nodes cannot be replaced by nodes like `expected`.
@@ -50,7 +50,7 @@ def homeless_reason(
 def wait_for_places(
     api: KubernetesApi, owners: Collection[str], urn: str | None, timeout: float, waited: int = 0
 ) -> None:
-    """Wait until at most `waited` pods of these owners are pending, or raise HomelessError."""
+    """Wait until at most `waited` pods of these owners are pending, or raise PendingPodsError."""
     looks = 0
 
     def reason() -> str | None:
@@ -71,7 +71,7 @@ def wait_for_places(
             "`kubectl -n kube-system logs deployment/cluster-autoscaler` shows why no node was "
             "added"
         )
-        raise HomelessError(f"{error}; {why}", owners) from None
+        raise PendingPodsError(f"{error}; {why}", owners) from None
 
 
 def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
