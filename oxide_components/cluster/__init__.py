@@ -1,1 +1,1 @@
-"""The whole cluster: which component gets what, what waits for what, and what never changes. Start reading here."""
+"""Resources of a cluster as a whole: its identity, admin addresses and running versions."""

@@ -1,4 +1,4 @@
-"""Finds the operator's own public address, so that the firewall can allow it."""
+"""Detects the operator's public IP address, so that the firewall can allow it."""
 
 import asyncio
 import contextlib
@@ -16,10 +16,10 @@ from oxide_components.facts.ports import TALOS_API_PORT
 from oxide_components.hetzner.project import Project
 
 LOOKUP_TIMEOUT = 5.0
-"""Seconds that one lookup may take."""
+"""Timeout of one lookup, in seconds."""
 
 ADDRESS_WAIT = 3.0
-"""Seconds that the end of a run may wait for the look-up of the operator's address."""
+"""How long the end of a run waits for the lookup, in seconds."""
 
 _IPV4_SERVICE = "https://ipv4.icanhazip.com"
 _IPV6_SERVICE = "https://ipv6.icanhazip.com"
@@ -43,14 +43,14 @@ def _public_cidr(url: str, prefix: int, fetch: Callable[[str], str]) -> str:
 
 
 def detect_admin_cidrs(fetch: Callable[[str], str] = _fetch) -> list[str]:
-    """The operator's public addresses: IPv4 as a /32, which has to be found, and IPv6 as its /64."""
+    """Return the operator's public IPv4 address as a /32, and their IPv6 /64 if there is one."""
     try:
-        # Nodes are reached over IPv4: an IPv6 address alone would lock its owner out.
+        # Nodes are reached over IPv4, so an IPv6 address alone would lock the operator out.
         found = [_public_cidr(_IPV4_SERVICE, 32, fetch)]
     except OxideError as error:
         raise OxideError(
             "your own public IPv4 address could not be found "
-            f"({error}); name the addresses that may reach the cluster: "
+            f"({error}); set the addresses that are allowed to reach the cluster: "
             "pulumi config set --path 'adminCidrs[0]' <address>/32"
         ) from None
     with contextlib.suppress(OxideError):
@@ -70,7 +70,7 @@ def current_cidr() -> str:
 
 
 def closed_firewall_warning(project: Project) -> str | None:
-    """For a refresh of a stack with `current`: the fix, if the firewall blocks this machine."""
+    """Return a warning for a refresh with `current`, if the firewall blocks this machine."""
     with contextlib.suppress(OxideError):
         name = f"{project.cluster}-{ROLE_CONTROL_PLANE}"
         for firewall in (one for one in project.all("firewall") if one.name == name):
@@ -85,7 +85,7 @@ def closed_firewall_warning(project: Project) -> str | None:
 
 
 def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] = _fetch) -> str | None:
-    """The operator's IPv4 address if it is in none of the ranges; None if it is, or if it cannot be found."""
+    """Return the operator's IPv4 address if it is outside all CIDRs. None if the lookup fails."""
     try:
         address = ipaddress.ip_address(fetch(_IPV4_SERVICE).strip())
         networks = [ipaddress.ip_network(cidr) for cidr in cidrs]
@@ -95,7 +95,7 @@ def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] = _fetch)
 
 
 def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
-    """Warn when the firewall admits the address that was found at creation and this run comes from another."""
+    """Warn if this run comes from a different IP address than the one detected at creation."""
 
     async def compare(cidrs: list[str]) -> None:
         if not cidrs:
@@ -104,9 +104,9 @@ def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
         with contextlib.suppress(TimeoutError):
             if address := await asyncio.wait_for(looked_up, ADDRESS_WAIT):
                 pulumi.log.warn(
-                    f"your address {address} is not among those that the firewall admits ({', '.join(cidrs)}); "
-                    "if the cluster cannot be reached, set adminCidrs"
+                    f"the firewall allows {', '.join(cidrs)}, but your address is {address}; "
+                    "if the cluster is unreachable, set adminCidrs"
                 )
 
-    # The SDK's stub knows functions and outputs only; a coroutine's result is awaited all the same.
+    # The SDK awaits a coroutine too, although its type hints do not say so.
     recorded.apply(compare)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""The cluster's identity: what cannot change during its lifetime, and the versions that it has. Every preview guards it."""
+"""The cluster's identity: its immutable settings and its versions. Every preview checks it."""
 
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -9,11 +9,13 @@ from typing import Any, Final, NotRequired
 import pulumi
 
 from oxide_components.addons.gateway_api import unavailable_reason
-from oxide_components.engine.component import unknown_if_skipped
+from oxide_components.engine.argument_keys import key_problems
+from oxide_components.engine.component import unknown_if_skipped, with_run_error
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import load, record
 from oxide_components.engine.resource import Resource
+from oxide_components.errors import refuse
 from oxide_components.facts.addressing import Ranges
 from oxide_components.facts.versions import (
     DEFAULT_CILIUM_VERSION,
@@ -45,27 +47,27 @@ _SETTING: Final = "setting"
 
 
 def _fixed(setting: str, **options: Any) -> Any:
-    """A property that never changes, and the setting from which it comes."""
+    """Declare an immutable property, with the name of its setting for error messages."""
     return field(metadata={_SETTING: setting}, **options)
 
 
 class ClusterIdentityArgs(Ranges):
-    """What a cluster is born with. All values are plain: the preview compares them."""
+    """The arguments of `ClusterIdentity`. They must be plain values, which a preview compares."""
 
     cluster_name: str
     """Name of the cluster."""
     network_cidr: str
-    """Range of the Hetzner network."""
+    """CIDR of the Hetzner network."""
     network_zone: str
     """Hetzner network zone of all nodes."""
     routing_mode: NotRequired[str]
-    """How pods' packets get from node to node: tunnel or native. Default: tunnel."""
+    """Cilium's routing mode: `tunnel` or `native`. Default: `tunnel`."""
     access: NotRequired[str]
-    """public or private: whether control planes have public addresses. Default: public."""
+    """Whether the control planes' IP addresses are `public` or `private`. Default: `public`."""
     worker_access: NotRequired[str]
-    """public or private: whether workers have public addresses. Default: public."""
+    """Whether the workers' IP addresses are `public` or `private`. Default: `public`."""
     network_id: NotRequired[int]
-    """Id of an existing network that the cluster lives in. Default: 0, a network of its own."""
+    """ID of an existing network that the cluster uses. Default: 0, for a new network."""
     talos_version: NotRequired[str]
     """Talos version of the nodes. Default: the version in the state, or Oxide's default."""
     kubernetes_version: NotRequired[str]
@@ -73,26 +75,28 @@ class ClusterIdentityArgs(Ranges):
     cilium_version: NotRequired[str]
     """Cilium version. Default: the version in the state, or Oxide's default."""
     untested_versions: NotRequired[bool]
-    """Whether versions may be one minor newer than this release was tested with. Default: false."""
+    """Whether versions may be one minor newer than those that were tested. Default: false."""
     detect_admin_cidrs: NotRequired[bool]
-    """Find out and record the operator's own public address. Default: false."""
+    """Whether to detect the operator's public IP address and store it. Default: false."""
     allows_current: NotRequired[bool]
     """Whether adminCidrs has the entry `current`. Default: false."""
     generation: NotRequired[int | None]
     """The setting `credentials.generation`, if it is above 1. Default: None."""
     secrets_file: NotRequired[str | None]
-    """File that the cluster's secrets come from. Default: None, they are made."""
+    """Path of the file from which the cluster's secrets are imported. Default: none."""
     fixed_addresses: NotRequired[Mapping[str, str]]
-    """Private addresses of control planes and of the API's load balancer, by their names. Default: none."""
+    """
+    Private IP address of each control plane and the API load balancer, by name. Default: none.
+    """
     gateway_api: NotRequired[pulumi.Input[str]]
-    """Where the definitions of the Gateway API are downloaded from. Default: none are."""
+    """Download source of the Gateway API CRDs. Default: none."""
     node_profiles: NotRequired[str]
-    """Patches and firewall rules to validate before anything is created or changed. Default: none."""
+    """Patches and firewall rules to validate before any change. Default: none."""
 
 
 @record
 class IdentityProps(ValidatedProps):
-    """`ClusterIdentityArgs` as they are recorded, and what is found out at creation."""
+    """The arguments as stored in the state, and the values that are determined at creation."""
 
     cluster_name: str = _fixed("clusterName")
     network_cidr: str = _fixed("network.cidr")
@@ -131,13 +135,13 @@ class IdentityProps(ValidatedProps):
 
 class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
     """
-    Refuses every change of what is recorded, and the name of another cluster.
+    Rejects changes of immutable settings, and the name of another cluster.
 
-    It is never replaced, so it can be the `deleted_with` of others.
+    The resource is never replaced, so others can use it as `deleted_with`.
     """
 
     def filled(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
-        """Fill in the versions that are recorded and not chosen anew."""
+        """Fill in each unset version from the state, or with the default for a new cluster."""
         recorded = olds.versions if olds else ("", "", "")
         at_creation = DEFAULT_TALOS_VERSION, DEFAULT_CILIUM_VERSION, DEFAULT_KUBERNETES_VERSION
         talos, cilium, kubernetes = (
@@ -155,16 +159,16 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return with_validation_state(olds, filled)
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
-        """Refuse a changed identity, incompatible versions, a taken name and invalid configs."""
+        """Reject a changed identity, incompatible versions, a taken name and invalid configs."""
         if olds and olds.uid:
             news.run.cluster(news.cluster_name).uid = olds.uid
         reasons = [_change_refusal(olds, news), _lower_generation(olds, news)] if olds else []
         if too_old := _too_old(news):
             reasons.append(too_old)
         elif olds is None or olds.versions != news.versions:
-            # A cluster that runs may keep what it has.
+            # Only checked on a change: a running cluster may keep its versions.
             reasons += _skew(news, untested=news.untested_versions)
-            # Now, and not when the servers are there and paid for.
+            # Check talosctl before any server is billed.
             if not any(reasons):
                 reasons.append(client_problem(news.talos_version))
         if not any(reasons):
@@ -175,18 +179,18 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return list(filter(None, reasons))
 
     def diff(self, olds: IdentityProps, news: IdentityProps) -> bool:
-        """Other versions, or what is yet to be recorded: an address, the uid."""
+        """Update for new versions, or to store a missing IP address or uid."""
         for warning in _warnings(olds, news):
             log_warning(news.urn, warning)
         if newer := newer_versions(*news.versions, untested=news.untested_versions):
             log_info(news.urn, newer)
         lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
-        # A refresh reads it from the outputs.
+        # A refresh reads `allows_current` from the outputs.
         is_toggled = olds.allows_current != news.allows_current
         return olds.versions != news.versions or lacks_address or is_toggled or not olds.uid
 
     def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
-        """The new versions with the recorded address and uid."""
+        """Return the new inputs with the IP address and uid from the state."""
         return replace(news, admin_cidrs=olds.admin_cidrs, uid=olds.uid)
 
     def create(self, props: IdentityProps) -> IdentityProps:
@@ -194,12 +198,15 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         if recorded.admin_cidrs:
             log_info(
                 props.urn,
-                f"the firewall admits your own address: {', '.join(recorded.admin_cidrs)}; to admit more, list all in adminCidrs, this one included",
+                f"the firewall allows your address: {', '.join(recorded.admin_cidrs)}; to allow "
+                "more, list all of them in adminCidrs, including this one",
             )
         return recorded
 
     def read(self, props: IdentityProps) -> IdentityProps:
-        """A refresh runs no program, so it cannot allow a new address."""
+        """
+        Warn if the firewall blocks this machine. A refresh runs no program, and cannot open it.
+        """
         if props.allows_current:
             project = Project.for_preview(props.run, props.cluster_name)
             if warning := closed_firewall_warning(project):
@@ -207,54 +214,59 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return props
 
     def delete(self, props: IdentityProps) -> None:
-        """Remove what a killed run may have created without recording it."""
+        """Delete snapshots and the SSH key that a killed run may have left out of the state."""
         remove_snapshots(props.run.account, props.cluster_name, uid=props.uid, urn=props.urn)
         remove_ssh_key(props.run.account, props.cluster_name, props.uid)
 
     def update(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
-        """Record the versions, and what was not recorded before."""
+        """Store the versions, and any value that an earlier release did not store."""
         return _recorded(self.previewed(olds, news))
 
 
 class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCycle):
-    """What cannot change on a live cluster; also the sentinel of `deleted_with` for in-cluster resources."""
+    """
+    Rejects changes of a cluster's immutable settings, and keeps its versions in the state.
+
+    `Cluster` and composed clusters declare their own. Use it only with standalone components.
+    """
 
     contract: pulumi.Output[str]
-    """Config contract of all machine configs, pinned at creation."""
+    """The Talos version whose config format the cluster uses. It is set at creation."""
     talos_version: pulumi.Output[str]
-    """Talos version that the nodes are meant to run. Known in every preview, like the next two."""
+    """Desired Talos version. Like the other versions, it is known in every preview."""
     kubernetes_version: pulumi.Output[str]
-    """Kubernetes version that the cluster is meant to run."""
+    """Desired Kubernetes version."""
     cilium_version: pulumi.Output[str]
-    """Version of Cilium that the cluster is meant to run."""
+    """Desired Cilium version."""
     admin_cidrs: pulumi.Output[list[str]]
-    """Detected addresses of the operator; empty where none were asked for."""
+    """The operator's detected CIDRs. Empty without `detect_admin_cidrs`."""
     first_generation: pulumi.Output[float | None]
-    """The generation of the CAs that the cluster was created with. None for 1."""
+    """Random ID of the cluster, and a label of all its objects at Hetzner."""
     uid: pulumi.Output[str]
     """Text that no other cluster has. All of the cluster's objects at Hetzner carry it."""
 
     def __init__(
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
+        with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(args, ClusterIdentityArgs))
         super().__init__(name, load(IdentityProps, args), opts)
         unknown_if_skipped(self, *ClusterIdentity.__annotations__)
 
 
 def _conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[str]:
-    """Why others hinder what this run makes for the first time."""
+    """Return conflicts of new names and IP addresses with existing objects at Hetzner."""
     before = olds.fixed_addresses if olds else {}
     new = dict((news.fixed_addresses or {}).items() - (before or {}).items())
-    # An earlier release has recorded none, and then the cluster may have these names.
+    # Earlier releases stored no addresses, so the names may be the cluster's own.
     return conflicts(news.run, news.cluster_name, new, news.network_id, names=before is not None)
 
 
 def _missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | None:
-    """Why files cannot be had that this run applies once nodes may have gone."""
+    """Return an error if the Gateway API CRDs that this run needs cannot be downloaded."""
     if not news.gateway_api:
         return None
     version = gateway_api_of(news.cilium_version)
-    # An earlier release has recorded no source, and then the cluster may have the definitions.
+    # Earlier releases stored no source, so the cluster may already have the CRDs.
     has_source = olds and olds.gateway_api in (None, news.gateway_api)
     if olds and has_source and gateway_api_of(olds.cilium_version) == version:
         return None
@@ -262,7 +274,7 @@ def _missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | 
 
 
 def _recorded(props: IdentityProps) -> IdentityProps:
-    """The same with what is found out once."""
+    """Fill in the values that are determined only once."""
     admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
     uid = props.uid or secrets.token_hex(8)
     props.run.cluster(props.cluster_name).uid = uid
@@ -270,20 +282,20 @@ def _recorded(props: IdentityProps) -> IdentityProps:
 
 
 def _change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
-    """Why the recorded identity cannot become the new one; None where nothing of it changes."""
+    """Return an error that lists the changed immutable settings. None if there are none."""
     changed = [
         f"oxide:{one.metadata[_SETTING]}: {before} cannot become {after}"
         for one in fields(news)
         if _SETTING in one.metadata
         and (before := getattr(olds, one.name)) != (after := getattr(news, one.name))
     ]
-    # Pulumi would replace the secrets by those of the file.
+    # Pulumi would replace the secrets with those in the file.
     if news.secrets_file and news.secrets_file != olds.secrets_file:
-        changed.append(f"oxide:backup.secretsFile: {news.secrets_file} comes too late")
-    head = f"The identity of cluster {olds.cluster_name} cannot change while it lives:"
+        changed.append(f"oxide:backup.secretsFile: {news.secrets_file} is for new clusters only")
+    head = f"These settings of the cluster {olds.cluster_name} cannot be changed:"
     fix = (
-        "Set the old values back, or create a second cluster with the new ones (another stack, another "
-        "clusterName) and move the workloads: docs/operations.md, 'Moving to a new cluster'."
+        "Restore the old values, or create a second cluster in a new stack with a different "
+        "clusterName and move the workloads: docs/operations.md, 'Moving to a new cluster'."
     )
     return "\n  ".join([head, *changed, fix]) if changed else None
 
@@ -304,20 +316,20 @@ def _too_old(news: IdentityProps) -> str | None:
     if version is None or oldest is None or version.series >= oldest:
         return None
     return (
-        f"oxide:talosVersion: {news.talos_version} cannot read the cluster's machine configs, which follow the contract "
-        f"{news.contract} since its creation; use {news.contract}.0 or newer"
+        f"oxide:talosVersion: {news.talos_version} cannot read the cluster's machine configs, "
+        f"which have the format of Talos {news.contract}; use {news.contract}.0 or newer"
     )
 
 
 def _skew(news: IdentityProps, *, untested: bool) -> list[str]:
-    """What keeps the versions from running together, as messages."""
+    """Return a message for each version that is incompatible with the others."""
     talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
     problems = skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)
     return [problem.text() for problem in problems]
 
 
 def _warnings(olds: IdentityProps, news: IdentityProps) -> Iterator[str]:
-    """What each preview says about a running cluster."""
+    """Yield the warnings that every preview shows for a running cluster."""
     talos, cilium, kubernetes = news.versions
     if news.untested_versions:
         yield from (f"{text} ({UNTESTED} allows it)" for text in _skew(news, untested=False))
@@ -328,5 +340,5 @@ def _warnings(olds: IdentityProps, news: IdentityProps) -> Iterator[str]:
 
 
 def today() -> date:
-    """The day that deadlines are held against."""
+    """Return the date with which end-of-support dates are compared."""
     return datetime.now(UTC).date()

@@ -1,9 +1,9 @@
 """
-The output `versions`: what a cluster runs, which is not what it is set to during an upgrade.
+The output `versions`: the running versions, which lag behind the settings during an upgrade.
 
-Pulumi records the outputs of a stack together. If `versions` always waited for the nodes, a failed
-run would record no kubeconfig either. So it waits only until the cluster has once been seen to run
-the desired versions. The resource keeps that in its inputs, which need no update to change.
+Pulumi stores all outputs of a stack together. If `versions` always waited for the nodes, a failed
+run would not store the kubeconfig either. So it waits only until the desired versions have been
+observed once. The resource keeps that in its inputs, which change without an update.
 """
 
 from collections.abc import Mapping, Sequence
@@ -35,12 +35,12 @@ from .identity import ClusterIdentity
 _TIMEOUT = 3.0
 
 Versions = Mapping[str, str]
-"""Of talos, kubernetes and cilium."""
+"""Versions by the keys `talos`, `kubernetes` and `cilium`."""
 
 
 @record
 class RunningVersionsProps(Properties):
-    """The desired versions of a cluster, and those that it was last seen to run."""
+    """The desired versions of a cluster, and the last observed ones."""
 
     desired: Versions
     nodes: Sequence[str] = ()
@@ -49,11 +49,11 @@ class RunningVersionsProps(Properties):
 
 
 class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
-    """Queries the Kubernetes API only until the cluster is seen to run the desired versions."""
+    """Queries the Kubernetes API only until it has observed the desired versions."""
 
     def __init__(self) -> None:
         self._checked: dict[str | None, Versions] = {}
-        """What runs before this update, by the URN of each resource that the engine has checked."""
+        """The versions before this update, by the URN of each resource that has been checked."""
 
     def filled(
         self, olds: RunningVersionsProps | None, news: RunningVersionsProps
@@ -71,7 +71,7 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
         return news
 
     def call(self, props: RunningVersionsProps) -> dict[str, Any]:
-        """With a kubeconfig, return what runs now. Otherwise, what the check has found, if any."""
+        """Return the versions: observed now if there is a kubeconfig, else during the check."""
         known = self._checked.get(props.urn)
         if props.kubeconfig:
             known = _observed(replace(props, running=known), is_finished=known is not None)
@@ -79,7 +79,7 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
 
 
 class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersionsLifeCycle):
-    """Never changes. The program reads it with a function call."""
+    """A resource that is never updated. The program reads it with an invoke."""
 
     def __init__(
         self,
@@ -126,14 +126,14 @@ class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersions
     def _call(self, props: RunningVersionsProps) -> Any:
         options = pulumi.InvokeOutputOptions(parent=self)
         arguments = without_dependencies({**dump(props), "urn": self.urn})
-        # Pulumi's mocks answer with nothing by default.
+        # Pulumi's mocks return None by default.
         return pulumi.runtime.invoke_output(self.type_token, arguments, options).apply(
             lambda answer: answer or {}
         )
 
 
 def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Versions | None:
-    """Return what runs; what was seen last if the API does not answer."""
+    """Return the running versions, or the last observed ones if the API is unreachable."""
     desired, last = props.desired, props.running
     if not (props.kubeconfig and is_known(props.kubeconfig)):
         return last
@@ -155,7 +155,7 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
 
 
 def _behind(running: Sequence[str], desired: str) -> str:
-    """Return the lowest version that differs from the desired one, else that."""
+    """Return the lowest version that differs from the desired one, or else the desired one."""
     others = {one: parse(one.removeprefix("v")) for one in running if one != desired}
     numbers = {one: version.numbers for one, version in others.items() if version}
     return min(numbers, key=numbers.__getitem__, default=desired)

@@ -1,1 +1,1 @@
-"""The components that programs import, one in each module."""
+"""The components that programs import, and the assembly of a cluster from them."""

@@ -1,4 +1,4 @@
-"""What the components of a cluster are told: its configuration in their words."""
+"""Translates a cluster's settings into the explicit arguments of its components and resources."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -37,7 +37,7 @@ from .foundation import Foundation
 
 
 def identity(config: ClusterConfig) -> ClusterIdentityArgs:
-    """What cannot change, and the versions that the configuration chooses."""
+    """Return the immutable settings and the versions."""
     download = download_source(config.cilium.gateway_api_manifest)
     return {
         **config.address_plan.texts,
@@ -63,7 +63,7 @@ def identity(config: ClusterConfig) -> ClusterIdentityArgs:
 
 
 def _profiles(config: ClusterConfig) -> list[NodeProfile]:
-    """The node profiles with Oxide's own patches, as the first node of each pool gets them."""
+    """Return the node profiles with Oxide's own patches, as for the first node of each pool."""
     cluster, network = facts_of(config, ""), config.network
     control_planes, *workers = node_profiles(config)
     own = [Patch(text=text) for text in _backup_patches(config)]
@@ -86,7 +86,7 @@ def _backup_patches(config: ClusterConfig) -> list[str]:
 
 
 def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
-    """Address by the name of each control plane and of the API's load balancer."""
+    """Return the private IP address of each control plane and the API load balancer, by name."""
     cluster, plan = config.cluster_name, config.address_plan
     addresses = enumerate(plan.control_plane_addresses(config.control_planes), start=1)
     found = {
@@ -99,7 +99,7 @@ def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
 
 
 def facts(base: Foundation) -> ClusterArgs:
-    """What the machine configs of all nodes have in common."""
+    """Return the values that the machine configs of all nodes share."""
     config, identity = base.config, base.identity
     return ClusterArgs(
         **facts_of(config, identity.talos_version),
@@ -109,13 +109,13 @@ def facts(base: Foundation) -> ClusterArgs:
         uid=identity.uid,
         ssh_key_id=base.ssh_key.key_id,
         placement_groups=config.placement_groups,
-        # Those of a role and of a pool follow, see `patches_of`.
+        # The patches of a role and of a pool follow. See `patches_of`.
         config_patches=config.talos.patches.all,
     )
 
 
 def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]]:
-    """The user's patches with the machine type that gets them, for each kind of node that has any."""
+    """Return each distinct combination of a machine type and the user's patches for it."""
     own = {("controlplane", config.patches_of())}
     own |= {("worker", config.patches_of(pool)) for pool in config.pools}
     found = {(machine_type, (*config.talos.patches.all, *texts)) for machine_type, texts in own}
@@ -123,9 +123,9 @@ def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]
 
 
 def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
-    """What workers need to join."""
+    """Return the values that the cluster's own workers need."""
     return JoinArgs(
-        # To mypy, these facts might have more keys than they declare.
+        # mypy assumes that `facts` can have more keys than it declares.
         **facts,  # type: ignore[typeddict-item]
         location=base.config.location,
         subnet_id=base.network.worker_subnet_id,
@@ -137,7 +137,7 @@ def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
 
 
 def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> JoinArgs:
-    """The same for pools beside the cluster's own, with what they need to change and remove their nodes."""
+    """Add the credentials and settings with which a standalone pool updates its own nodes."""
     config, patches = base.config, base.config.talos.patches
     return {
         **join,
@@ -202,7 +202,11 @@ def worker_pool(
 
 
 def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
-    """Setting for which a node or a pool, or without a name Kubernetes, waits with another version. Empty for none."""
+    """
+    Return the setting that pauses the upgrade of a node or pool. Empty if there is none.
+
+    Without `names`, it is the Kubernetes upgrade.
+    """
     if config.rollout.pause:
         return "rollout.pause"
     waits = config.rollout.canary and set(names).isdisjoint(config.rollout.canary)
@@ -210,7 +214,7 @@ def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
 
 
 def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
-    """How changes reach existing nodes."""
+    """Return the inputs of the rolling update."""
     config = base.config
     return ChangeInputs(
         cluster_name=config.cluster_name,
@@ -229,7 +233,7 @@ def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
 
 
 def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSystem:
-    """The system that all nodes are meant to run."""
+    """Return the desired versions and schematic of all nodes."""
     return WantedSystem(
         talos_version=as_resolved(identity.talos_version),
         schematic_id=config.talos.schematic_id,

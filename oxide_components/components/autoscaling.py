@@ -1,4 +1,4 @@
-"""The autoscaled pools of a cluster: the autoscaler that creates their nodes, and the resources that replace old ones."""
+"""The cluster autoscaler, and the resources that replace outdated nodes of its pools."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -37,12 +37,13 @@ def autoscaled_pools(
     after: Sequence[pulumi.Resource],
 ) -> list[pulumi.Resource]:
     """
-    Declare the autoscaler, if a pool needs it, and the nodes that it creates. Returns what finishes all nodes.
+    Declare the autoscaler and its pools, if there are any. Return the last resources.
 
-    `after` finishes the fixed nodes: no kubelet may be newer than the API servers.
+    `after` ends the update of all other nodes, because no kubelet may be newer than the API
+    servers.
     """
     config, scope = base.config, base.scope
-    # The settings refuse autoscaled pools without the controller that has the credentials.
+    # Validation rejects autoscaled pools without the cloud controller, which has the credentials.
     if not config.autoscaled_pools or credentials is None:
         return list(after)
     groups = [_node_group(base, pool, join) for pool in config.autoscaled_pools]
@@ -68,7 +69,7 @@ def autoscaled_pools(
                 fallback_options=group.fallback_options,
                 expected=cast(ExpectedNode, group.expected),
             ),
-            # A whole destroy clears them away after the control planes: see CloudCleanup.
+            # In a destroy, `CloudCleanup` deletes their servers after the control planes.
             scope.options(depends_on=[running], deleted_with=base.identity),
         )
         for group in groups
@@ -77,7 +78,7 @@ def autoscaled_pools(
 
 
 def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> NodeGroup:
-    """What the autoscaler is told of a pool."""
+    """Return the autoscaler's node group for a pool."""
     config = base.config
     group = naming.node_group(config.cluster_name, pool.name)
     as_node = pool.but(
@@ -88,7 +89,7 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
         worker_configuration(join, as_node, "", base.scope.parent)
     )
     made_as = f"{pool.server_type} {pool.location} {pool.generation}"
-    # A new snapshot replaces the old one long before the autoscaler learns of it, and pods need nodes meanwhile.
+    # Use a label selector: an upgrade deletes the old snapshot before it updates the autoscaler.
     own_image = "" if config.talos.image else owned_by(config.cluster_name, pool.architecture)
     image = pulumi.Output.from_input(image_for(base.images, pool.server_type))
     least = config.memory.get(pool.server_type, 0)
@@ -99,7 +100,7 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
         image=without_dependencies(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data)),
         expected=machine_config.apply(with_run_error(partial(expected_node, config, pool))),
-        # A config holds so long random texts that its hash can be shown.
+        # The config contains long random keys, so its hash reveals nothing.
         config=pulumi.Output.unsecret(
             machine_config.apply(lambda text: fingerprint(f"{made_as} {text}"))
         ),

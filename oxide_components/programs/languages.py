@@ -1,4 +1,4 @@
-"""`Cluster` and `WorkerPool` for programs in other languages: their schema, and how the plugin makes them."""
+"""`Cluster` and `WorkerPool` for other languages: their schema, and their construction."""
 
 import re
 from collections.abc import Mapping
@@ -33,7 +33,7 @@ _TEXT: Final = {"type": "string"}
 _SECRET: Final = {"type": "string", "secret": True}
 
 _NUMBERS_TOO: Final = [get_args(kind)[1:] for kind in (ImageReference, PortRange)]
-"""Notes of texts that people write as numbers."""
+"""The annotations of string settings that also accept numbers."""
 
 _CLUSTER_OUTPUTS: Final[Mapping[str, Any]] = {
     "endpoint": _TEXT,
@@ -57,7 +57,7 @@ def construct(
         dry_run.send(secrets=[plain_args[key] for key in given.secret_keys - {"join"}])
     if type_token == naming.TYPE_WORKER_POOL:
         args = {re.sub("([A-Z])", r"_\1", key).lower(): one for key, one in plain_args.items()}
-        # The pool's resources have to go before those of the cluster.
+        # Keep the dependency, so that the pool is deleted before the cluster.
         join = pulumi.Output.from_input(given["join"]).apply(lambda _: given.plain["join"])
         args["join"] = pulumi.Output.secret(join)
         pool = WorkerPool(name, cast(WorkerPoolArgs, args), opts)
@@ -70,7 +70,7 @@ def construct(
 
 
 def package_schema(version: str) -> dict[str, Any]:
-    """The schema from which Pulumi makes SDKs and checks programs."""
+    """Return the schema from which Pulumi generates SDKs and validates programs."""
     types: dict[str, Any] = {}
     pool = {**_properties(WorkerPoolConfig, types), "join": _ANY, "rdns": _TEXT}
     pool_inputs = {
@@ -103,7 +103,7 @@ def _component(
 
 
 def _properties(kind: Any, types: dict[str, Any]) -> dict[str, Any]:
-    """Settings as properties; the types of structures go into `types`."""
+    """Return the settings as schema properties, and add their object types to `types`."""
     texts = descriptions(kind)
     return {
         setting.key: {
@@ -115,7 +115,7 @@ def _properties(kind: Any, types: dict[str, Any]) -> dict[str, Any]:
 
 
 def _default(setting: Setting) -> str:
-    """The default as a sentence. As one of the schema's own, SDKs would send it as if the program had set it."""
+    """Describe the default in a sentence. SDKs would send a schema default as if it were set."""
     value = setting.default
     if value in (MISSING, None, "", ()) or isinstance(value, Mapping) or is_dataclass(value):
         return ""
@@ -125,7 +125,7 @@ def _default(setting: Setting) -> str:
 
 def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> dict[str, Any]:
     if hint == Patch:
-        # Text or a mapping.
+        # A string or a mapping.
         return dict(_ANY)
     kind, _, notes = unwrapped(hint)
     inner = get_args(kind)
@@ -136,7 +136,7 @@ def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> d
     if setting and setting.notes in _NUMBERS_TOO:
         return {"oneOf": [_TEXT, {"type": "integer"}]}
     if get_origin(kind) is Literal and setting:
-        # Relaxed: programs may still give any text.
+        # A relaxed enum: programs can still pass any string.
         name = f"{setting.key[0].upper()}{setting.key[1:]}"
         types[f"oxide:index:{name}"] = {**_TEXT, "enum": [{"value": one} for one in inner]}
         return {"oneOf": [_TEXT, {"$ref": f"#/types/oxide:index:{name}"}]}
@@ -158,7 +158,7 @@ def _declared(kind: Any, types: dict[str, Any]) -> str:
 
 
 def _whole(value: Any) -> Any:
-    """A value with whole numbers as such: on their way they become floats."""
+    """Convert whole numbers back to integers. Pulumi's protocol sends them as floats."""
     if isinstance(value, dict):
         return {key: _whole(entry) for key, entry in value.items()}
     if isinstance(value, list):

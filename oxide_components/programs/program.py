@@ -1,4 +1,4 @@
-"""How Oxide behaves as a Pulumi program: quiet on Ctrl-C, one clean error for a bad configuration."""
+"""Runs Oxide as a Pulumi program: no traceback on Ctrl-C, and one error for invalid settings."""
 
 import atexit
 import gc
@@ -19,20 +19,21 @@ if TYPE_CHECKING:
     from oxide_components.components.cluster import Cluster
 
 SHOWN = 32
-"""Exit code that tells Pulumi's Python host that the user has already been told."""
+"""The exit code that tells Pulumi's Python host that the error has already been shown."""
 
 
 def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
     """
-    The settings of the stack, for a program that makes one cluster of them.
+    Read and validate the stack's settings, as the arguments of a `Cluster`.
 
-    If the cluster gets its own hcloud provider, pass the cluster's `opts`.
+    If the cluster has its own hcloud provider, pass the cluster's `opts`.
 
-    What is wrong with them ends the program before anything is declared. From then on an interrupt ends it without a traceback.
+    If settings are invalid, this reports all problems and exits the program. It also makes Ctrl-C
+    exit the program without a traceback.
     """
     # Pulumi's host interrupts the program whenever a resource fails, not only on Ctrl-C.
     signal.signal(signal.SIGINT, lambda *_: os._exit(SHOWN))
-    # At its end Python would search all objects for garbage, which takes a tenth of a run without changes.
+    # Skip the garbage collection at exit, which takes a tenth of a run without changes.
     atexit.register(gc.freeze)
     drop_hidden_debug_messages()
     try:
@@ -43,10 +44,10 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
 
 
 def cluster_of_stack(name: str) -> "Cluster":
-    """The cluster that the stack's settings describe; `name` begins the names of its resources."""
+    """Declare the cluster of the stack's settings. `name` is the prefix of its resource names."""
     config = load_config()
     start_plugin(name, protected=config.deletion_protection)
-    # While the plugin starts, Python reads all of this: both take about as long.
+    # Import the components while the plugin starts. Both take about the same time.
     from oxide_components.components.cluster import Cluster
 
     return Cluster(name, config)

@@ -85,7 +85,7 @@ def test_chosen_versions_have_to_fit_the_recorded_ones() -> None:
 def test_secrets_from_a_file_are_for_new_clusters_only() -> None:
     file = {"secrets_file": "./secrets.yaml"}
     (failure,) = provider.check(_recorded(), {**BORN, **file}).failures
-    assert "oxide:backup.secretsFile: ./secrets.yaml comes too late" in failure.reason
+    assert "oxide:backup.secretsFile: ./secrets.yaml is for new clusters only" in failure.reason
 
     born_with_it = {**_recorded(), **file}
     assert not provider.check(born_with_it, {**BORN, **file}).failures

@@ -1,5 +1,7 @@
 """A cluster that is composed of the components: its wiring, and the arguments that it rejects."""
 
+import asyncio
+import logging
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -21,6 +23,9 @@ from .recording import CLIENT_CONFIGURATION, FACTS, JOIN, Recorder, record, reso
 ADMINS = ["203.0.113.7/32"]
 PATCH = "machine: {sysctls: {vm.swappiness: '1'}}"
 SERVER = "hcloud:index/server:Server"
+
+# As in Pulumi's host: after a program has failed, each of its outputs would log the error.
+logging.getLogger("asyncio").setLevel(logging.CRITICAL)
 
 
 @pytest.fixture(autouse=True)
@@ -59,6 +64,10 @@ def _failure(program: Callable[[], object]) -> tuple[list[str], list[str]]:
     recorder = recording.prepare()
     with pytest.raises(pulumi.RunError) as failure:
         pulumi.runtime.test(lambda: program() and None)()
+    # Open requests must end here: they could still create resources, or fail the next test.
+    loop = recording._loop()
+    while tasks := asyncio.all_tasks(loop):
+        assert loop.run_until_complete(asyncio.wait(tasks, timeout=30))[0]
     created = [one for one in recorder.registrations if one.custom]
     names = [one.name for one in created if not one.type.startswith("pulumi:providers:")]
     return str(failure.value).split("\n  "), names
@@ -296,6 +305,7 @@ def test_options_in_place_of_the_arguments_are_rejected(name: str) -> None:
         (oxide.WorkerPool, {"join": {"name": "c"}, "count": -1}, 16),
         (oxide.CiliumRelease, {"hubble": "ui"}, 3),
         (oxide.ApiLoadBalancer, {"cluster_name": "c"}, 4),
+        (oxide.ClusterIdentity, {"cluster_name": "c"}, 7),
     ],
 )
 def test_wrong_explicit_arguments_get_one_message(component: Any, args: Any, problems: int) -> None:

@@ -90,7 +90,7 @@ def test_a_new_cluster_cannot_have_the_name_of_a_living_one(cloud: Client) -> No
     # Whoever has lost the state gets to read the way back, and no advice to delete.
     assert "oxide:clusterName: demo is the name of a cluster that has servers. " in refusal.reason
     assert "delete nothing: docs/backups.md, 'The state is lost'" in refusal.reason
-    assert "delete what" not in refusal.reason
+    assert "delete the objects" not in refusal.reason
     assert "network demo, server demo-cp-1, server demo-cp-2 and 1 more" in refusal.reason
     # The first run of its own cluster may have ended half-way.
     assert ByText(ClusterIdentityLifeCycle()).check(first, dict(BORN)).failures == []
@@ -101,7 +101,7 @@ def test_what_a_destroyed_cluster_has_left_may_go(cloud: Client) -> None:
     (refusal,) = ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
 
     assert "has left network demo in this Hetzner project, and no server" in refusal.reason
-    assert "delete what is left: it has the label cluster=demo" in refusal.reason
+    assert "delete the objects with the label cluster=demo" in refusal.reason
 
 
 def test_a_silent_hetzner_refuses_no_name(root: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -140,7 +140,7 @@ def test_a_stack_that_0_1_0_has_begun_beside_another_cluster_is_told_so(
     own_network.update(labels={**CLUSTER, "cluster-uid": "first"})
     provider.diff("demo", old, inputs)
     (warning,) = (text for text in said if "another stack" in text)
-    assert "a cluster demo in this Hetzner project, which has network demo." in warning
+    assert "a cluster demo in this Hetzner project, with network demo." in warning
 
 
 @pytest.mark.parametrize("uid", [None, "first"])

@@ -284,7 +284,7 @@ def test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost(
     heir.ok("config", "set", "--plaintext", *file)
     run = heir.run("preview")
     assert run.code != 0
-    assert "oxide:backup.secretsFile: ./secrets.yaml comes too late" in run.text
+    assert "oxide:backup.secretsFile: ./secrets.yaml is for new clusters only" in run.text
 
 
 def _passphrase(stack: Stack) -> str:

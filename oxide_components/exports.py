@@ -1,1 +1,0 @@
-"""Unused. It is deleted together with its entry in the import layers of pyproject.toml."""
