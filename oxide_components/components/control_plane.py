@@ -131,7 +131,7 @@ class ControlPlane(Part):
         cluster, first = args["cluster"], _planned(args)[0]
         node = NodeFacts(name=first.name, pool=first.pool, public=bool(args.get("public", True)))
         patches = args.get("config_patches", ())
-        self.options = after_config_check(self, self.options, cluster, node, patches)
+        self._options = after_config_check(self, self.options, cluster, node, patches)
         scope, system = Operations(self).scope, standalone.wanted_system(cluster)
         with deferred_repairs() as repairs:
             self.declare(args, before_roster=[repairs.output])

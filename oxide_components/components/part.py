@@ -26,13 +26,6 @@ from oxide_components.hetzner.ownership import labelled
 class Part(pulumi.ComponentResource):
     """A component that can be part of a cluster."""
 
-    spec: Mapping[str, Any] | None
-    """The arguments of a part of a cluster. None for a standalone component."""
-    options: pulumi.ResourceOptions | None
-    """The component's options. Its children inherit `depends_on` from them."""
-    identity: ClusterIdentity | None = None
-    """The identity of the component's cluster, once the cluster has been assembled."""
-
     def __init__(
         self,
         type_token: str,
@@ -40,7 +33,10 @@ class Part(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions | None,
         spec: Mapping[str, Any] | None = None,
     ) -> None:
-        self.spec, self.options = spec, opts
+        # Private, because `pulumi.export` of a component shows its public attributes, and a spec
+        # can contain credentials.
+        self._spec, self._options = spec, opts
+        self._identity: ClusterIdentity | None = None
         if spec is not None:
             opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid))
             # Only the children wait. The roster needs the machine configs of a pool, so a pool
@@ -51,15 +47,30 @@ class Part(pulumi.ComponentResource):
             self._attached = at_program_end(self._require_cluster, or_when=self._is_attached)
 
     @property
+    def spec(self) -> Mapping[str, Any] | None:
+        """The arguments of a part of a cluster. None for a standalone component."""
+        return self._spec
+
+    @property
+    def options(self) -> pulumi.ResourceOptions | None:
+        """The component's options. Its children inherit `depends_on` from them."""
+        return self._options
+
+    @property
+    def identity(self) -> ClusterIdentity | None:
+        """The identity of the component's cluster, once the cluster has been assembled."""
+        return self._identity
+
+    @property
     def title(self) -> str:
         """The type and name with which messages about the component begin."""
         return f"{self.pulumi_resource_type.rpartition(':')[2]} {self.pulumi_resource_name}"
 
     def attach(self, identity: ClusterIdentity) -> None:
         """Make the children wait for the cluster's identity, and label them with its uid."""
-        self.identity = identity
+        self._identity = identity
         after = pulumi.ResourceOptions(depends_on=[identity])
-        self.options = pulumi.ResourceOptions.merge(self.options, after)
+        self._options = pulumi.ResourceOptions.merge(self.options, after)
 
     def _child(self, **options: Any) -> pulumi.ResourceOptions:
         return child_options(self, self.options, **options)

@@ -79,7 +79,7 @@ class WorkerPool(Part):
         join, pool = plan.join, plan.pool
         if pool.size:
             node = worker_facts(pool, plan.nodes[0].name, join.get("public", True))
-            self.options = after_config_check(self, self.options, join, node, pool.config_patches)
+            self._options = after_config_check(self, self.options, join, node, pool.config_patches)
         if "talosconfig" in join:
             self._finish(standalone.declare_pool(plan, self, self.options))
             return

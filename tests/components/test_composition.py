@@ -10,6 +10,7 @@ from typing import Any
 import pulumi
 import pulumi_hcloud as hcloud
 import pytest
+from pulumi.runtime.stack import massage
 
 import oxide_components as oxide
 from oxide_components.components.specs import POOL_SETTINGS, all_arguments
@@ -260,6 +261,14 @@ def test_outputs_and_dependencies_work_before_the_cluster_is_complete() -> None:
     assert is_secret
     assert recorder.named("data").dependencies == ["worker-1"]
     assert "c-cp-api" in recorder.named("worker-1", SERVER).dependencies
+
+
+def test_an_exported_component_does_not_show_its_arguments() -> None:
+    planes: list[oxide.ControlPlane] = []
+    patches = ["machine: {env: {TOKEN: planted-in-a-patch}}"]
+    record(lambda: planes.append(_compose(plane={"config_patches": patches})))
+
+    assert "planted-in-a-patch" not in str(massage(planes[0], []))
 
 
 def test_two_composed_clusters_share_a_program_but_no_component() -> None:
