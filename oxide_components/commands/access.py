@@ -141,8 +141,8 @@ def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
     if keyring := keyring_of(with_keyrings(pulumi), outputs):
         if patch_for and keyring.stage.is_rotating:
             raise OxideError(
-                "the CAs are being rotated, and a patch could cut a node off. Finish the rotation "
-                "with `pulumi up`, or give the node a new system with `oxide replace`"
+                "the CAs are being rotated, and a patch could disconnect a node. Finish the "
+                "rotation with `pulumi up`, or reinstall the node with `oxide replace`"
             )
         recorded = keyring.lasting_secrets(recorded)
     if patch_for:

@@ -107,7 +107,7 @@ def secret_findings(survey: Survey) -> Iterator[Finding]:
         # Skip the slow parsing if the config has no drift: its secrets are then correct.
         if not (secrets and own and live) or (own.wanted and "config" not in one.drift):
             continue
-        # During a rotation, the outputs can be a pass behind.
+        # During a CA rotation, the stack outputs can be one pass behind the nodes.
         wanted = own.wanted.config if cluster.keyring and own.wanted else ""
         if problem := drift(live, wanted or secrets_patch(secrets, own.role)):
             fix = drift_fix(own.role, one.address, cluster.name, cluster.stack or "")

@@ -60,7 +60,7 @@ class RecordedCluster:
         self.join: Mapping[str, Any] = outputs.get("join") or {}
         self.name: str = self.join.get("name") or next(iter(state.names), "")
         self.keyring = keyring_of(state.deployment, outputs)
-        """None unless the cluster has rotated its CAs."""
+        """The cluster's rotated CAs. None if it has never rotated them."""
         self._resources = list(_of_cluster(state, self.name))
         self.identity: Mapping[str, Any] = next(
             iter(self._properties("ClusterIdentity", "outputs")), {}

@@ -1,4 +1,7 @@
-"""The credentials of a cluster that rotates its CAs. A failed run does not update the outputs."""
+"""Read a cluster's current credentials from the state during or after a CA rotation.
+
+The stack outputs are not enough, because a failed run does not update them.
+"""
 
 import json
 from collections.abc import Mapping
@@ -19,7 +22,10 @@ def with_keyrings(pulumi: PulumiCli) -> dict[str, Any]:
 
 
 def keyring_of(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Keyring | None:
-    """Return the keys of the cluster with these outputs, out of a state with plain secrets."""
+    """Return the rotated CAs of the cluster with these outputs, or None if it has none.
+
+    The state must have been exported with `--show-secrets`.
+    """
     name = (outputs.get("join") or {}).get("name")
     is_only = name is None and len(identities_of(state)) == 1
     for one in resources_of(state):
@@ -29,7 +35,7 @@ def keyring_of(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Keyring 
 
 
 def current_outputs(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a cluster's outputs with the credentials of the pass that has started last."""
+    """Return a cluster's outputs with the credentials of the latest pass of its CA rotation."""
     if (keyring := keyring_of(state, outputs)) is None:
         return outputs
     client = keyring.client_configuration()

@@ -19,7 +19,9 @@ class StackSecrets:
 
     encrypted: frozenset[str]
     plain: frozenset[str]
-    """The others. Pulumi tells a program only that the whole key is secret."""
+    """The unencrypted strings in those keys. Pulumi only tells a program that a whole key is
+    secret.
+    """
 
     def with_marked(self, marked: Iterable[str]) -> frozenset[str]:
         """Return all secrets, given the strings that a program has marked as secret."""
@@ -41,7 +43,10 @@ def stack_secrets(pulumi: PulumiCli) -> StackSecrets:
 
 
 def _row(table: str, key: str) -> Any:
-    """Return an object as the table shows it. None if it is missing: all its values then count."""
+    """Parse an object from the `pulumi config` table, where its secrets are masked.
+
+    Return None if it is not found. All its values are then treated as secret.
+    """
     # The table leaves out the namespace of the project.
     for name in (key, key.partition(":")[2]):
         if row := re.search(rf"^{re.escape(name)} +(.*)$", table, re.MULTILINE):

@@ -1,8 +1,7 @@
-"""
-Pods after a change of the Kubernetes CA.
+"""Restart system pods after the Kubernetes CA has changed.
 
-Talos gives pods only the CA that issues, and most programs read it once. So a pod that calls the
-API has to restart after the API servers have switched.
+Talos gives pods only the issuing CA, and most programs read it once at startup. A pod that calls
+the API therefore has to restart after the API servers have switched to the new CA.
 """
 
 import hashlib
@@ -18,14 +17,14 @@ _APPS: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}"
 _RESTARTED_FOR: Final = "oxide/restarted-for-ca"
 
 _AWAITED: Final = ("daemonsets/cilium", "deployments/cilium-operator", "deployments/coredns")
-"""Other pods need these. Any other workload may have been broken before, and holds nothing up."""
+"""The workloads to wait for, because other pods need them. Others may already have been broken."""
 
 _WITHOUT_API: Final = ("daemonsets/cilium-envoy",)
-"""It carries users' connections, and talks only to its agent."""
+"""Workloads that are not restarted: Envoy carries user traffic, and never calls the API."""
 
 
 def unpublished_reason(api: KubernetesApi, authority: str) -> str | None:
-    """None once new pods in kube-system get this CA."""
+    """Return why new pods in kube-system do not get this CA yet, or None once they do."""
     found = api.call("GET", f"/api/v1/namespaces/{NAMESPACE}/configmaps/kube-root-ca.crt") or {}
     has_it = authority.strip() in (found.get("data") or {}).get("ca.crt", "")
     return None if has_it else "the controller manager has not published it"
@@ -42,7 +41,7 @@ def workloads(api: KubernetesApi) -> list[str]:
 
 
 def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
-    """Restart a workload, once for each CA. Return why the next one has to wait, or None."""
+    """Restart a workload, at most once per CA. Return why its rollout is not ready, or None."""
     annotations = {_RESTARTED_FOR: hashlib.sha256(authority.encode()).hexdigest()[:16]}
     patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
     found = api.call("PATCH", f"{_APPS}/{name}", patch, MERGE_PATCH)
@@ -62,7 +61,7 @@ def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
 
 
 def restart_advice(api: KubernetesApi) -> str | None:
-    """Name the other namespaces with pods that can call the API, and how to restart them."""
+    """Return advice to restart the pods outside kube-system that can call the API, if any."""
     pods = api.items(f"/api/v1/pods?fieldSelector=metadata.namespace!%3D{NAMESPACE}")
     namespaces = sorted({pod["metadata"]["namespace"] for pod in pods if _has_token(pod)})
     if not namespaces:

@@ -213,8 +213,9 @@ def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
             with suppress(TalosError):
                 ask(talosctl, node, "version", timeout=ANSWER_TIMEOUT)
                 return (
-                    f"Hetzner shows none of the cluster's servers, but {node.name} answers: the token belongs to another project. "
-                    f"Nothing was changed: {_set_token(recorded)}"
+                    f"Hetzner shows none of the cluster's servers, but {node.name} answers: the "
+                    "token belongs to another project. Nothing was changed: "
+                    f"{_set_token(recorded)}"
                 )
     return None
 

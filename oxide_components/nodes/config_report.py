@@ -43,7 +43,8 @@ def reported(
         inputs.secrets += [one for one in texts if isinstance(one, SecretPatch)]
         is_new = isinstance(known["machine_secrets"], pulumi.Output)
         if (text := await config.future()) is None:
-            # Pulumi calls no function with the outputs of a new resource, even if they are known.
+            # Generate it again from plain values: Pulumi skips invokes that use outputs of a new
+            # resource.
             secrets = throwaway_secrets() if is_new else known["machine_secrets"]
             plain = {**known, "machine_secrets": secrets, "config_patches": []}
             text = await generate(plain, replace(node, **facts), texts).future()
@@ -58,7 +59,7 @@ def reported(
         )
         dry_run.send(config=desired, secrets=inputs.secrets)
 
-    # A component's plugin waits only for the outputs that resources use.
+    # Tie the report to the config: a component's plugin waits only for outputs that resources use.
     done: pulumi.Output[None] = pulumi.Output.from_input(report())
     return pulumi.Output.secret(done.apply(lambda _: config))
 

@@ -101,7 +101,8 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
     _give_turn(node)
     server = node.project.by_node().get(name)
     if server and server.server_type.name not in (wanted.server_type, *wanted.fallback_types):
-        # The old type may keep it from joining, and only its own update changes that.
+        # The old server type may prevent it from joining, and only its `Node` update changes the
+        # type.
         return
     health = Health(talosctl, node.api, cluster.control_planes)
     wait_for(

@@ -1,7 +1,7 @@
 """Remove nodes from a running cluster without losing pods or etcd's quorum.
 
-`remove_nodes` runs all checks first, then calls `RemovedNode.leave` for one node at a time. Steps that
-an earlier run completed are skipped.
+`remove_nodes` runs all checks first, then calls `RemovedNode.leave` for one node at a time. Steps
+that an earlier run completed are skipped.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -168,9 +168,9 @@ def _refuse_without_server(
     there = project.with_server({node.name for node in recorded})
     if there and (gone := [node.name for node in staying if node.name not in there]):
         raise UntouchedError(
-            f"{', '.join(names)} cannot be removed, because {', '.join(gone)} has no server. Nothing "
-            f"was changed. Set controlPlanes back to {len(recorded)} and run `pulumi up --refresh`, "
-            "which creates the server. Then lower controlPlanes again"
+            f"{', '.join(names)} cannot be removed, because {', '.join(gone)} has no server. "
+            f"Nothing was changed. Set controlPlanes back to {len(recorded)} and run `pulumi up "
+            "--refresh`, which creates the server. Then lower controlPlanes again"
         )
 
 

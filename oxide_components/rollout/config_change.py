@@ -148,7 +148,7 @@ def warn_of_type_change(node: NodeInputs, config: str) -> None:
 
 
 def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: str) -> None:
-    """Raise if the setting `held` keeps the node on a Talos that cannot read the config."""
+    """Raise if the setting named `held` pauses the node on a Talos that cannot read the config."""
     if parts := unreadable_parts(config, talos_version):
         raise OxideError(
             f"{node.node_name} stays on Talos {talos_version} because of {held}, and that version "

@@ -1,4 +1,4 @@
-"""What a node's turn has to do beyond applying its config, in a cluster that rotates its CAs."""
+"""The extra steps of a node update during a CA rotation."""
 
 import base64
 import time
@@ -16,11 +16,14 @@ from oxide_components.talos.secret_drift import stage_of
 from .changing_node import ChangingNode
 
 SETTLE = 1.5
-"""Seconds that Talos gets to notice a changed config."""
+"""Seconds to wait for Talos to notice a changed config."""
 
 
 def follow_up(node: ChangingNode, config: str, *, is_resumed: bool) -> None:
-    """Call this after a node has got its config, while it has its mark. It can be repeated."""
+    """Run the CA rotation steps that follow a config change. Safe to repeat.
+
+    Call this while the node still has its `oxide/change` annotation.
+    """
     if (stage := stage_of(config)) == Stage():
         return
     if not node.is_control_plane:
@@ -36,11 +39,11 @@ def _is_last_control_plane(node: ChangingNode) -> bool:
 
 
 def _request_certificate(node: ChangingNode) -> None:
-    """
-    Have a worker ask the control planes again for its Talos certificate and the CAs to accept.
+    """Make a worker request a new Talos certificate and CA list from the control planes.
 
-    A new or repaired worker gets a pass before the control planes do, and keeps their outdated
-    answer for 12 hours. The next pass would lock them out of it. Only a changed config makes it ask.
+    A new or repaired worker reaches a rotation pass before the control planes do, and caches their
+    outdated response for 12 hours. In the next pass, they could then no longer reach it. Only a
+    config change triggers a new request, so a certificate SAN is added and removed.
     """
     node.say("renews its Talos certificate")
     live, extra = node.machine.config(), "renewal.invalid"
@@ -54,7 +57,10 @@ def _request_certificate(node: ChangingNode) -> None:
 
 
 def _restart_system_pods(node: ChangingNode, config: str) -> None:
-    """The last API server switches. Workers come next, and need Cilium and the CSR approver."""
+    """Restart the kube-system workloads once the last API server uses the new CA.
+
+    The workers are updated next, and need Cilium and the CSR approver.
+    """
     api, timeout = node.api, node.props.node_timeout
     authority = value_at(documents_by_name(config)[""], "cluster.ca.crt")
     pem = base64.b64decode(str(authority)).decode()

@@ -104,8 +104,8 @@ def _client(bucket: Bucket, address: str) -> Iterator[Any]:
         )
     except NoCredentialsError:
         raise OxideError(
-            f"{address}: no credentials; set accessKey and secretKey of the bucket, or AWS_ACCESS_KEY_ID and "
-            "AWS_SECRET_ACCESS_KEY in the environment"
+            f"{address}: no credentials; set accessKey and secretKey of the bucket, or "
+            "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment"
         ) from None
     except (BotoCoreError, ClientError, OSError) as error:
         raise OxideError(f"{address}: {error}") from None

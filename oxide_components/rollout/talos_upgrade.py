@@ -134,7 +134,10 @@ class TalosUpgrade:
 
     def _revert(self, old: System, reason: str) -> None:
         """Reinstall the old Talos, so that an unrelated reboot does not complete the upgrade."""
-        risk = f"Talos {self.wanted.version} may be installed and start with the next reboot of {self.node.name}"
+        risk = (
+            f"Talos {self.wanted.version} may be installed and start with the next reboot of "
+            f"{self.node.name}"
+        )
         with self._installing_again(old.version, f"{reason}. {risk}"):
             self._install(old)
 
@@ -170,7 +173,8 @@ class TalosUpgrade:
                 raise
             except OxideError as error:
                 raise OxideError(
-                    f"{error}. Talos may finish the installation of {system.version}, which then starts with the next reboot of {node.name}"
+                    f"{error}. Talos may finish the installation of {system.version}, which then "
+                    f"starts with the next reboot of {node.name}"
                 ) from None
             return None
 

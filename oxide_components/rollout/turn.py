@@ -312,7 +312,7 @@ class Turn:
                 stage_and_restart()
 
     def _snapshot_if_encrypted(self, config: str) -> None:
-        """Save etcd, because the disk's key may not survive a change of the server type."""
+        """Take an etcd snapshot, because the disk's key may not survive a server type change."""
         if encrypted_volumes(config):
             etcd_snapshot.take_once(self.node.talosctl, self.node.props)
 

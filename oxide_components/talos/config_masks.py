@@ -1,4 +1,4 @@
-"""Machine configs and their differences as text without secrets."""
+"""Format machine configs and their diffs with all secrets masked."""
 
 import difflib
 import re
@@ -16,7 +16,7 @@ Path = tuple[str, ...]
 """The kind of a document (empty for the main one), and the keys down to a value."""
 
 _ENTRY: Final = "[]"
-"""The key of every list entry in a path."""
+"""The path element that stands for any list entry."""
 
 _MACHINE_SECRETS: Final = {("", *path.split(".")) for path in SECRET_PATHS}
 

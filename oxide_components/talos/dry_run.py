@@ -29,14 +29,14 @@ class DesiredConfig:
     """The machine config of one node, or of all nodes of an autoscaled pool."""
 
     cluster: str
-    """Empty if the preview does not know it."""
+    """The cluster's name. Empty if it is unknown in the preview."""
     node: str
-    """Empty for an autoscaled pool, and if the preview does not know it."""
+    """The node's name. Empty for an autoscaled pool, or if it is unknown in the preview."""
     pool: str
     machine_type: str
     """`controlplane` or `worker`."""
     text: str = field(repr=False)
-    """Empty if it depends on a resource that does not exist yet."""
+    """The config as YAML. Empty if it depends on a resource that does not exist yet."""
     has_placeholder_secrets: bool = False
     unknown_patches: int = 0
     """The number of patches that are left out, because the preview does not know them."""
@@ -71,7 +71,7 @@ def send(*, config: DesiredConfig | None = None, secrets: Sequence[Any] = ()) ->
 
 @contextmanager
 def receiving() -> Iterator[Received]:
-    """Collect what the previews send that this process starts in the block."""
+    """Listen on a socket, and collect the configs from previews that run inside the block."""
     received = Received()
 
     class Handler(socketserver.StreamRequestHandler):

@@ -20,25 +20,25 @@ from oxide_components.facts.rotation import ANNOTATION, Pass, Stage
 from oxide_components.formats import go_yaml
 
 Keys = Mapping[str, Mapping[str, str]]
-"""`cert` and `key` of each CA and of each client of one generation."""
+"""The `cert` and `key` of each CA and each client of one credentials generation."""
 
 AUTHORITIES: Final = {"os": "talos", "k8s": "kubernetes", "k8s_aggregator": "front-proxy"}
-"""The organization of each rotated CA, by its name in the machine secrets."""
+"""The certificate organization of each rotated CA, by the CA's name in the machine secrets."""
 
 _CLIENTS: Final = {"os": "os:admin", "k8s": "system:masters"}
 
 _ROTATION: Final = "rotation"
-"""The key under which machine secrets and client configurations carry what a rotation adds."""
+"""The key that holds the extra rotation data in machine secrets and client configurations."""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
 class Keyring:
-    """The keys of one stage."""
+    """A cluster's old and new CAs and client certificates at one stage of a CA rotation."""
 
     stage: Stage
     new: Keys
     old: Keys | None = None
-    """None once the old CAs are dropped."""
+    """The previous generation's keys. None once the old CAs are dropped."""
 
     @classmethod
     def load(cls, text: str) -> "Keyring":
@@ -59,7 +59,7 @@ class Keyring:
         return cls(stage=stage, new=new, old=old).renewed()
 
     def advanced(self) -> "Keyring":
-        """Return the keys of the next pass."""
+        """Return the keyring for the next pass of the rotation."""
         stage = self.stage._replace(last_pass=Pass(self.stage.last_pass + 1))
         return replace(self, stage=stage, old=self.old if stage.is_rotating else None)
 
@@ -85,7 +85,9 @@ class Keyring:
         return without_rotation(replace(self, old=None).machine_secrets(original))
 
     def client_configuration(self) -> dict[str, Any]:
-        """Return the credentials for Talos, and inside of them those for Kubernetes."""
+        """Return the Talos client credentials, with the Kubernetes ones under the `rotation`
+        key.
+        """
         return {**self._client("os"), _ROTATION: self._client("k8s")}
 
     def _client(self, authority: str) -> dict[str, str]:
@@ -111,7 +113,7 @@ def _with_clients(keys: Keys) -> Keys:
 
 
 def without_rotation(value: Mapping[str, Any]) -> dict[str, Any]:
-    """Return machine secrets or a client configuration as the Talos provider accepts them."""
+    """Return machine secrets or a client configuration without the extra `rotation` key."""
     return {key: entry for key, entry in value.items() if key != _ROTATION}
 
 

@@ -16,7 +16,7 @@ _ROTATED: Final = ("machine.ca", "cluster.ca", "cluster.aggregatorCA")
 
 
 def stage_of(config: str) -> Stage:
-    """Return how far a machine config is in the rotations of its CAs."""
+    """Return the CA rotation stage that a machine config is annotated with."""
     if ANNOTATION not in config:
         return Stage()
     annotations = value_at(documents_by_name(config).get("", {}), "machine.nodeAnnotations")
@@ -86,7 +86,7 @@ def secrets_patch(machine_secrets: Mapping[str, Any], role: str) -> str:
 
 
 def _accepts(document: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
-    """Whether a config accepts the Talos CA that another one issues with."""
+    """Return whether `document` accepts the Talos CA that `other` uses to issue certificates."""
     accepted = value_at(document, "machine.acceptedCAs") or ()
     return any(one.get("crt") == value_at(other, "machine.ca.crt") for one in accepted)
 

@@ -20,7 +20,10 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.settings.checks.upgrade_steps import TALOSCTL_PAGE, talosctl_problem
 
 _running: set[subprocess.Popen[str]] = set()
-_MISSING = f"talosctl is not on PATH; install the version of your talosVersion ({TALOSCTL_PAGE}) and run `pulumi up` again"
+_MISSING = (
+    f"talosctl is not on PATH; install the version of your talosVersion ({TALOSCTL_PAGE}) and run "
+    "`pulumi up` again"
+)
 _VERSION = re.compile(r"v\d+\.\d+\.\d+[\w.-]*")
 
 INTERRUPT_GRACE = 10.0

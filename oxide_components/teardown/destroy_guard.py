@@ -149,14 +149,16 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
             is_unseen = not props.is_gone and _is_unseen(project, props)
         except OxideError as error:
             raise OxideError(
-                f"Hetzner does not answer, and nothing was deleted: {error}. Run `pulumi destroy` again"
+                f"Hetzner does not answer, and nothing was deleted: {error}. Run `pulumi destroy` "
+                "again"
             ) from None
         if is_unseen:
             raise OxideError(
                 f"Hetzner shows nothing of the cluster {props.cluster_name}, so the token may "
                 "belong to a different project. Nothing was deleted. Check "
-                f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, run "
-                f"`pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then `pulumi destroy` again"
+                f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, "
+                f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then `pulumi "
+                "destroy` again"
             )
         if found:
             # Put the reasons first, because terminals may cut off the end.

@@ -121,9 +121,11 @@ def _refuse_other_projects(pulumi: PulumiCli) -> None:
     for account in accounts.by_provider:
         if accounts.view(account, deployment).is_elsewhere:
             raise OxideError(
-                f"Hetzner knows none of the objects in the stack's state, so {token_source(account)} probably belongs to a different project. "
-                f"Nothing was changed. Set {token_fix(account)} and run this command again. If the token is correct, all objects "
-                "have been deleted: `pulumi refresh` removes them from the state"
+                "Hetzner knows none of the objects in the stack's state, so "
+                f"{token_source(account)} probably belongs to a different project. Nothing was "
+                f"changed. Set {token_fix(account)} and run this command again. If the token is "
+                "correct, all objects have been deleted: `pulumi refresh` removes them from the "
+                "state"
             )
 
 
