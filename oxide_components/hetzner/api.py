@@ -17,7 +17,7 @@ REQUEST_TIMEOUT = 120.0
 CLEANUP_GRACE = 60.0
 """The seconds after Ctrl-C during which a run keeps trying to delete billed resources."""
 
-LOOK = 10.0
+LOOKUP_TIMEOUT = 10.0
 """The timeout in seconds for all requests of one lookup in a preview or a refresh."""
 
 Kind = Literal[
@@ -85,7 +85,7 @@ def client(account: Account, timeout: float = REQUEST_TIMEOUT) -> Client:
 
 def look(account: Account, timeout: float | None = None) -> Client:
     """Return a client for a preview or a refresh, with one short timeout for all requests."""
-    return _client(account, timeout=timeout or LOOK, in_all=True, given_up=is_interrupted)
+    return _client(account, timeout=timeout or LOOKUP_TIMEOUT, in_all=True, given_up=is_interrupted)
 
 
 def cleaner(account: Account, timeout: float) -> Client:

@@ -21,7 +21,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 
-from .api import LOOK, Kind, explained, noun, unless_gone
+from .api import LOOKUP_TIMEOUT, Kind, explained, noun, unless_gone
 from .ownership import belongs, is_unlabelled
 from .project import REMOVAL_TIMEOUT, Project
 
@@ -60,7 +60,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
                 _note_group(news)
         if olds and olds.kind == "server" and _is_replaced_without_refresh(olds):
             with suppress(OxideError):
-                if not _candidates(Project.of(olds.run, olds.cluster_name, LOOK), olds):
+                if not _candidates(Project.of(olds.run, olds.cluster_name, LOOKUP_TIMEOUT), olds):
                     log_warning(
                         news.urn,
                         f"{olds.name} has no server at Hetzner, so `--replace` fails to delete it. "

@@ -25,7 +25,7 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.settings.catalogue import catalogue_of
 
-from .api import LOOK, REQUEST_TIMEOUT, cleaner, explained
+from .api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, cleaner, explained
 from .ownership import with_uid
 from .project import REMOVAL_TIMEOUT, Project
 from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
@@ -85,7 +85,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         if before != after:
             return True
         with suppress(OxideError):
-            servers = olds.servers(LOOK)
+            servers = olds.servers(LOOKUP_TIMEOUT)
             is_missing = any(node.name not in servers for node in olds.nodes)
             return is_missing or any(map(olds.is_trial, servers.values()))
         return False

@@ -8,7 +8,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.places import Change, LeftBehindError, Placement, placement
 from oxide_components.kubernetes.scheduling import Place
@@ -50,7 +50,7 @@ def foresee(
         staying=[*staying],
         ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
     )
-    end = time.monotonic() + LOOK
+    end = time.monotonic() + LOOKUP_TIMEOUT
     reason = "the state has no control planes"
     for node in recorded.control_planes:
         if time.monotonic() >= end:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.facts.ports import TALOS_API_PORT
-from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project, public_address
 
@@ -29,7 +29,7 @@ def running_refusal(
     """
     servers = {}
     with suppress(OxideError):
-        found = Project.of(run, cluster_name, LOOK).all("server")
+        found = Project.of(run, cluster_name, LOOKUP_TIMEOUT).all("server")
         servers = {public_address(one): one for one in found}
 
     def runs(address: str) -> bool:

@@ -19,7 +19,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.hetzner.api import LOOK, REQUEST_TIMEOUT
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletions import deletion_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
@@ -68,7 +68,7 @@ class RosterProps(DrainInputs):
         """Nodes that an earlier run removed or replaced, and whose servers may still exist."""
         return [*(self.superseded or ()), *(self.leaving or ())]
 
-    def project(self, timeout: float = LOOK) -> Project:
+    def project(self, timeout: float = LOOKUP_TIMEOUT) -> Project:
         return Project.of(self.run, self.cluster_name, timeout)
 
     def with_server(self, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
@@ -125,7 +125,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             return True
         news.run.cluster(olds.cluster_name).staying.extend(_staying(olds, news))
         try:
-            olds = _with_restarted(olds, news, LOOK)
+            olds = _with_restarted(olds, news, LOOKUP_TIMEOUT)
         except OxideError:
             # Keep their servers until Hetzner confirms that they are off.
             departures.block_deletion(news.run, {n.name for n in olds.leaving or ()} - news.names)
@@ -148,7 +148,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             return False
         # If Hetzner is unreachable, assume that all servers still exist.
         with suppress(OxideError):
-            olds = olds.without_deleted(LOOK)
+            olds = olds.without_deleted(LOOKUP_TIMEOUT)
         _announce(olds, news)
         return True
 

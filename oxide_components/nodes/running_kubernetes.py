@@ -21,7 +21,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import LABEL_KUBERNETES, LABEL_ROLE, ROLE_CONTROL_PLANE
 from oxide_components.facts.versions import parse
-from oxide_components.hetzner.api import LOOK, explained
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT, explained
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT
 from oxide_components.talos.cluster_access import ClusterAccess
@@ -99,7 +99,7 @@ def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | 
         return None
     names = {one.name for one in props.control_planes}
     with suppress(OxideError):
-        names = set(Project.of(props.run, props.cluster_name, LOOK).with_server(names))
+        names = set(Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT).with_server(names))
     if is_new and not names:
         return props.version
     tags = []
@@ -134,7 +134,7 @@ def label_upgrade(cluster: ClusterAccess, version: str) -> None:
 
 
 def _servers(cluster: ClusterAccess) -> list[BoundServer]:
-    found = Project.of(cluster.run, cluster.cluster_name, LOOK).by_node().values()
+    found = Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node().values()
     return [one for one in found if one.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE]
 
 

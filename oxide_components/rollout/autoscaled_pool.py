@@ -26,7 +26,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import NODE_GROUP_LABEL
-from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.deletions import protection_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
@@ -220,7 +220,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         try:
             # Use the old control planes: a preview may not know the IP addresses of new ones yet.
             known = replace(news, control_planes=olds.control_planes)
-            found = list(filter(news.is_outdated, known.servers(LOOK)))
+            found = list(filter(news.is_outdated, known.servers(LOOKUP_TIMEOUT)))
         except OxideError as error:
             log_warning(news.urn, f"{error}; the update will check again for outdated nodes")
             found = []

@@ -10,7 +10,7 @@ from contextlib import suppress
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import POOL_NODE_LABEL
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason
@@ -174,7 +174,9 @@ class Gate:
         run, cluster = self._cluster.run, self._cluster.cluster_name
         declared = run.cluster(cluster).wanted.keys() & names
         with suppress(OxideError):
-            if gone := declared and declared - Project.of(run, cluster, LOOK).with_server(declared):
+            if gone := declared and declared - Project.of(run, cluster, LOOKUP_TIMEOUT).with_server(
+                declared
+            ):
                 return f"{', '.join(sorted(gone))} has no server: `pulumi up --refresh` creates one"
         return ""
 

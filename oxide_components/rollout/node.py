@@ -211,7 +211,7 @@ def _warn_if_unrecorded(props: NodeProps) -> None:
 def _is_gone(props: NodeProps) -> bool:
     """Return whether the node's server was deleted. False if Hetzner is unreachable."""
     with suppress(OxideError), hetzner_api.explained(props.node_name):
-        client = hetzner_api.client(props.run.account, hetzner_api.LOOK)
+        client = hetzner_api.client(props.run.account, hetzner_api.LOOKUP_TIMEOUT)
         return by_id(client.servers, props.server_id or None) is None
     return False
 

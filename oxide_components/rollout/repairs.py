@@ -21,7 +21,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import Endpoint, WantedNode
-from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
@@ -97,7 +97,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         is_resized = len(olds.control_planes) != len(news.control_planes)
         news = replace(news, control_planes=[*news.control_planes, *(news.removed or ())])
         try:
-            servers = Project.of(news.run, news.cluster_name, LOOK).by_node()
+            servers = Project.of(news.run, news.cluster_name, LOOKUP_TIMEOUT).by_node()
             if not servers.keys().isdisjoint(news.nodes):
                 with news.locked() as talosctl:
                     kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
@@ -119,7 +119,7 @@ def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
     wanted = {one.name for one in news.control_planes}
     found = [one for one in (*olds.control_planes, *(olds.removed or ())) if one.name not in wanted]
     with suppress(OxideError):
-        servers = Project.of(news.run, olds.cluster_name, LOOK).by_node() if found else {}
+        servers = Project.of(news.run, olds.cluster_name, LOOKUP_TIMEOUT).by_node() if found else {}
         running = {name for name, one in servers.items() if one.status not in ("off", "deleting")}
         return [one for one in found if one.name in running]
     return found

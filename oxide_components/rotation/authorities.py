@@ -22,7 +22,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.rotation import PAGE, Pass
-from oxide_components.hetzner.api import LOOK
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import external_kubeconfig
@@ -135,7 +135,9 @@ def _api(keyring: Keyring, props: AuthoritiesProps) -> KubernetesApi:
     """Ask Hetzner for the addresses: the resources that know them come later in the run."""
     hosts = [
         (name, address)
-        for name, server in Project.of(props.run, props.cluster_name, LOOK).by_node().items()
+        for name, server in Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT)
+        .by_node()
+        .items()
         if server.labels.get(naming.LABEL_ROLE) == naming.ROLE_CONTROL_PLANE
         and (address := public_address(server) or next((one.ip for one in server.private_net), ""))
     ]

@@ -105,7 +105,7 @@ def test_what_a_destroyed_cluster_has_left_may_go(cloud: Client) -> None:
 
 
 def test_a_silent_hetzner_refuses_no_name(root: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(api, "LOOK", 0.2)
+    monkeypatch.setattr(api, "LOOKUP_TIMEOUT", 0.2)
     _fault(root, kind="error", path="/networks", count=0)
 
     assert ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures == []
