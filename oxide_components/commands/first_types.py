@@ -15,8 +15,8 @@ from oxide_components.settings.catalogue import Catalogue, Hetzner
 from oxide_components.settings.checks.rules import with_defaults
 from oxide_components.settings.groups import Group, groups
 from oxide_components.settings.parsing.reader import Reader
+from oxide_components.settings.schema.invalid_values import InvalidSettingError
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.settings.schema.unread import InvalidSettingError
 
 from .stack import PulumiCli, PulumiError
 

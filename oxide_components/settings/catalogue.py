@@ -17,8 +17,8 @@ from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER,
 from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN_DATA, node_name
 
 from .groups import groups, server_names
+from .schema.invalid_values import known
 from .schema.settings import Settings
-from .schema.unread import known
 
 TIMEOUT = 10.0
 """The timeout in seconds for all requests of one lookup together."""

@@ -29,8 +29,8 @@ from .parsing.reader import Reader
 from .parsing.stack_file import StackFile
 from .schema.charts import OFFICIAL
 from .schema.declaration import SECRET, from_program
+from .schema.invalid_values import INVALID, known
 from .schema.settings import SETTINGS_BY_KEY, Settings
-from .schema.unread import INVALID, known
 
 if TYPE_CHECKING:
     import pulumi

@@ -11,8 +11,8 @@ from oxide_components.formats.paths import as_text, find, value_at
 from oxide_components.formats.split_keys import split_keys
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
+from oxide_components.settings.schema.invalid_values import check
 from oxide_components.settings.schema.settings import Addons, Settings
-from oxide_components.settings.schema.unread import check
 
 from .helm_values import contradictions, user_weaknesses
 from .machine_config_patches import documents

@@ -15,8 +15,8 @@ from oxide_components.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER,
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
 from oxide_components.settings.groups import Group, groups
+from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.settings.schema.unread import InvalidSettingError, check
 
 from .talos import needs_newer_talos
 

@@ -10,8 +10,8 @@ from oxide_components.errors import WARNING, Problem, inside, show
 from oxide_components.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
 from oxide_components.facts.kubernetes_labels import qualified_name_problem
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, is_dns_name, server_name
+from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.settings.schema.unread import known
 
 PUBLIC: Final = "public"
 NO_LOAD_BALANCER: Final = "none"

@@ -18,8 +18,8 @@ from oxide_components.facts.firewall_rules import (
     normalise,
 )
 from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
+from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 from oxide_components.settings.schema.settings import ExtraRule, Role, Settings
-from oxide_components.settings.schema.unread import InvalidSettingError, check
 
 _KEY: Final = "firewall.rules"
 _EXAMPLE: Final = "192.0.2.255/32"

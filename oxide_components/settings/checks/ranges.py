@@ -7,8 +7,8 @@ from typing import Final
 
 from oxide_components.errors import WARNING, Problem
 from oxide_components.facts.addressing import FIRST_CONTROL_PLANE_OFFSET, RFC1918, AddressPlan
+from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.settings.schema.unread import known
 
 MAX_NODE_MASK_DIFFERENCE: Final = 16
 """The most bits by which kube-controller-manager lets a node mask exceed the pod CIDR's prefix."""

@@ -8,8 +8,8 @@ from oxide_components.facts.image_factory import schematic_id, schematic_of
 from oxide_components.settings import groups
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.etcd_snapshots import snapshot_source
+from oxide_components.settings.schema.invalid_values import check, known
 from oxide_components.settings.schema.settings import BackupSettings, Settings, TalosSettings
-from oxide_components.settings.schema.unread import check, known
 from oxide_components.settings.schema.wait_conditions import condition_problems
 
 from . import (

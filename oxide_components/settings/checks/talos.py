@@ -11,8 +11,8 @@ from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.facts.image_factory import schematic_id, schematic_of
 from oxide_components.formats.newer_documents import newer_parts
 from oxide_components.formats.paths import value_at
+from oxide_components.settings.schema.invalid_values import INVALID, InvalidSettingError
 from oxide_components.settings.schema.settings import Settings
-from oxide_components.settings.schema.unread import INVALID, InvalidSettingError
 
 from .machine_config_patches import documents, max_pods, user_patch_problems
 

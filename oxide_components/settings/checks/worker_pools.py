@@ -10,8 +10,8 @@ from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POO
 from oxide_components.facts.versions import AUTOSCALER_SINCE, parse
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.schema.declaration import from_program
+from oxide_components.settings.schema.invalid_values import check, known
 from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
-from oxide_components.settings.schema.unread import check, known
 
 from .fallback_types import architecture_problem
 from .machine_config_patches import user_patch_problems

@@ -22,8 +22,8 @@ from oxide_components.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.formats.split_keys import split_key
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import Setting, key_of, settings_of
+from oxide_components.settings.schema.invalid_values import INVALID
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
-from oxide_components.settings.schema.unread import INVALID
 
 from .changed_numbers import changed_number, changed_numbers
 from .raw_values import ParseError, shaped, single, structure, unquoted_date

@@ -8,8 +8,8 @@ from oxide_components.facts import versions
 from oxide_components.formats.spellings import chosen
 
 from .declaration import BOOL_OR_MAPPING, Between, Format
+from .invalid_values import Part
 from .kinds import ChartVersion, CiliumVersion, Path, Seconds
-from .unread import Part
 
 _HCLOUD_CHARTS: Final = "https://charts.hetzner.cloud"
 

@@ -10,7 +10,7 @@ from oxide_components.formats.spellings import EVERY_PORT, MAX_PORT
 
 from . import kinds
 from .declaration import Between
-from .unread import InvalidSettingError, Part
+from .invalid_values import InvalidSettingError, Part
 
 
 @dataclass(frozen=True, kw_only=True)

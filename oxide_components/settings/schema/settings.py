@@ -27,9 +27,9 @@ from .entries import ExtraRule as ExtraRule
 from .entries import MetadataAccess as MetadataAccess
 from .entries import Taint as Taint
 from .entries import WorkerPoolConfig as WorkerPoolConfig
+from .invalid_values import Part
 from .kinds import Patch as Patch
 from .kinds import Role as Role
-from .unread import Part
 from .wait_conditions import WaitCondition
 
 MAX_CONTROL_PLANES: Final = 9

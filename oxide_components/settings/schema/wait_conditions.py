@@ -10,7 +10,7 @@ from oxide_components.formats import json_path
 
 from . import kinds
 from .declaration import Between, Format, key_of
-from .unread import Part
+from .invalid_values import Part
 
 _RESOURCE = Format(
     lambda text: text.lower() if re.fullmatch(r"\w[\w.-]*", text, re.ASCII) else None,
