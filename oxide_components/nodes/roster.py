@@ -341,9 +341,10 @@ def _project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     with suppress(OxideError):
         if news.project().network(network_id) is None:
             return (
-                f"The network {network_id} of the cluster {news.cluster_name} is not in this pool's Hetzner project. "
-                f"Use the token of the cluster's project ({news.run.account.token_setting}), or give "
-                "the pool the cluster's hcloud provider in `opts.providers`"
+                f"The network {network_id} of the cluster {news.cluster_name} is not in this "
+                "pool's Hetzner project. Use the token of the cluster's project "
+                f"({news.run.account.token_setting}), or give the pool the cluster's hcloud "
+                "provider in `opts.providers`"
             )
     return None
 

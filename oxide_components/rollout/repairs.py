@@ -236,7 +236,7 @@ class _Repair:
         return is_done
 
     def _repair(self, group: Sequence[WantedNode]) -> bool:
-        """Return whether this has brought the Kubernetes API back, which shows more of each node."""
+        """Repair the nodes that are down. Return whether that restored the Kubernetes API."""
         if not group:
             return False
         listed: dict[str, KubeNode] | None = None
