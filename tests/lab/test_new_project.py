@@ -16,6 +16,7 @@ from lab.instance import Lab
 
 from .addons import deploy_web
 from .stacks import Stack, ready_rows, typed
+from .talos_support import eventually
 
 ROOT = Path(__file__).parents[2]
 
@@ -97,7 +98,6 @@ def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
         "cilium.chart": charts / "cilium",
         "addons.cloudController.chart": charts / "hcloud-cloud-controller-manager",
         "addons.csi.chart": charts / "hcloud-csi",
-        "addons.csi.encryptedStorageClass": "true",
     }
     for_the_lab = " ".join(f"'--plaintext={key}={value}'" for key, value in settings.items())
     script = [
@@ -116,6 +116,18 @@ def project(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
 
 def test_the_nodes_have_the_type_that_the_user_has_chosen(project: Stack) -> None:
     assert [one.server_type.name for one in project.cloud.servers.get_all()] == ["cpx32"] * 5
+
+
+def test_it_has_the_secure_settings(project: Stack) -> None:
+    config = project.talosctl("-n", "10.0.0.11", "get", "machineconfig", "v1alpha1", "-o", "yaml")
+    cilium = project.kubectl("-n", "kube-system", "get", "configmap", "cilium-config", "-o", "yaml")
+    signed = re.compile(r"kubelet-serving .*Approved,Issued")
+    eventually("5 certificates", lambda: len(signed.findall(project.kubectl("get", "csr"))) >= 5)
+
+    assert 'enable-wireguard: "true"' in cilium
+    assert "hcloud-volumes-encrypted (default)" in project.kubectl("get", "storageclasses")
+    for text in ("luks2", "workloadIsolation: true", "FilesystemTrimConfig"):
+        assert text in config
 
 
 def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> None:

@@ -82,6 +82,24 @@ def test_a_new_project_is_named_after_its_directory_and_locked(new: New, project
     assert (project / "oxide-constraints.txt").read_text() == lock
 
 
+@pytest.mark.parametrize(
+    ("options", "left_out"),
+    [
+        ([], []),
+        (["-c", "talos.diskEncryption=false"], ["talos.diskEncryption"]),
+        (["--config=prod:addons.csi=false"], ["encryptedStorageClass", "defaultStorageClass"]),
+    ],
+)
+def test_the_stack_gets_the_secure_settings_unless_the_user_sets_them(
+    new: New, options: list[str], left_out: list[str]
+) -> None:
+    (call,) = new("--yes", *options)
+
+    own = call[call.index("--config-path") + 1 : call.index("--yes")]
+    assert len(own) == 7 - len(left_out)
+    assert not [one for one in own for key in left_out if key in one]
+
+
 def test_an_update_replaces_only_oxide(new: New, existing: Path) -> None:
     assert new() == new() == []
 
