@@ -23,6 +23,7 @@ from .findings_nodes import (
     access_findings,
     address_findings,
     drift_findings,
+    encryption_findings,
     etcd_findings,
     health_findings,
     secret_findings,
@@ -56,7 +57,12 @@ def findings(survey: Survey) -> list[Finding]:
     with_other_secrets = {one.subject for one in secret_findings(survey)}
     found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
     found += [*_unfinished(cluster), *_components(survey), *_budgets(survey), *_backups(survey)]
-    found += [*_conditions(survey), *stock_findings(survey), *_support(cluster)]
+    found += [
+        *encryption_findings(survey),
+        *_conditions(survey),
+        *stock_findings(survey),
+        *_support(cluster),
+    ]
     if all(one.severity == Severity.WARNING for one in found):
         found += _unchecked(survey)
     return [replace(one, next_step=for_stack(one.next_step, cluster.stack)) for one in found]

@@ -11,6 +11,7 @@ from oxide_components.facts.ports import TALOS_API_PORT
 from oxide_components.hetzner.api import FIREWALL
 from oxide_components.talos.etcd import Quorum
 from oxide_components.talos.secret_drift import drift, drift_fix, secrets_patch
+from oxide_components.talos.volume_changes import encrypted_volumes
 
 from .finding import Finding, Severity
 from .findings_hetzner import kind_of
@@ -173,6 +174,18 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
             step = f"remove {pool['held']} and run" if pool.get("held") else "run"
             step += " `pulumi up`, which replaces it"
             yield Finding(one.name, "has an outdated config", step, severity)
+
+
+def encryption_findings(survey: Survey) -> Iterator[Finding]:
+    """Yield a warning for each node whose system disk predates a change of its encryption."""
+    for one in survey.nodes:
+        wanted, live = one.recorded and one.recorded.wanted, one.observed.config
+        if not (wanted and wanted.config and live) or live == wanted.config:
+            continue
+        if (encrypted := encrypted_volumes(live)) != encrypted_volumes(wanted.config):
+            problem = f"has {'an encrypted' if encrypted else 'an unencrypted'} system disk"
+            step = f"run `oxide replace {one.name}`, which erases the disk"
+            yield Finding(one.name, f"{problem}, unlike its settings", step, Severity.WARNING)
 
 
 def address_findings(survey: Survey) -> Iterator[Finding]:

@@ -143,7 +143,7 @@ def _values(value: Any, path: Sequence[str]) -> Iterator[Any]:
 
 
 def _texts(text: str) -> list[str]:
-    """Split a text into its documents. In YAML, `---` at the start of a line is always a marker."""
+    """Split YAML into its documents. `---` at the start of a line is always a marker."""
     return [part for part in _MARKER.split(text) if part]
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final, cast
 
 from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.formats import go_yaml
+from oxide_components.formats.newer_documents import newer_parts
 from oxide_components.formats.paths import value_at
 from oxide_components.settings.checks.combined_patches import DIRECTORY_VOLUMES
 
@@ -69,6 +70,9 @@ def with_encryption_of(live: str, wanted: str) -> str:
         volume = _volume(documents, name)
         if volume.pop("encryption", None) is None:
             volume["encryption"] = _volume(running, name)["encryption"]
+            if not newer_parts(wanted):
+                # The node may be rolled back to Talos 1.13, which cannot read this key.
+                volume["encryption"].pop("allowDiscards", None)
         elif volume.keys() == {"apiVersion", "kind", "name"}:
             documents.remove(volume)
     return go_yaml.dump_all(documents)

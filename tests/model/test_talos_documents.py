@@ -87,6 +87,14 @@ def test_newer_documents_come_and_go_together_with_the_version() -> None:
     life.check_agreement()
 
 
+def test_a_disk_stays_encrypted_through_a_rollback_without_any_of_the_settings() -> None:
+    life = _started(replace(NEW, enabled=("diskEncryption", "filesystemTrim")))
+
+    _up(life, OLD)
+
+    assert all(is_encrypted(one) and not needs_1_14(one) for one in _configs(life))
+
+
 def test_a_node_that_waits_on_1_13_is_not_given_them() -> None:
     life = _started(OLD)
     life.world.touched.clear()

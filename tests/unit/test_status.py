@@ -72,6 +72,19 @@ def test_a_failed_run_with_old_workers_and_removed_servers(demo: SurveyedCluster
     assert max(map(len, text.splitlines())) <= 120
 
 
+def test_a_disk_that_predates_its_encryption_gets_a_warning(demo: SurveyedCluster) -> None:
+    volume = (
+        "{apiVersion: v1alpha1, kind: VolumeConfig, name: STATE, encryption: {provider: luks2}}"
+    )
+    inputs = demo.resource("Node", WORKER_1)["inputs"]
+    inputs["machine_configuration"] = f"{demo.machine(WORKER_1)['config']}\n---\n{volume}\n"
+
+    assert demo.findings() == {
+        WORKER_1: "warning: has an unencrypted system disk, unlike its settings -> run "
+        f"`oxide replace {WORKER_1}`, which erases the disk\n"
+    }
+
+
 def test_drift_by_hand_is_a_problem_and_a_paused_upgrade_is_not(demo: SurveyedCluster) -> None:
     demo.machine(CP_1)["config"] += "debug: true\n"
     demo.machine(CP_2)["config"] = demo.machine(CP_2)["config"].replace(
