@@ -4,7 +4,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from hashlib import sha256
 from pathlib import Path
 
@@ -105,19 +105,21 @@ def get(stack: Stack, url: str) -> str:
     return stack.kubectl("exec", "deploy/client", "--", "/bin/get", url).strip()
 
 
-@contextmanager
-def mock(lab: Lab) -> Iterator[None]:
+def mock(lab: Lab) -> AbstractContextManager[None]:
     """Answers at the routers of all networks."""
+    serve = ["bash", "-c", 'exec -a serve "$0" "$@"', str(paths.REAL_NODES / "lab-box")]
+    return at_routers(lab, *serve, str(MOCK_PORT), "mock")
+
+
+@contextmanager
+def at_routers(lab: Lab, *command: str) -> Iterator[None]:
+    """Runs a server at the routers of all networks."""
     daemon = lab.daemons[0].running()
     assert daemon is not None
     spaces = {
         os.readlink(fd): fd for fd in Path(f"/proc/{daemon.pid}/fd").iterdir() if _is_network(fd)
     }
-    serve = ["bash", "-c", 'exec -a serve "$0" "$@"', str(paths.REAL_NODES / "lab-box")]
-    servers = [
-        subprocess.Popen(["nsenter", f"--net={fd}", *serve, str(MOCK_PORT), "mock"])
-        for fd in spaces.values()
-    ]
+    servers = [subprocess.Popen(["nsenter", f"--net={fd}", *command]) for fd in spaces.values()]
     try:
         yield
     finally:

@@ -13,7 +13,7 @@ import (
 
 // standIns are images whose program the lab does not have, or plays itself: in them somebody only waits.
 var standIns = []string{
-	"hcloud-cloud-controller-manager", "hcloud-csi-driver", "kubelet-serving-cert-approver", "metrics-server",
+	"hcloud-cloud-controller-manager", "hcloud-csi-driver", "metrics-server",
 }
 
 // images are those that the lab has: programs that it was built with, and its own.
@@ -60,6 +60,9 @@ func (i images) make(name, tag, last, program string) *registry.Image {
 		return image(registry.Layer{"usr/bin/cilium-envoy-starter": i.box})
 	case name == "lab/box":
 		return entry("/bin/wait", registry.Layer{"bin/wait": i.box, "bin/serve": i.box, "bin/get": i.box})
+	case last == "kubelet-serving-cert-approver":
+		// The lab approves the certificates. The pod only has to answer its probes.
+		return &registry.Image{Layers: []registry.Layer{{"serve": i.box}}, Entrypoint: []string{"/serve", "8080", "ok"}}
 	case slices.Contains(standIns, last):
 		return entry("/wait", registry.Layer{"wait": i.box})
 	}
