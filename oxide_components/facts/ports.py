@@ -13,3 +13,6 @@ KUBEPRISM_HOST: Final = "localhost"
 KUBEPRISM_PORT: Final = 7445
 TALOS_API_PORT: Final = 50000
 KUBERNETES_API_PORT: Final = 6443
+
+WIREGUARD_PORT: Final = 51871
+"""UDP port of Cilium's WireGuard between nodes."""

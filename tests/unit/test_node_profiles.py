@@ -161,6 +161,11 @@ def test_a_new_cluster_is_rejected_with_one_message(
             patches(BLOCK, allow([50000, 10250], "0.0.0.0/0"), place="workers"),
             "blocks traffic between nodes: udp 8472 (Cilium's tunnel)",
         ),
+        (
+            patches(BLOCK, allow([50000, 10250], "0.0.0.0/0"), place="workers")
+            | {"cilium.encryption": "wireguard"},
+            "udp 51871 (WireGuard)",
+        ),
     ],
 )
 def test_a_risky_setting_gets_one_warning(settings: dict[str, Any], text: str) -> None:

@@ -52,6 +52,7 @@ class NodeProfile:
     """The user's firewall rules for these nodes, each with its setting as the description."""
     tunnel_port: int = 0
     """UDP port of Cilium's tunnel; 0 if there is none, or if it is unknown."""
+    has_wireguard: bool = False
 
     @property
     def is_worker(self) -> bool:
@@ -92,6 +93,7 @@ def node_profiles(settings: Settings) -> list[NodeProfile]:
             admin_cidrs=admins if public else (),
             rules=valid_rules(settings.firewall.rules, role) if public else (),
             tunnel_port=tunnel_port,
+            has_wireguard=settings.cilium.encryption == "wireguard",
         )
 
     own = named_patches("talos.patches.controlPlanes", lists.control_planes)

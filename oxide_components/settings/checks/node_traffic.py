@@ -8,7 +8,7 @@ from typing import Any, Final, Self
 
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.facts.firewall_rules import Rule, covers_port, is_private, is_wide
-from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
+from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT, WIREGUARD_PORT
 from oxide_components.facts.versions import Minor
 from oxide_components.formats.paths import value_at
 
@@ -173,6 +173,8 @@ def _closed_ports(profile: NodeProfile, firewall: _IngressFirewall) -> list[str]
     needed = [("tcp", 10250, "kubelet", control)]
     if profile.tunnel_port:
         needed.append(("udp", profile.tunnel_port, "Cilium's tunnel", everyone))
+    if profile.has_wireguard:
+        needed.append(("udp", WIREGUARD_PORT, "WireGuard", everyone))
     if not profile.is_worker:
         needed += [
             ("tcp", 50001, "trustd", [profile.worker_subnet]),
