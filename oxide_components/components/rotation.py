@@ -1,7 +1,7 @@
 """The resources of a cluster with `credentials.generation` above 1. Other clusters have none."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import pulumi
@@ -9,7 +9,7 @@ from pulumi.runtime import get_root_resource
 
 from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.engine.component import apply_all, unknown_if_skipped
-from oxide_components.engine.dependencies import waits_for
+from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.rotation import PAGE, Stage
@@ -47,15 +47,17 @@ class Rotation:
         options = scope.options(depends_on=[identity, secrets], protect=config.deletion_protection)
         self._authorities = Authorities(scope.name("authorities"), props, options)
         self._keyring = _keyring_of(self._authorities, props)
-        self.machine_secrets = apply_all(
-            lambda keys, given: keys.machine_secrets(given) if keys else given,
-            self._keyring,
-            original,
+        self.machine_secrets = self._rotated(Keyring.machine_secrets, original)
+        self.client_configuration = self._rotated(
+            lambda keys, _: keys.client_configuration(), secrets.client_configuration
         )
-        self.client_configuration = apply_all(
-            lambda keys, given: keys.client_configuration() if keys else given,
-            self._keyring,
-            secrets.client_configuration,
+
+    def _rotated(
+        self, function: Callable[[Keyring, Any], Any], original: pulumi.Output[Any]
+    ) -> pulumi.Output[Any]:
+        """Depend on the keys only if they exist: a skipped resource makes functions unknown."""
+        return without_dependencies(self._keyring).apply(
+            lambda keys: apply_all(function, self._keyring, original) if keys else original
         )
 
     def secrets_after(self, nodes: Sequence[pulumi.Resource]) -> pulumi.Output[MachineSecrets]:
