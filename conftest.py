@@ -38,7 +38,7 @@ _look_up = socket.getaddrinfo
 def _on_this_machine(host: Any, *args: Any, **options: Any) -> Any:
     """What a test has planted, a token above all, would else be tried at the real Hetzner."""
     if host not in (None, "", "localhost", "::1") and not str(host).startswith("127."):
-        raise socket.gaierror(socket.EAI_NONAME, f"tests ask this machine alone, and not {host}")
+        raise socket.gaierror(socket.EAI_NONAME, f"tests may only connect to loopback, not {host}")
     return _look_up(host, *args, **options)
 
 
@@ -56,7 +56,7 @@ LONGEST = """
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--summary", action="store_true", help="end with what was real, and with one count"
+        "--summary", action="store_true", help="print which tools were real, and a total"
     )
 
 

@@ -19,7 +19,7 @@ def main(names: list[str]) -> int:
     """Print a line per measurement."""
     if unknown := [name for name in names if name not in MEASUREMENTS]:
         print(
-            f"no measurement {', '.join(unknown)}; there are: {', '.join(MEASUREMENTS)}",
+            f"unknown benchmark {', '.join(unknown)}; choose from: {', '.join(MEASUREMENTS)}",
             file=sys.stderr,
         )
         return 2

@@ -104,7 +104,9 @@ def live(
 def require_same(one: Life, other: Life) -> None:
     """Raise where two programs have not made the same raw resources."""
     if one.raw != other.raw:
-        raise RuntimeError(f"other raw resources: {one.raw - other.raw} {other.raw - one.raw}")
+        raise RuntimeError(
+            f"the provider resources differ: {one.raw - other.raw} {other.raw - one.raw}"
+        )
 
 
 def _cost(stack: Stack, *command: str) -> Cost:
@@ -115,7 +117,7 @@ def _cost(stack: Stack, *command: str) -> Cost:
     wall, cpu = time.monotonic() - begin, _children() - cpu
     summary = api.call(stack.lab, "GET", "/_lab/requests")
     if "429" in summary["statuses"]:
-        raise RuntimeError(f"beyond Hetzner's rate limit: {summary['statuses']}")
+        raise RuntimeError(f"exceeded Hetzner's rate limit: {summary['statuses']}")
     return Cost(wall, cpu, Counter(summary["requests"]))
 
 

@@ -41,4 +41,4 @@ def slow_lab(directory: Path) -> Iterator[Lab]:
 def times() -> str:
     """The times of the lab, for the report."""
     boot, action = (os.environ.get(key, seconds) for key, seconds in _TIMES.items())
-    return f"servers made in {action} s, booting in {boot} s"
+    return f"servers created in {action} s, booting in {boot} s"

@@ -32,7 +32,7 @@ def measure(directory: Path) -> str:
     for name, runs in zip(("checkout", LAST), zip(*rounds, strict=True), strict=True):
         walls = ", ".join(f"{wall:.0f}" for wall, _ in runs)
         added = median(wall - away for wall, away in runs)
-        lines.append(f"  {name}: {walls} s; in the median {added:.0f} s with no node away")
+        lines.append(f"  {name}: {walls} s; median {added:.0f} s with all nodes in service")
     return "\n".join(lines)
 
 

@@ -6,7 +6,7 @@ import sys
 if sys.hexversion < 0x030B0000:
     found = sys.version.split()[0]
     sys.exit(
-        f"lab: Python 3.11 or newer is needed, this is {found}: run make PYTHON3=<a newer one>"
+        f"lab: Python 3.11 or newer is required, found {found}: run make PYTHON3=<newer Python>"
     )
 
 from lab.cli import main

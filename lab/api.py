@@ -63,7 +63,7 @@ def call(lab: Lab, method: str, path: str, body: Mapping[str, Any] | None = None
     except urllib.error.HTTPError as error:
         raise LabError(f"{method} {path}: {error.code} {_reason(error.read())}") from None
     except OSError:
-        raise LabError(f"the lab does not answer at {lab.endpoint}: make up starts it") from None
+        raise LabError(f"the lab is unreachable at {lab.endpoint}: run `make up`") from None
     return dict(json.loads(text)) if text else {}
 
 

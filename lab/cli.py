@@ -48,42 +48,50 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m lab",
-        description="A Hetzner Cloud with Talos nodes on this machine.",
-        epilog=f"LAB_STATE chooses the instance (now {paths.default_state()}).",
+        description="Emulate Hetzner Cloud and Talos nodes on this machine.",
+        epilog=f"LAB_STATE selects the lab instance (currently {paths.default_state()}).",
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    one = commands.add_parser("install", help="virtualenv, tools and the lab's own programs")
-    one.add_argument("only", nargs="*", metavar="TOOL", help="only these")
-    one.add_argument(
-        "--all", action="store_true", help="also what is else installed when it is first used"
+    one = commands.add_parser(
+        "install", help="install the virtualenv, the tools and the lab's programs"
     )
-    one.add_argument("--no-real-nodes", action="store_true", help="with --all: except real nodes")
-    one = commands.add_parser("release", help="lab-node in archives, for a release or a mirror")
-    one.add_argument("directory", type=Path, metavar="DIR")
-    commands.add_parser("up", help="start the lab and bring the stack `lab` up")
-    one = commands.add_parser("down", help="destroy the stack and end the lab")
-    one.add_argument("--force", action="store_true", help="throw the lab away without Pulumi")
-    commands.add_parser("env", help="shell exports for pulumi, kubectl, talosctl and helm")
-    commands.add_parser("start", help="start the daemons only")
-    commands.add_parser("stop", help="end the daemons, keep all state")
-    commands.add_parser("status", help="daemons, addresses, servers and nodes")
-    commands.add_parser("recover", help="finish what a killed pulumi left behind")
-    one = commands.add_parser("rehearse", help="try the next change of a stack of yours on a copy")
-    one.add_argument("directory", type=Path, metavar="DIR", help="folder of its Pulumi project")
-    one.add_argument("--stack", help="default: the selected one")
-    one.add_argument("--objects", type=Path, metavar="FILE", help="applications, out of kubectl")
-    one = commands.add_parser("fault", help="let something go wrong, for example: lost_response")
+    one.add_argument("only", nargs="*", metavar="TOOL", help="install only these tools")
     one.add_argument(
-        "kind", help="a kind of fault; `list` shows the planned ones, `clear` drops all"
+        "--all",
+        action="store_true",
+        help="include the tools that are otherwise installed on first use",
+    )
+    one.add_argument("--no-real-nodes", action="store_true", help="with --all: skip real nodes")
+    one = commands.add_parser("release", help="build lab-node archives for a release or a mirror")
+    one.add_argument("directory", type=Path, metavar="DIR")
+    commands.add_parser("up", help="start the lab and run `pulumi up` on its stack")
+    one = commands.add_parser("down", help="destroy the stack and stop the lab")
+    one.add_argument(
+        "--force", action="store_true", help="delete the lab's state without running Pulumi"
+    )
+    commands.add_parser("env", help="print shell exports for pulumi, kubectl, talosctl and helm")
+    commands.add_parser("start", help="start the daemons only")
+    commands.add_parser("stop", help="stop the daemons and keep all state")
+    commands.add_parser("status", help="show daemons, IP addresses, servers and nodes")
+    commands.add_parser("recover", help="recover the stack after pulumi was killed")
+    one = commands.add_parser("rehearse", help="test your stack's next update on a copy")
+    one.add_argument("directory", type=Path, metavar="DIR", help="the Pulumi project's directory")
+    one.add_argument("--stack", help="default: the selected stack")
+    one.add_argument(
+        "--objects", type=Path, metavar="FILE", help="workloads from `kubectl get -o yaml`"
+    )
+    one = commands.add_parser("fault", help="inject a fault, such as lost_response")
+    one.add_argument(
+        "kind", help="the fault to inject; `list` shows pending faults, `clear` removes them"
     )
     one.add_argument(
         "field", nargs="*", metavar="KEY=VALUE", help="server=lab-cp-1, seconds=30 ..."
     )
-    one = commands.add_parser("vpn", help="reach private addresses, or no longer")
+    one = commands.add_parser("vpn", help="enable or disable access to private IP addresses")
     one.add_argument("switch", choices=("on", "off"))
-    one.add_argument("network", nargs="?", default="", help="name or id; default: all networks")
-    one = commands.add_parser("logs", help="what the daemons wrote")
+    one.add_argument("network", nargs="?", default="", help="name or ID; default: all networks")
+    one = commands.add_parser("logs", help="show the daemons' logs")
     one.add_argument("name", nargs="*", help="lab-node, hetzner; default: both")
     one.add_argument("-n", "--lines", type=int, default=40, help="default: 40")
-    one.add_argument("-f", "--follow", action="store_true", help="go on until Ctrl-C")
+    one.add_argument("-f", "--follow", action="store_true", help="follow the logs until Ctrl-C")
     return parser

@@ -18,11 +18,11 @@ from lab.tools.progress import duration
 
 _NEXT = """
 Next:
-  eval "$(make -s env)"        this shell's pulumi, kubectl, talosctl and helm act on the lab
+  eval "$(make -s env)"        point pulumi, kubectl, talosctl and helm at the lab
   pulumi config set workers 5
-  pulumi up                    three more workers
+  pulumi up                    add three workers
   kubectl get nodes
-  make down                    destroys the cluster and ends the lab"""
+  make down                    destroy the cluster and stop the lab"""
 
 
 def up(_args: argparse.Namespace) -> int:
@@ -36,7 +36,7 @@ def up(_args: argparse.Namespace) -> int:
         install({f"kubernetes-v{version}"})
     events = lab.state_dir / "events.json"
     if code := stack.up(lab, events):
-        print(f"\n{_fix(code)}; make down removes everything.")
+        print(f"\n{_fix(code)}. To delete everything, run `make down`.")
         return code
     print(f"\n{_finished(lab)}\n\nup in {duration(time.monotonic() - started)}", end="")
     print(f"; longest steps: {longest}" if (longest := steps.slowest(events)) else "")
@@ -52,14 +52,14 @@ def down(args: argparse.Namespace) -> int:
         lab.stop()
         stack.forget(lab)
         shutil.rmtree(lab.state_dir)
-        print("the lab is gone, with all its state")
+        print("deleted the lab and all its state")
         return 0
     if stack.exists(lab):
         lab.start()
         if code := stack.destroy(lab):
             print(
-                "\nThe lab still runs. make down tries again, make recover mends a killed run, "
-                "`.venv/bin/python -m lab down --force` throws the lab away."
+                "\nThe lab is still running. Run `make down` to retry, `make recover` after a "
+                "killed run, or `.venv/bin/python -m lab down --force` to delete the lab."
             )
             return code
         stack.remove(lab)
@@ -94,7 +94,7 @@ def start(_args: argparse.Namespace) -> int:
 def stop(_args: argparse.Namespace) -> int:
     """Ends the daemons; their state stays."""
     ended = Lab().stop()
-    print(f"ended: {', '.join(ended)}" if ended else "nothing was running")
+    print(f"stopped: {', '.join(ended)}" if ended else "nothing was running")
     return 0
 
 
@@ -107,7 +107,9 @@ def status(_args: argparse.Namespace) -> int:
     for daemon in lab.daemons:
         process = daemon.running()
         told = f"pid {process.pid}" if process else "stopped"
-        print(f"{daemon.name:<10} {told}{'' if not process or daemon.answers() else ', no answer'}")
+        print(
+            f"{daemon.name:<10} {told}{'' if not process or daemon.answers() else ', not responding'}"
+        )
     if not lab.running():
         return 0
     servers = api.servers(lab)
@@ -125,11 +127,11 @@ def vpn(args: argparse.Namespace) -> int:
     lab = Lab()
     if args.switch == "off":
         inside.disconnect(lab)
-        print('private addresses are unreachable: eval "$(make -s env)" in open shells')
+        print('private IP addresses are now unreachable: run eval "$(make -s env)" in open shells')
         return 0
     lab.start()
     proxy = inside.connect(lab, args.network)
-    print(f'inside through {proxy}: eval "$(make -s env)" in open shells')
+    print(f'connected through {proxy}: run eval "$(make -s env)" in open shells')
     return 0
 
 
@@ -137,7 +139,7 @@ def recover(_args: argparse.Namespace) -> int:
     """Ends orphans, starts the lab and runs the product's recovery on the stack."""
     lab = Lab()
     for one in lab.kill_orphans():
-        print(f"ended {one}: its pulumi is gone")
+        print(f"stopped {one}: its pulumi process has exited")
     lab.start()
     if not stack.exists(lab):
         raise LabError(f"there is no stack {lab.stack} to recover: run make up")
@@ -199,14 +201,14 @@ def has_chosen_real_nodes() -> bool:
     if chosen == "real":
         install({"real-nodes"})
     elif chosen:
-        raise LabError(f"LAB_NODES is {chosen!r}: it is `real` or not set, for emulated nodes")
+        raise LabError(f"LAB_NODES is {chosen!r}: set it to `real`, or unset it for emulated nodes")
     return bool(chosen)
 
 
 def _fix(code: int) -> str:
     if code == foreground.KILLED:
-        return "pulumi was killed: make recover finishes what it began"
-    return "make up goes on from here"
+        return "pulumi was killed: run `make recover` to finish the update"
+    return "Run `make up` to resume"
 
 
 def _finished(lab: Lab) -> str:

@@ -61,10 +61,10 @@ class Daemon:
         while not self.answers():
             if self.running() is None:
                 _collect(child)
-                raise LabError(f"{self.name} ended at its start:\n{self._tail()}")
+                raise LabError(f"{self.name} exited during startup:\n{self._tail()}")
             if time.monotonic() > deadline:
                 raise LabError(
-                    f"{self.name} does not answer at {self.health} after {START_SECONDS:.0f} s:\n"
+                    f"{self.name} is not responding at {self.health} after {START_SECONDS:.0f} s:\n"
                     f"{self._tail()}"
                 )
             time.sleep(0.05)
@@ -115,7 +115,7 @@ class Daemon:
             except OSError as error:
                 raise LabError(
                     f"{self.name} cannot be started: {error.strerror}: {self.command[0]} "
-                    "(make install puts it there)"
+                    "(run `make install`)"
                 ) from None
         process = procfs.look(child.pid)
         if process is not None:

@@ -118,7 +118,7 @@ class Lab:
             return
         if any((self.state_dir / "nodes" / "machines").glob("*")):
             raise LabError(
-                "this lab has emulated nodes: end it with `make down` before it gets real ones"
+                "this lab has emulated nodes: run `make down` before you switch to real nodes"
             )
         self.stop()
         self.state_dir.mkdir(parents=True, exist_ok=True)

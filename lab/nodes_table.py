@@ -33,9 +33,9 @@ def read(lab: Lab, roles: Mapping[str, str] | None = None) -> str:
             timeout=60,
         )
     except subprocess.TimeoutExpired:
-        raise LabError("the Kubernetes API did not answer within 60 s") from None
+        raise LabError("the Kubernetes API did not respond within 60 s") from None
     if result.returncode != 0:
-        reason = (result.stderr.strip().splitlines() or ["no answer"])[-1]
+        reason = (result.stderr.strip().splitlines() or ["no output"])[-1]
         raise LabError(f"kubectl get nodes failed: {reason}")
     return render(json.loads(result.stdout)["items"], roles or {})
 

@@ -81,7 +81,7 @@ def load(file: Path, spread: bool) -> Settings:
         pass
     except (ValueError, TypeError) as error:
         raise LabError(
-            f"{file} cannot be read ({error}): end the lab with `make down`, then remove "
+            f"{file} cannot be read ({error}): stop the lab with `make down`, then remove "
             f"{file.parent}"
         ) from None
     settings = _allocate(spread)
@@ -101,8 +101,8 @@ def _allocate(spread: bool) -> Settings:
             # Below the range that the kernel gives to clients: nobody gets these by accident.
             return Settings(octet, api_port, api_port + 1, secrets.token_hex(32))
     raise LabError(
-        f"no address range is free: {len(_OCTETS)} labs run on this machine. "
-        "End one: make down, with its LAB_STATE"
+        f"no loopback CIDR is free: {len(_OCTETS)} labs are running on this machine. "
+        "To stop a lab, set LAB_STATE to its directory and run `make down`"
     )
 
 

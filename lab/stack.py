@@ -118,7 +118,7 @@ def _settings(file: Path) -> dict[str, Any]:
     except FileNotFoundError:
         return {}
     except yaml.YAMLError as error:
-        raise LabError(f"{file.name} is not YAML: {str(error).splitlines()[0]}") from None
+        raise LabError(f"{file.name} is not valid YAML: {str(error).splitlines()[0]}") from None
     return dict(document.get("config") or {})
 
 

@@ -16,14 +16,14 @@ def _arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("--listen", default="127.0.0.1:0", metavar="HOST:PORT", help="loopback only")
     add("--state-file", type=Path, metavar="FILE", help="default: in memory only")
-    add("--nodes", metavar="URL", help="daemon that runs the machines; default: no machines")
-    add("--public-prefix", default="127.16", metavar="A.B", help="of public IPv4 addresses")
+    add("--nodes", metavar="URL", help="URL of lab-node; default: servers run no machines")
+    add("--public-prefix", default="127.16", metavar="A.B", help="prefix of public IPv4 addresses")
     add("--token", default="", help="the accepted API token; default: any")
     add("--other-token", default="", help="the token of a second, empty project; default: none")
     add("--talos-version", action="append", metavar="VERSION", help="seed snapshots; repeatable")
     add("--action-seconds", type=float, default=0.2, help="duration of a server creation")
-    add("--requests-per-hour", type=int, default=3600, help="rate limit; 0: none")
-    add("--server-limit", type=int, default=250, help="servers in the project")
+    add("--requests-per-hour", type=int, default=3600, help="rate limit; 0 disables it")
+    add("--server-limit", type=int, default=250, help="maximum servers per project")
     return parser.parse_args()
 
 

@@ -58,7 +58,7 @@ def table(nodes: Iterable[str], events: Iterable[Event], refused: Mapping[str, s
         if event.kind in _HAPPENED or event.kind == "uncordon":
             found.setdefault(event.node, []).append(event)
     found |= {node: [] for node in nodes if node not in found}
-    rows = [("", "node", "what happened", "out of service", "refused")]
+    rows = [("", "node", "what happened", "out of service", "error")]
     for number, (node, own) in enumerate(found.items(), 1):
         kinds = {event.kind for event in own}
         happened = next((what for kind, what in _HAPPENED.items() if kind in kinds), "not reached")

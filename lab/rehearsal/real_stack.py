@@ -50,7 +50,7 @@ def read(pulumi: PulumiCli) -> RealStack:
         for kind in (ClusterIdentity, Node, KubernetesVersion)
     )
     if not (done and nodes and kubernetes) or len(clusters) != 1:
-        has = ", ".join(one["cluster_name"] for one in clusters if done) or "none that came up"
+        has = ", ".join(one["cluster_name"] for one in clusters if done) or "no deployed cluster"
         raise LabError(f"a rehearsal needs a stack with one cluster: {name} has {has}")
     project = yaml.safe_load(Path("Pulumi.yaml").read_text())
     file = Path(project.get("stackConfigDir") or "", f"Pulumi.{name}.yaml")

@@ -28,7 +28,7 @@ REFUSED = 2
 """Exit code where the change is refused or fails. Where there is no rehearsal, it is 1."""
 
 _UP = ("up", "--yes", "--skip-preview")
-_UNKNOWN = ("your program (it is not run)", "volumes", "on which node a pod is")
+_UNKNOWN = ("your program (it is not run)", "volumes", "pod placement")
 
 _NOWHERE, _HERE = "http://127.0.0.1:9", "127.0.0.0/8,localhost,::1,127.0.0.1"
 _CLOSED = {"http_proxy": _NOWHERE, "https_proxy": _NOWHERE, "no_proxy": _HERE}
@@ -90,23 +90,23 @@ def _run(lab: Lab, real: RealStack, objects: list[stand_ins.Object]) -> int:
     plan = _plan(lab, real, {**real.recorded, **real.versions})
     planned = {step.node for step in plan.nodes}
     if planned != real.nodes:
-        why = "; ".join(plan.refused) or f"they make {', '.join(sorted(planned))}"
+        why = "; ".join(plan.refused) or f"they declare {', '.join(sorted(planned))}"
         raise LabError(
-            f"the settings of the last successful update do not make {', '.join(sorted(real.nodes))}: "
+            f"the settings of the last successful update do not declare {', '.join(sorted(real.nodes))}: "
             f"{why}. An unfinished run and settings in a program cannot be rehearsed"
         )
-    print(f"lab: creates {real.cluster} as it is: {len(planned)} nodes", flush=True)
+    print(f"lab: creating a copy of {real.cluster}: {len(planned)} nodes", flush=True)
     lab.pulumi(*_UP, cwd=".")
     shown = lab.pulumi("stack", "output", "--show-secrets", "kubeconfig", cwd=".").stdout
     write_private(lab.kubeconfig, shown)
     if objects:
-        print(f"lab: runs {len(objects)} applications and budgets", flush=True)
+        print(f"lab: applying {len(objects)} Kubernetes objects", flush=True)
         _deploy(objects)
     plan = _plan(lab, real, real.wanted)
     refused = [("", reason) for reason in plan.refused]
     if not refused:
-        changes = dict.fromkeys(step.change for step in plan.nodes) or ["no nodes"]
-        print(f"lab: changes it: {'; '.join(changes)}\n", flush=True)
+        changes = dict.fromkeys(step.change for step in plan.nodes) or ["no node changes"]
+        print(f"lab: updating the copy: {'; '.join(changes)}\n", flush=True)
         with watched(shown) as events:
             lab.pulumi(*_UP, "--event-log=events.json", cwd=".", check=False)
         changed = [step.node for step in plan.nodes]
@@ -142,4 +142,4 @@ def _deploy(objects: list[stand_ins.Object]) -> None:
         words = ["kubectl", *command.split()]
         done = subprocess.run(words, input=given, capture_output=True, text=True, check=False)
         if done.returncode:
-            print(f"lab: not all of them run: {done.stderr.strip()}", flush=True)
+            print(f"lab: some workloads are not running: {done.stderr.strip()}", flush=True)

@@ -91,7 +91,7 @@ def objects(file: Path, fit: Callable[[Object], Object] | None = None) -> list[O
         listed = [one for document in documents for one in document.get("items", [document])]
         return [found for one in listed if (found := (fit or _plain)(one))]
     except (ValueError, yaml.YAMLError, AttributeError, KeyError, TypeError):
-        raise LabError(f"{file} has no objects as `kubectl get -o yaml` writes them") from None
+        raise LabError(f"{file} is not valid output of `kubectl get -o yaml`") from None
 
 
 def _plain(one: Object) -> Object:

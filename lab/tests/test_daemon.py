@@ -67,7 +67,7 @@ def test_a_daemon_is_started_once_and_stopped(tmp_path: Path, port: int) -> None
 def test_a_daemon_that_ends_at_once_shows_its_log(tmp_path: Path, port: int) -> None:
     daemon = make(tmp_path, port, "/bin/sh", "-c", "echo address already in use; exit 1")
 
-    with pytest.raises(LabError, match=r"example ended at its start:\n  address already in use"):
+    with pytest.raises(LabError, match=r"example exited during startup:\n  address already in use"):
         daemon.start()
     assert daemon.command not in [child.args for child in module._children.values()]
 
@@ -78,7 +78,7 @@ def test_another_daemon_at_its_port_is_not_mistaken_for_it(tmp_path: Path, port:
     other.start()
     try:
         with pytest.raises(
-            LabError, match=r"example ended at its start:\n(.*\n)*.*Address already in use"
+            LabError, match=r"example exited during startup:\n(.*\n)*.*Address already in use"
         ):
             daemon.start()
     finally:
@@ -91,14 +91,16 @@ def test_a_daemon_that_does_not_answer_is_named(
     monkeypatch.setattr(module, "START_SECONDS", 0.2)
     daemon = make(tmp_path, port, "sleep", "60")
     try:
-        with pytest.raises(LabError, match="example does not answer at http"):
+        with pytest.raises(LabError, match="example is not responding at http"):
             daemon.start()
     finally:
         daemon.stop()
 
 
 def test_a_missing_program_names_make_install(tmp_path: Path, port: int) -> None:
-    with pytest.raises(LabError, match=r"No such file or directory: /nonexistent \(make install"):
+    with pytest.raises(
+        LabError, match=r"No such file or directory: /nonexistent \(run `make install"
+    ):
         make(tmp_path, port, "/nonexistent").start()
 
 

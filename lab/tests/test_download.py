@@ -128,7 +128,7 @@ def test_a_wrong_checksum_keeps_the_old_program(
 
 @pytest.mark.parametrize(
     ("fault", "problem"),
-    [("cut", "cut off after 500 of 1000 bytes"), ("stalls", "silent for 2 s")],
+    [("cut", "truncated after 500 of 1000 bytes"), ("stalls", "timed out after 2 s")],
 )
 def test_a_download_that_breaks_off_is_told_with_its_address(
     server: ReleaseServer,
@@ -157,7 +157,7 @@ def test_an_answer_that_never_comes_is_given_up(
 
     assert not take("helm", helm)
 
-    assert f"{helm.checksum}: silent for 2 s" in capsys.readouterr().err
+    assert f"{helm.checksum}: timed out after 2 s" in capsys.readouterr().err
 
 
 def test_an_unreachable_server_costs_one_question_and_one_line(
@@ -179,7 +179,7 @@ def test_an_unreachable_server_costs_one_question_and_one_line(
     assert Downloads(Progress()).install(tools) == tools
 
     assert capsys.readouterr().err.splitlines() == [
-        f"  {address} cannot be reached (silent for 0.5 s); building instead",
+        f"  {address} cannot be reached (timed out after 0.5 s); building instead",
         f"  {address} cannot be reached (Connection refused); building instead",
     ]
 

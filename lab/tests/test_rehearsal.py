@@ -72,8 +72,8 @@ def test_secrets_are_made_up_and_foreign_settings_are_named() -> None:
 @pytest.mark.parametrize(
     ("resources", "result", "has"),
     [
-        ([CLUSTER, NODE, KUBERNETES], "failed", "none that came up"),
-        ([NODE], "succeeded", "none that came up"),
+        ([CLUSTER, NODE, KUBERNETES], "failed", "no deployed cluster"),
+        ([NODE], "succeeded", "no deployed cluster"),
         ([CLUSTER, CLUSTER, NODE, KUBERNETES], "succeeded", "prod, prod"),
     ],
     ids=["no successful update", "no cluster", "several clusters"],

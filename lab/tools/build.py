@@ -95,7 +95,7 @@ def source(module: str, directory: Path, checksum: str = "") -> Path:
     )
     if result.returncode != 0:
         raise InstallError(
-            f"{module} cannot be had: {result.stderr.strip() or result.stdout.strip()}"
+            f"cannot download {module}: {result.stderr.strip() or result.stdout.strip()}"
         )
     found = json.loads(result.stdout)
     if checksum and found["Sum"] != checksum:
@@ -119,7 +119,7 @@ def _built_name(one: Executable, tool: Tool, built: dict[str, Path]) -> str:
             return name
     if len(built) == 1:
         return next(iter(built))
-    raise InstallError(f"{tool.name}: {one.package} built nothing named {one.file.name}")
+    raise InstallError(f"{tool.name}: {one.package} did not produce {one.file.name}")
 
 
 def _go(arguments: list[str], tool: Tool, log: Path, progress: Progress, architecture: str) -> int:
@@ -170,7 +170,7 @@ def _reason(log: Path) -> str:
     # Lines without a space name compiled packages.
     lines = [line.strip() for line in log.read_text(errors="replace").splitlines() if " " in line]
     told = [line for line in lines if not line.startswith(("go: downloading", "#"))]
-    return told[0] if told else "the compiler said nothing"
+    return told[0] if told else "no compiler output"
 
 
 def _short(log: Path) -> str:

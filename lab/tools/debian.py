@@ -60,6 +60,6 @@ _UNPACK = 'dpkg-deb --fsys-tarfile "$1" | tar -x --keep-directory-symlink --excl
 def _run(*command: str, cwd: Path) -> str:
     result = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False)
     if result.returncode != 0:
-        told = result.stderr.strip().splitlines() or ["it said nothing"]
+        told = result.stderr.strip().splitlines() or ["no output"]
         raise InstallError(f"{command[0]} failed: {told[-1]}")
     return result.stdout

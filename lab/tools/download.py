@@ -42,8 +42,8 @@ class Downloads:
         self._way = os.environ.get("LAB_TOOLS", "")
         if self._way not in ("", "download", "build"):
             raise InstallError(
-                f"LAB_TOOLS={self._way} is neither `download` nor `build`: unset it, and what "
-                "cannot be downloaded is built"
+                f"LAB_TOOLS={self._way} is neither `download` nor `build`: unset it to build "
+                "only the tools that cannot be downloaded"
             )
         self._servers: dict[str, str] = {}
         """Why each server that was asked does not answer; empty for one that does."""
@@ -70,10 +70,10 @@ class Downloads:
             else:
                 one.link_to(_home(one.release) / one.file.name)
         if rest and self._way == "download":
-            unknown = [f"{one.file.name}: published nowhere" for one in rest if not one.release]
+            unknown = [f"{one.file.name}: no published release" for one in rest if not one.release]
             raise InstallError(
-                f"not everything can be downloaded ({'; '.join([*_once(problems), *unknown])}): "
-                "unset LAB_TOOLS, and the rest is built"
+                f"some tools cannot be downloaded ({'; '.join([*_once(problems), *unknown])}): "
+                "unset LAB_TOOLS to build them"
             )
         for problem in _once(problems):
             if problem not in self._told:
@@ -97,7 +97,7 @@ class Downloads:
                     release, place, problem = done.get(timeout=1)
                 except Empty:
                     rest = ", ".join(name for name, *_ in waiting.values())
-                    self._progress.news(f"still to come: {rest}")
+                    self._progress.news(f"still downloading: {rest}")
                     continue
                 names = waiting.pop(release)
                 if problem:
@@ -121,7 +121,7 @@ class Downloads:
             _wait([_start(ask, server, release) for server, release in new.items()], ANSWER)
             # A search for a name can take longer than anybody wants to wait; its result comes too late.
             for server in new:
-                self._servers[server] = found.get(server, f"silent for {ANSWER:g} s")
+                self._servers[server] = found.get(server, f"timed out after {ANSWER:g} s")
 
 
 @contextmanager

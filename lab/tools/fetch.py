@@ -50,12 +50,12 @@ def fetch(release: Release, names: set[str], place: Path, stop: threading.Event)
         size = output.tell()
         length = int(answer.headers["Content-Length"] or size)
     if size < length:
-        raise FetchError(f"{url}: cut off after {size} of {length} bytes")
+        raise FetchError(f"{url}: truncated after {size} of {length} bytes")
     if total.hexdigest() != expected:
         raise FetchError(f"{url}: its checksum is {total.hexdigest()}, not {expected}")
     if url.endswith(".tar.gz"):
         if missing := _unpack(got, names, place, stop):
-            raise FetchError(f"{url}: no {', '.join(sorted(missing))} in it")
+            raise FetchError(f"{url}: the archive does not contain {', '.join(sorted(missing))}")
         got.unlink()
     else:
         got.rename(place / next(iter(names)))
@@ -88,7 +88,7 @@ def _checksum(release: Release) -> str:
     name = release.path.rpartition("/")[2]
     found = releases.checksum_of(name, text)
     if found is None:
-        raise FetchError(f"{url}: no checksum of {name} in it")
+        raise FetchError(f"{url}: no checksum listed for {name}")
     return found
 
 
@@ -131,7 +131,7 @@ def _open(url: str, patience: float) -> Any:
 def _why(error: Exception, patience: float) -> str:
     cause = getattr(error, "reason", error)
     if isinstance(cause, TimeoutError):
-        return f"silent for {patience:g} s"
+        return f"timed out after {patience:g} s"
     return getattr(cause, "strerror", None) or str(cause) or type(cause).__name__
 
 

@@ -30,9 +30,9 @@ def install(progress: Progress) -> None:
     """
     if is_current():
         return
-    with progress.step("Python packages into .venv"):
+    with progress.step("installing Python packages into .venv"):
         if not paths.PYTHON.exists():
-            _run([sys.executable, "-m", "venv", str(paths.VENV)], "making .venv")
+            _run([sys.executable, "-m", "venv", str(paths.VENV)], "creating .venv")
         _install_packages()
     stamps.record(_STAMP, _made_from())
 

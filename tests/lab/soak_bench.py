@@ -26,7 +26,7 @@ def test_a_cluster_is_measured_against_a_flat_program(
         large = hundred.report(2, ours, theirs)
         small = peer.report(2, {"Oxide": [ours], "flat program": [theirs]})
 
-    assert large.startswith("2 nodes, servers made in 0.2 s, booting in 1 s")
+    assert large.startswith("2 nodes, servers created in 0.2 s, booting in 1 s")
     assert "only look-ups" in large
     assert 0 < ours.ready < ours.created.wall
     assert all(life.unchanged.cpu > 0.5 for life in (ours, theirs))
