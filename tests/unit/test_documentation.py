@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from oxide_components.cluster.identity import IdentityProps
 from oxide_components.errors import ConfigError
@@ -111,6 +112,7 @@ def test_the_documented_version_tables_are_those_of_the_program() -> None:
     ],
 )
 def test_the_examples_are_valid_in_a_project_of_bin_new(block: str) -> None:
+    assert {key.partition(":")[0] for key in yaml.safe_load(block)["config"]} == {"prod"}
     ClusterConfig.parse(settings_of_example(block))
 
 

@@ -48,7 +48,7 @@ def test_messages_name_pages_and_headings_that_exist() -> None:
     for file in _PYTHON:
         # Long texts go on in the next line.
         text = re.sub(r'"\s*\n\s*f?"', "", file.read_text())
-        for page, heading in re.findall(r"\bdocs/(\w+\.md)(?:, '([^']+)')?", text):
+        for page, heading in re.findall(r"\bdocs/([\w-]+\.md)(?:, '?([A-Z][^')]+)[')])?", text):
             if page not in headings or (heading and heading not in headings[page]):
                 broken.append(f"{file.name}: {page} {heading}")
     assert broken == []

@@ -2,6 +2,7 @@
 
 import ast
 import re
+import runpy
 from functools import cache
 from pathlib import Path
 
@@ -145,6 +146,13 @@ def test_the_default_firewalls_open_only_the_documented_ports(
     assert {one.port for one in rules if one.source_ips == ("203.0.113.7/32",)} == for_admins
     assert {one.port for one in rules if one.port not in for_admins} == for_the_internet
     assert all(re.search(rf"TCP (\d+ and )?{rule.port}\b", SECURITY) for rule in rules)
+
+
+def test_the_protections_that_the_page_ascribes_to_bin_new_are_set_by_it() -> None:
+    rows = re.findall(r"^\|.*¹.*\|(.*)\|$", SECURITY, re.MULTILINE)
+    written = runpy.run_path(str(ROOT / "bin" / "new"))["SECURE_SETTINGS"]
+
+    assert set(re.findall(r"`(.+?)`", "".join(rows))) == written.keys() - {"talos.filesystemTrim"}
 
 
 def test_join_is_documented_with_the_keys_that_it_has() -> None:
