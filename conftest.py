@@ -12,14 +12,15 @@ from hypothesis import HealthCheck, settings
 from tests.soak import SOAK
 from tests.summary import Summary
 
-# A run in the background ignores Ctrl-C, and so would all that the tests start and interrupt.
+# A background job ignores SIGINT. Restore the handler, or the processes that tests interrupt would
+# inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# In a shell that `make env` has set up, whatever reads settings would ask that lab, and wait for it where it has ended.
+# After `make env`, code that reads settings would query that lab, and hang if it has stopped.
 for _name in ("HCLOUD_TOKEN", "HCLOUD_ENDPOINT"):
     os.environ.pop(_name, None)
 
-# Assertions in what the lab's tests share tell their values, as those of the tests do.
+# Show the compared values when an assertion in a helper of tests/lab fails.
 pytest.register_assert_rewrite("tests.lab")
 
 # Property tests use fixed examples, except in a soak. They have no deadline: machines can be busy.
@@ -36,7 +37,9 @@ _look_up = socket.getaddrinfo
 
 
 def _on_this_machine(host: Any, *args: Any, **options: Any) -> Any:
-    """What a test has planted, a token above all, would else be tried at the real Hetzner."""
+    """
+    Resolve only loopback hosts, so that a test's fake token is never sent to the real Hetzner.
+    """
     if host not in (None, "", "localhost", "::1") and not str(host).startswith("127."):
         raise socket.gaierror(socket.EAI_NONAME, f"tests may only connect to loopback, not {host}")
     return _look_up(host, *args, **options)

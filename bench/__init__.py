@@ -1,1 +1,5 @@
-"""Measurements of a whole Oxide against what it cannot be faster than, as ratios within one run. Not part of the tests: they are slow and want a quiet machine."""
+"""
+Benchmarks that compare Oxide with a baseline, as ratios within one run.
+
+They are not part of the tests, because they are slow and need an idle machine.
+"""

@@ -1,4 +1,4 @@
-"""`python -m bench [NAME ...]`: run the named measurements, or all."""
+"""`python -m bench [NAME ...]`: run the named benchmarks, or all of them."""
 
 import shutil
 import sys

@@ -1,8 +1,8 @@
 """
-The raw resources of an Oxide cluster in one flat Pulumi program: no components, no life cycle, nothing that checks.
+The baseline: the provider resources of an Oxide cluster in one flat Pulumi program.
 
-It is what a cluster costs that somebody writes down by hand, and reads the same settings as Oxide. The texts that go into the
-resources come from Oxide's pure modules, so that both make the same servers.
+It stands for a hand-written cluster, with no components, custom resource types or health checks. It
+reads Oxide's settings and uses Oxide's pure modules, so both programs create the same servers.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ from oxide_components.talos.machine_config import (
 from oxide_components.talos.provider_functions import machine_configuration, talosconfig
 
 config = pulumi.Config()
-# Hetzner is asked nothing: its requests are counted.
+# Send no request to Hetzner here, because the benchmark counts requests.
 wanted = ClusterConfig.parse(
     {key: value for key in SETTINGS_BY_KEY if (value := config.get(key)) is not None}
 )
@@ -63,7 +63,7 @@ settings = ClusterFacts(
 
 
 def firewall(role: str, rules: list[Rule]) -> hcloud.Firewall:
-    """One firewall."""
+    """Declare the firewall of a role."""
     return hcloud.Firewall(
         f"firewall-{role}",
         name=f"{cluster}-{role}",
@@ -84,7 +84,7 @@ def firewall(role: str, rules: list[Rule]) -> hcloud.Firewall:
 def server(
     index: int, role: str, pool: str, subnet: hcloud.NetworkSubnet, wall: hcloud.Firewall
 ) -> hcloud.Server:
-    """One server with its machine config."""
+    """Declare a server with its machine config."""
     name = naming.server_name(cluster, pool, index)
     is_control_plane = role == naming.ROLE_CONTROL_PLANE
     documents = control_plane_documents if is_control_plane else worker_documents
@@ -128,7 +128,7 @@ def server(
 
 
 async def served(kubeconfig: str, host: str) -> str:
-    """The kubeconfig, once the API asks for credentials."""
+    """Return the kubeconfig once the API server responds and requires credentials."""
     strangers = ssl.create_default_context()
     strangers.check_hostname = False
     strangers.verify_mode = ssl.CERT_NONE

@@ -1,4 +1,4 @@
-"""What a large cluster costs to create, against the same raw resources in a flat program: wall time, and requests to Hetzner."""
+"""Compares wall time and Hetzner requests of a large cluster's creation with the flat program."""
 
 import os
 from pathlib import Path
@@ -7,16 +7,16 @@ from .life import Life, flat, live, oxide, require_same
 from .slow_lab import slow_lab, times
 
 NODES = 100
-"""Nodes of the cluster: what a Hetzner network can hold. BENCH_NODES sets another number."""
+"""Number of nodes: the most that a Hetzner network allows. BENCH_NODES overrides it."""
 
 WALL_LIMIT = 1.25
-"""Ratio of wall times that an `up` is meant to stay within."""
+"""Target for the maximum ratio of wall times of an `up`."""
 
 REQUEST_LIMIT = 1.2
-"""Ratio of requests that an `up` is meant to stay within."""
+"""Target for the maximum ratio of requests of an `up`."""
 
 BUDGET = 3600
-"""Requests that Hetzner lets a project make within an hour."""
+"""Hetzner's rate limit, in requests per project and hour."""
 
 _LOOK_UPS = {
     f"GET /{kind}"
@@ -26,10 +26,10 @@ _LOOK_UPS = {
 
 def measure(directory: Path) -> str:
     """
-    Create the cluster with Oxide, then with the flat program, each on an empty project of one lab.
+    Create the cluster with Oxide, then with the flat program, each in an empty project of one lab.
 
-    Oxide goes first, so that whatever the machine keeps from the first run helps the other one. The flat program ends when Helm
-    is done; Oxide ends when every node is Ready as well.
+    Oxide runs first, so warm caches favor the baseline. The flat program ends when Helm is done.
+    Oxide also waits until every node is Ready.
     """
     nodes = int(os.environ.get("BENCH_NODES", NODES))
     with slow_lab(directory) as lab:

@@ -1,4 +1,4 @@
-"""The life of one cluster and what it costs: created, left as it is, destroyed."""
+"""Measures one cluster's lifecycle: creation, an `up` without changes, and deletion."""
 
 import resource
 import shutil
@@ -16,24 +16,24 @@ from tests.lab.released_state import use_release
 from tests.lab.stacks import Stack, make_stack
 
 CLUSTER = "bench"
-"""Name of every cluster: objects with the same names cost the same."""
+"""The name of every cluster, so that name lengths do not affect the comparison."""
 
 _CONTROL_PLANES = 3
-"""Control planes of a cluster that has workers beside them; a smaller one has a single control plane."""
+"""Number of control planes. A cluster with no more nodes than this has only one."""
 _OWN = ("pulumi:", "oxide:", "talos:machine/bootstrap:")
-"""Types that are not compared: the engine's own, Oxide's components and life cycle, and the call that Oxide makes by itself."""
+"""Types that are not compared: Pulumi's and Oxide's own, and the call that Oxide makes itself."""
 
 
 @dataclass(frozen=True)
 class Cost:
-    """What one command of Pulumi takes."""
+    """The time and requests that one Pulumi command used."""
 
     wall: float
-    """Seconds until it ends."""
+    """Elapsed seconds."""
     cpu: float
-    """Processor seconds of the engine, its plugins and all that they start; the cluster's own are not in it."""
+    """CPU seconds of the engine, its plugins and their children, excluding the cluster."""
     requests: Counter[str]
-    """What Hetzner was asked, by method and path."""
+    """Number of Hetzner requests by method and path."""
 
 
 @dataclass(frozen=True)
@@ -43,21 +43,23 @@ class Life:
     ready: float
     """Seconds from the start of the first `up` until the last node was Ready."""
     serving: float
-    """The same until the last control plane served the API: they join etcd one after another, with pauses."""
+    """
+    Seconds until the last control plane served the API. They join etcd one at a time, with pauses.
+    """
     created: Cost
     unchanged: Cost
     """A second `up`, which finds nothing to do."""
     destroyed: Cost
     raw: Counter[str]
-    """Raw resources by type."""
+    """Number of provider resources by type."""
 
 
 def oxide(_project: Path) -> None:
-    """The program of this checkout, as it is."""
+    """Use this checkout's program unchanged."""
 
 
 def flat(project: Path) -> None:
-    """The same raw resources without Oxide."""
+    """Use the flat program, which declares the same provider resources without Oxide."""
     shutil.copy(Path(__file__).with_name("flat.py"), project / "__main__.py")
 
 
@@ -68,11 +70,11 @@ def live(
     Create a cluster, run `up` again and destroy it.
 
     Args:
-        lab: Has no other cluster of that name.
-        directory: Gets the project.
-        program: `oxide`, `flat` or `use_release`: puts the program into the project.
+        lab: A lab without another cluster of the same name.
+        directory: The directory in which the project is created.
+        program: `oxide`, `flat` or `use_release`. It puts the program into the project.
         nodes: Number of nodes.
-        options: Of `pulumi up` and `pulumi destroy`.
+        options: Flags for `pulumi up` and `pulumi destroy`.
     """
     name = f"{program.__name__.replace('_', '-')}-{len(list(directory.iterdir()))}"
     project = directory / name
@@ -86,7 +88,7 @@ def live(
         controlPlanes=str(control_planes),
         workers=str(nodes - control_planes),
         podCidr="10.0.128.0/17",
-        # With one at a time, an upgrade of a hundred would take half a day.
+        # Upgrading a hundred nodes one at a time would take half a day.
         rollout__maxUnavailable="3",
     )
     program(project)
@@ -102,7 +104,7 @@ def live(
 
 
 def require_same(one: Life, other: Life) -> None:
-    """Raise where two programs have not made the same raw resources."""
+    """Raise an error if two programs created different provider resources."""
     if one.raw != other.raw:
         raise RuntimeError(
             f"the provider resources differ: {one.raw - other.raw} {other.raw - one.raw}"
@@ -110,7 +112,7 @@ def require_same(one: Life, other: Life) -> None:
 
 
 def _cost(stack: Stack, *command: str) -> Cost:
-    """Run a command of Pulumi that must succeed."""
+    """Run and measure a Pulumi command that must succeed."""
     api.forget_requests(stack.lab)
     begin, cpu = time.monotonic(), _children()
     stack.ok(*command)
@@ -122,13 +124,15 @@ def _cost(stack: Stack, *command: str) -> Cost:
 
 
 def _children() -> float:
-    """Processor seconds of all commands that have ended, with what they had started. The lab's daemons run on."""
+    """
+    Return the CPU seconds of all finished commands and their children, not of the lab's daemons.
+    """
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     return used.ru_utime + used.ru_stime
 
 
 def _last(lab: Lab, after: int, nodes: int, said: str) -> datetime:
-    """When the last of so many nodes said this; waits for those that have not."""
+    """Wait until enough nodes have reported an event, and return the time of the last report."""
     deadline = time.monotonic() + 120
     while True:
         seen = {

@@ -1,4 +1,4 @@
-"""The life of a small cluster against the same raw resources in a flat program, and against Oxide's last release."""
+"""Compares a small cluster's lifecycle with the flat program and with Oxide's last release."""
 
 import os
 from collections.abc import Callable, Mapping, Sequence
@@ -12,7 +12,7 @@ NODES = 5
 """Three control planes and two workers."""
 
 ROUNDS = 3
-"""Lives of each program, of which the medians count. BENCH_ROUNDS sets another number."""
+"""Number of runs per program; the report shows medians. BENCH_ROUNDS overrides it."""
 
 PROGRAMS: Mapping[str, Callable[[Path], None]] = {
     "Oxide": oxide,
@@ -33,7 +33,7 @@ _ROWS: Mapping[str, Callable[[Life], Cost]] = {
 
 
 def measure(directory: Path) -> str:
-    """Let the programs take turns on one lab, with a preview before each run, as people run them."""
+    """Run the programs in turn on one lab, with a preview before each update, as users do."""
     lives: dict[str, list[Life]] = {name: [] for name in PROGRAMS}
     with slow_lab(directory) as lab:
         projects = directory / "projects"

@@ -9,12 +9,12 @@ from lab.instance import Lab, running
 from tests.vault import vault
 
 BOOT_SECONDS = 40
-"""Time that a server takes to boot: about what a cloud server with Talos needs. LAB_BOOT_SECONDS sets another."""
+"""Boot time of a server, close to that of Talos in a cloud. LAB_BOOT_SECONDS overrides it."""
 
 ACTION_SECONDS = 15
 """
-Time that making a server takes. At Hetzner it is about a minute from a snapshot; more of that would only make every ratio
-look better. LAB_ACTION_SECONDS sets another.
+Time to create a server. LAB_ACTION_SECONDS overrides it. Hetzner takes about a minute from a
+snapshot, but a longer time would only make every ratio look better.
 """
 
 
@@ -23,13 +23,17 @@ _TIMES = {"LAB_BOOT_SECONDS": BOOT_SECONDS, "LAB_ACTION_SECONDS": ACTION_SECONDS
 
 @contextmanager
 def slow_lab(directory: Path) -> Iterator[Lab]:
-    """A running lab with these times, unless the environment sets others, and with a place for the keys of its stacks."""
+    """
+    Run a lab with these delays and a vault for its stacks' keys. The environment overrides both
+    delays.
+    """
     before = dict(os.environ)
     times = {key: str(seconds) for key, seconds in _TIMES.items()}
     try:
         with vault() as variables:
             os.environ.update({**times, **before, **variables})
-            # Each run starts four Python processes: without compiled modules they take most of its time.
+            # Each run starts four Python processes, which take most of the time without cached
+            # bytecode.
             os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
             with running(directory / "state") as lab:
                 yield lab
@@ -39,6 +43,6 @@ def slow_lab(directory: Path) -> Iterator[Lab]:
 
 
 def times() -> str:
-    """The times of the lab, for the report."""
+    """Describe the lab's delays for the report."""
     boot, action = (os.environ.get(key, seconds) for key, seconds in _TIMES.items())
     return f"servers created in {action} s, booting in {boot} s"

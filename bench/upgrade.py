@@ -1,4 +1,4 @@
-"""How long an upgrade of Talos takes: against the last release, and against the time that its nodes are away one after another."""
+"""Compares a Talos upgrade's duration with the last release and with the nodes' total downtime."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -21,7 +21,9 @@ _STEPS = ("v1.13.12", _FIRST, "v1.13.12")
 
 
 def measure(directory: Path) -> str:
-    """Upgrade a cluster of the checkout and one of the last release at the same time, so that both have the same machine."""
+    """
+    Upgrade a cluster of the checkout and one of the last release concurrently, under the same load.
+    """
     with slow_lab(directory) as lab, ThreadPoolExecutor() as both:
         ours, theirs = _stack(lab, directory, "now"), _stack(lab, directory, "released")
         use_release(theirs.project)
@@ -46,7 +48,11 @@ def _stack(lab: Lab, directory: Path, name: str) -> Stack:
 
 
 def _upgrade(stack: Stack, version: str) -> tuple[float, float]:
-    """Seconds of the whole run, and those in which a node was away. Nothing that checks each node before the next can save these."""
+    """
+    Return the seconds of the whole run, and the seconds in which a node was down.
+
+    The downtime is a lower bound for any upgrade that checks each node before the next.
+    """
     stack.set("talosVersion", version)
     before = node_events.last_order(stack.lab)
     begin = time.monotonic()
@@ -59,7 +65,10 @@ def _upgrade(stack: Stack, version: str) -> tuple[float, float]:
 
 
 def _away(stack: Stack, after: int) -> dict[str, float]:
-    """Seconds from the begin of each node's upgrade until it was well on the new system."""
+    """
+    Return the seconds from the start of each node's upgrade until it was healthy on the new
+    version.
+    """
     begins: dict[str, float] = {}
     booted: set[str] = set()
     found: dict[str, float] = {}

@@ -1,1 +1,1 @@
-"""A Hetzner Cloud with Talos nodes on one machine, for rehearsal and tests."""
+"""Emulates Hetzner Cloud and Talos nodes on one machine, for rehearsals and tests."""

@@ -2,7 +2,7 @@
 
 import sys
 
-# Before any import that needs a newer Python: the python3 of macOS is 3.9.
+# Check the version before any import that needs a newer Python. The python3 of macOS is 3.9.
 if sys.hexversion < 0x030B0000:
     found = sys.version.split()[0]
     sys.exit(

@@ -1,4 +1,4 @@
-"""Calls to an instance's Hetzner Cloud emulator."""
+"""A client for the Hetzner Cloud emulator of a lab instance."""
 
 from __future__ import annotations
 
@@ -26,30 +26,31 @@ def servers(lab: Lab) -> list[dict[str, Any]]:
 
 
 def faults(lab: Lab) -> list[dict[str, Any]]:
-    """The planned faults."""
+    """Returns the pending faults."""
     return list(call(lab, "GET", "/_lab/faults").get("faults", []))
 
 
 def plan_fault(lab: Lab, fields: Mapping[str, Any]) -> None:
-    """Plans a fault; its fields are those of the emulator's POST /_lab/faults."""
+    """Injects a fault. The fields are those of the emulator's POST /_lab/faults."""
     call(lab, "POST", "/_lab/faults", fields)
 
 
 def clear_faults(lab: Lab) -> None:
-    """Drops all planned faults."""
+    """Removes all pending faults."""
     call(lab, "DELETE", "/_lab/faults")
 
 
 def forget_requests(lab: Lab) -> None:
-    """Sets the counts of requests to zero, those of the rate limit too."""
+    """Resets the request counters and the rate limit."""
     call(lab, "DELETE", "/_lab/requests")
 
 
 def call(lab: Lab, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Sends one request and returns the answer's JSON.
+    """
+    Sends one request and returns the JSON response.
 
     Raises:
-        LabError: the emulator does not run or refused; with its reason.
+        LabError: the emulator is not running or rejected the request.
     """
     request = urllib.request.Request(
         f"{lab.endpoint.removesuffix('/v1')}{path}",

@@ -27,7 +27,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
             publish(args.directory)
             return 0
-        # Everything but the installation needs packages of the virtualenv.
+        # Import lazily: all other commands need packages from the virtualenv.
         if args.command == "rehearse":
             from lab.rehearsal.run import rehearse
 

@@ -1,4 +1,4 @@
-"""What each command of `python -m lab` does; every function returns the exit code."""
+"""The commands of `python -m lab`. Each function returns the exit code."""
 
 from __future__ import annotations
 
@@ -26,13 +26,14 @@ Next:
 
 
 def up(_args: argparse.Namespace) -> int:
-    """Starts the lab, brings the stack up and shows the nodes and what took how long."""
+    """Starts the lab, runs `pulumi up`, and shows the nodes and the slowest steps."""
     started = time.monotonic()
     lab = _chosen_lab()
     lab.start()
     stack.select(lab)
     if version := stack.kubernetes_version(lab):
-        # At its first use it would be built while Pulumi waits, which does not say so.
+        # Install it now. Otherwise it is built on first use, while Pulumi waits without showing
+        # why.
         install({f"kubernetes-v{version}"})
     events = lab.state_dir / "events.json"
     if code := stack.up(lab, events):
@@ -45,7 +46,7 @@ def up(_args: argparse.Namespace) -> int:
 
 
 def down(args: argparse.Namespace) -> int:
-    """Destroys the stack, removes it and ends the daemons."""
+    """Destroys the stack, removes it and stops the daemons."""
     lab = Lab()
     lab.kill_orphans()
     if args.force:
@@ -69,7 +70,7 @@ def down(args: argparse.Namespace) -> int:
 
 
 def env(_args: argparse.Namespace) -> int:
-    """Prints shell commands that make this lab's tools the shell's."""
+    """Prints shell commands that point the shell's tools at this lab."""
     lab = Lab()
     lab.prepare()
     for name in FOREIGN:
@@ -92,7 +93,7 @@ def start(_args: argparse.Namespace) -> int:
 
 
 def stop(_args: argparse.Namespace) -> int:
-    """Ends the daemons; their state stays."""
+    """Stops the daemons and keeps their state."""
     ended = Lab().stop()
     print(f"stopped: {', '.join(ended)}" if ended else "nothing was running")
     return 0
@@ -123,7 +124,7 @@ def status(_args: argparse.Namespace) -> int:
 
 
 def vpn(args: argparse.Namespace) -> int:
-    """Lets the lab's commands into the private networks, or out again."""
+    """Enables or disables access to the private networks for the lab's commands."""
     lab = Lab()
     if args.switch == "off":
         inside.disconnect(lab)
@@ -136,7 +137,7 @@ def vpn(args: argparse.Namespace) -> int:
 
 
 def recover(_args: argparse.Namespace) -> int:
-    """Ends orphans, starts the lab and runs the product's recovery on the stack."""
+    """Stops orphaned processes, starts the lab and runs `oxide recover` on the stack."""
     lab = Lab()
     for one in lab.kill_orphans():
         print(f"stopped {one}: its pulumi process has exited")
@@ -159,7 +160,7 @@ def recover(_args: argparse.Namespace) -> int:
 
 
 def fault(args: argparse.Namespace) -> int:
-    """Plans, lists or clears faults."""
+    """Injects, lists or clears faults."""
     lab = Lab()
     if args.kind == "clear":
         api.clear_faults(lab)
@@ -177,7 +178,7 @@ def fault(args: argparse.Namespace) -> int:
 
 
 def logs(args: argparse.Namespace) -> int:
-    """Shows the ends of the daemons' logs."""
+    """Shows the last lines of the daemons' logs."""
     lab = Lab()
     files = [str(d.log) for d in lab.daemons if not args.name or d.name in args.name]
     files = [file for file in files if os.path.exists(file)]
@@ -196,7 +197,7 @@ def _chosen_lab() -> Lab:
 
 
 def has_chosen_real_nodes() -> bool:
-    """Whether LAB_NODES asks for real nodes, which are installed then."""
+    """Returns whether LAB_NODES selects real nodes, and installs them if so."""
     chosen = os.environ.get("LAB_NODES", "")
     if chosen == "real":
         install({"real-nodes"})

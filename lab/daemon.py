@@ -17,28 +17,28 @@ from lab import procfs
 from lab.errors import LabError
 
 START_SECONDS = 60.0
-"""How long a daemon may take until it answers."""
+"""Timeout for a new daemon's first response."""
 
 STOP_SECONDS = 15.0
-"""How long an asked daemon may take to end before it is killed."""
+"""Seconds between SIGTERM and SIGKILL."""
 
 
 @dataclass
 class Daemon:
-    """A process in a session of its own, known by its pid file."""
+    """A process in its own session, identified by its pid file."""
 
     name: str
     command: list[str]
     health: str
     """URL that answers with the daemon's pid when it is ready."""
     directory: Path
-    """Where NAME.pid and NAME.log lie."""
+    """The directory of NAME.pid and NAME.log."""
     env: Mapping[str, str] = field(default_factory=dict)
     cwd: Path | None = None
 
     @property
     def log(self) -> Path:
-        """What the daemon writes."""
+        """The daemon's log file."""
         return self.directory / f"{self.name}.log"
 
     def running(self) -> procfs.Process | None:
@@ -51,10 +51,11 @@ class Daemon:
         return process if process and process.started == noted["started"] else None
 
     def start(self) -> None:
-        """Starts the daemon where it does not run and waits until it answers.
+        """
+        Starts the daemon unless it is running, and waits until it responds.
 
         Raises:
-            LabError: it ended or does not answer; with the last lines of its log.
+            LabError: it exited or does not respond. The message has the last lines of its log.
         """
         child = self._spawn() if self.running() is None else None
         deadline = time.monotonic() + START_SECONDS
@@ -70,7 +71,7 @@ class Daemon:
             time.sleep(0.05)
 
     def answers(self) -> bool:
-        """Tells whether the daemon is ready; another one at its port is not mistaken for it."""
+        """Returns whether the daemon is ready. Another process on its port does not count."""
         process = self.running()
         try:
             with _opener.open(self.health, timeout=2) as response:
@@ -79,7 +80,7 @@ class Daemon:
             return False
 
     def stop(self) -> bool:
-        """Ends the daemon and all that it started; tells whether it had been running."""
+        """Stops the daemon and its children, and returns whether it was running."""
         process = self.running()
         if process is not None:
             _signal(process.pid, signal.SIGTERM)
@@ -133,7 +134,7 @@ class Daemon:
 _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 _children: dict[int, subprocess.Popen[bytes]] = {}
-"""Daemons that this very process started: somebody has to collect their exit codes."""
+"""Daemons that this process started and therefore must reap."""
 
 
 def _collect(pid: int | None) -> None:

@@ -1,7 +1,7 @@
-"""Errors that the lab shows to people."""
+"""Errors that the lab shows to users."""
 
 from __future__ import annotations
 
 
 class LabError(Exception):
-    """Something went wrong; the text names it, the reason and the way out."""
+    """A failure whose message states the problem, the reason and the fix."""

@@ -1,4 +1,6 @@
-"""Runs a command in the foreground: its output is the user's, and Ctrl-C reaches it exactly once."""
+"""
+Runs a command in the foreground with inherited output, and delivers Ctrl-C to it exactly once.
+"""
 
 from __future__ import annotations
 
@@ -10,22 +12,23 @@ from pathlib import Path
 from types import FrameType
 
 INTERRUPTED = 130
-"""Exit code after Ctrl-C, as shells have it."""
+"""The shell's exit code after Ctrl-C."""
 
 KILLED = 128 + signal.SIGKILL
 """Exit code after SIGKILL."""
 
 _FROM_KERNEL = 0x80
-"""si_code of a signal that the terminal made: the whole foreground group has got it."""
+"""The si_code of a signal from the terminal, which the whole foreground group has received."""
 
 
 def run(command: Sequence[str], *, env: Mapping[str, str], cwd: Path) -> int:
-    """Runs the command to its end and returns its exit code as a shell would.
+    """
+    Runs the command and returns its exit code as a shell would.
 
-    That is 130 when it was interrupted, 128 and the signal's number when it was killed.
+    The code is 130 after an interrupt, and 128 plus the signal number after a kill.
 
-    Ctrl-C in a terminal reaches the command by itself. A signal sent to this process alone is
-    passed on.
+    The terminal sends Ctrl-C to the command directly. A signal sent only to this process is
+    forwarded.
     """
     signals = {signal.SIGINT, signal.SIGTERM}
     interrupted = threading.Event()
@@ -39,8 +42,8 @@ def run(command: Sequence[str], *, env: Mapping[str, str], cwd: Path) -> int:
             if info.si_code != _FROM_KERNEL:
                 child.send_signal(info.si_signo)
 
-    # A Python handler is reset in the child, a blocked signal would stay blocked: so the signals
-    # are blocked only once the child runs, and a no-op handler covers the moment before.
+    # Block the signals only after the child has started, because it would inherit the mask. Until
+    # then a no-op handler, which the child does not inherit, catches them.
     before = {number: signal.signal(number, _ignore) for number in signals}
     try:
         child = subprocess.Popen(command, env=dict(env), cwd=cwd)

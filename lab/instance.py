@@ -1,4 +1,4 @@
-"""A running lab: its state directory, its daemons, and the environment in which tools act on it."""
+"""A lab instance: its state directory, its daemons, and the environment that points tools at it."""
 
 from __future__ import annotations
 
@@ -18,27 +18,28 @@ from lab.errors import LabError
 from lab.program import project_name
 
 FOREIGN = ("PULUMI_CONFIG_PASSPHRASE", "PULUMI_ACCESS_TOKEN", "PULUMI_STACK")
-"""Variables that would make the lab's commands act on a person's own stacks."""
+"""Variables that would point the lab's commands at the user's real stacks."""
 
 RESCUE_PORT = "10022"
-"""Port of the emulated rescue systems: the real one's, 22, needs root."""
+"""SSH port of the emulated rescue systems. The real port, 22, needs root."""
 
 _LOOPBACK = "127.0.0.0/8,localhost,::1"
 _PRIVATE = ".internal,10.0.0.0/8,172.16.0.0/12,192.168.0.0/16"
-"""What the nodes reach over their own networks."""
+"""The domains and CIDRs that nodes reach over their private networks."""
 
 _NO_VPN = f"{_LOOPBACK},127.0.0.1"
-"""The address by itself is for clients that do not know ranges."""
+"""NO_PROXY with the VPN enabled. The single IP address is for clients that do not support CIDRs."""
 
 
 class Lab:
-    """One instance of the lab; several live beside each other in directories of their own.
+    """
+    One lab instance. Several can run at once, each with its own directory.
 
     Args:
-        state_dir: where it keeps everything; default: LAB_STATE, else `.lab/state`.
+        state_dir: the directory for all its state. Default: LAB_STATE, or else `.lab/state`.
 
     Raises:
-        LabError: the state cannot be read, or no address range is free.
+        LabError: the state cannot be read, or no loopback CIDR is free.
     """
 
     def __init__(self, state_dir: str | Path | None = None) -> None:
@@ -60,14 +61,16 @@ class Lab:
 
     @property
     def other_token(self) -> str:
-        """Token of a second Hetzner project, which sees nothing of the first."""
+        """Token of a second Hetzner project, which is isolated from the first."""
         return hashlib.sha256(self.token.encode()).hexdigest()
 
     @property
     def stack(self) -> str:
-        """Name of the stack that `make up` runs.
+        """
+        Name of the stack that `make up` runs.
 
-        Its settings lie in the checkout, which several instances share, so each but the default one has a name of its own.
+        Instances share the checkout, which holds the stack's settings, so each instance except the
+        default one uses a unique name.
         """
         if self.state_dir == paths.LAB / "state" or self.has_stack(paths.STACK):
             return paths.STACK
@@ -78,7 +81,10 @@ class Lab:
         return self.state_of(paths.ROOT, name).exists()
 
     def state_of(self, project: Path, stack: str) -> Path:
-        """File in which the instance's backend keeps a stack. Projects may have stacks of the same name."""
+        """
+        File in which the instance's backend keeps a stack. Projects may have stacks of the same
+        name.
+        """
         stacks = self.state_dir / "pulumi" / ".pulumi" / "stacks"
         return stacks / project_name(project) / f"{stack}.json"
 
@@ -89,17 +95,19 @@ class Lab:
 
     @property
     def kubeconfig(self) -> Path:
-        """Where the cluster's kubeconfig goes."""
+        """Path of the cluster's kubeconfig."""
         return self.state_dir / "kubeconfig"
 
     @property
     def talosconfig(self) -> Path:
-        """Where the cluster's talosconfig goes."""
+        """Path of the cluster's talosconfig."""
         return self.state_dir / "talosconfig"
 
     @property
     def kubernetes(self) -> Path:
-        """One directory per Kubernetes version: the instance's own, where it has some."""
+        """
+        The directory of Kubernetes versions: the instance's if it exists, or else the shared one.
+        """
         own = self.state_dir / "kubernetes"
         return own if own.exists() else paths.KUBERNETES
 
@@ -109,7 +117,8 @@ class Lab:
         return self._real_nodes.exists()
 
     def take_real_nodes(self) -> None:
-        """Lets the servers run the real Talos, which has to be installed, until the lab has ended.
+        """
+        Switches to real Talos nodes until `make down`. They must already be installed.
 
         Raises:
             LabError: the lab has emulated nodes.
@@ -125,17 +134,17 @@ class Lab:
         self._real_nodes.touch()
 
     def drop_real_nodes(self) -> None:
-        """Lets the next servers be emulated."""
+        """Switches back to emulated nodes for new servers."""
         self._real_nodes.unlink(missing_ok=True)
 
     @property
     def vpn_file(self) -> Path:
-        """Exists while the lab's commands are inside the private networks; may name one by id."""
+        """A file that exists while the VPN is enabled. It may contain the ID of one network."""
         return self.state_dir / "vpn"
 
     @property
     def vpn_url(self) -> str | None:
-        """The proxy that the lab's commands go through; None while they are outside."""
+        """The proxy URL for the lab's commands, or None while the VPN is disabled."""
         if not self.vpn_file.exists():
             return None
         network = self.vpn_file.read_text().strip()
@@ -143,7 +152,7 @@ class Lab:
 
     @property
     def daemons(self) -> list[Daemon]:
-        """The daemons in the order of their start."""
+        """The daemons in start order."""
         s = self.settings
         log = self.state_dir / "log"
         nodes_url = f"http://127.0.0.1:{s.node_port}"
@@ -186,7 +195,8 @@ class Lab:
         return [nodes, hetzner]
 
     def prepare(self) -> None:
-        """Makes what the environment refers to: directories, passphrase, plugins.
+        """
+        Creates the directories, passphrase and plugin links that the environment refers to.
 
         Raises:
             LabError: a plugin is missing.
@@ -200,17 +210,18 @@ class Lab:
         provider_plugins.place(self.home)
 
     def start(self) -> None:
-        """Starts the daemons that do not run and waits until they answer.
+        """
+        Starts the daemons that are not running and waits until they respond.
 
         Raises:
-            LabError: a daemon could not be started; with the last lines of its log.
+            LabError: a daemon could not be started. The message has the last lines of its log.
         """
         self.prepare()
         for daemon in self.daemons:
             daemon.start()
 
     def stop(self) -> list[str]:
-        """Ends the daemons and orphaned plugins, keeps all state, and returns what was ended."""
+        """Stops the daemons and orphaned plugins, keeps all state, and returns their names."""
         ended = orphans.end(self.home)
         return [*ended, *(one.name for one in reversed(self.daemons) if one.stop())]
 
@@ -219,7 +230,7 @@ class Lab:
         return all(daemon.running() for daemon in self.daemons)
 
     def kill_orphans(self) -> list[str]:
-        """Ends plugins and their talosctl whose engine is gone, and returns what they were."""
+        """Stops plugins and talosctl processes whose engine has exited, and returns their names."""
         return orphans.end(self.home)
 
     def variables(self) -> dict[str, str]:
@@ -227,7 +238,8 @@ class Lab:
         found = {
             "PATH": _path_with(paths.BIN),
             "PULUMI_HOME": str(self.home),
-            # A kill between a state and its .attrs file would leave a state that nobody can read.
+            # Skip the .attrs files: a kill between writing a state and its .attrs file would make
+            # the state unreadable.
             "PULUMI_BACKEND_URL": f"file://{self.state_dir / 'pulumi'}?metadata=skip",
             "PULUMI_CONFIG_PASSPHRASE_FILE": str(self._passphrase),
             "PULUMI_SKIP_UPDATE_CHECK": "true",
@@ -247,7 +259,7 @@ class Lab:
         if os.environ.get("LAB_PLUGINS") != provider_plugins.DOWNLOAD:
             found["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
         if vpn := self.vpn_url:
-            # Whatever the person's own exceptions are, private addresses go through this proxy.
+            # Replace the user's NO_PROXY, so that private IP addresses always use this proxy.
             found |= dict.fromkeys(("HTTPS_PROXY", "https_proxy"), vpn)
             return found | dict.fromkeys(("NO_PROXY", "no_proxy"), _NO_VPN)
         return found | _excepted(_LOOPBACK)
@@ -265,17 +277,18 @@ class Lab:
         extra_env: Mapping[str, str] | None = None,
         **options: Any,
     ) -> subprocess.CompletedProcess[str]:
-        """Runs the Pulumi CLI on this lab and captures what it writes.
+        """
+        Runs the Pulumi CLI on this lab and captures its output.
 
         Args:
             arguments: the command line after `pulumi`.
-            cwd: directory of the project; default: the checkout.
-            check: raise when it fails.
-            extra_env: variables on top of `env()`.
+            cwd: the project directory. Default: the checkout.
+            check: whether to raise an error if the command fails.
+            extra_env: variables to add to `env()`.
             options: further arguments of subprocess.run.
 
         Raises:
-            LabError: it failed; with the last lines that it wrote.
+            LabError: the command failed. The message has its last lines of output.
         """
         self.prepare()
         result = subprocess.run(
@@ -302,11 +315,13 @@ class Lab:
 
 @contextmanager
 def running(state_dir: Path, *, real_nodes: bool = False) -> Iterator[Lab]:
-    """A lab of its own, stopped at the end, and also where it has not quite started or its owner is killed."""
+    """
+    Runs a separate lab, and stops it on exit, after a failed start, or if this process is killed.
+    """
     lab = Lab(state_dir)
     if real_nodes:
         lab.take_real_nodes()
-    # The pipe ends with this process, however that ends.
+    # The pipe closes however this process exits, and the guard then stops the lab.
     guard = subprocess.Popen(
         ["sh", "-c", f"read _; exec {shlex.quote(str(paths.PYTHON))} -m lab stop"],
         cwd=paths.ROOT,
@@ -333,7 +348,7 @@ def write_private(file: Path, text: str) -> None:
 
 
 def _excepted(*ranges: str) -> dict[str, str]:
-    """What the person's own proxy is not asked for, with these ranges."""
+    """Returns the user's NO_PROXY variables with these CIDRs added."""
     found = {}
     for name in ("NO_PROXY", "no_proxy"):
         before = os.environ.get(name, "")

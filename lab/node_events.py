@@ -1,16 +1,20 @@
-"""What happened to the nodes of a lab, in the order in which it happened.
+"""
+The ordered event log of a lab's nodes.
 
-`lab-node` keeps the events of deleted servers too. Kinds:
+`lab-node` also keeps the events of deleted servers. The kinds are:
 
-- apply: a machine config was offered; the detail has the mode and the outcome
-- reboot-begin, shutdown-begin, reset-begin, upgrade-begin: a node was asked to; -end when it is back, off, or in which system it came up
-- power-on, power-off, boot-end: the switch; API, kubelet and etcd are up
-- cordon, uncordon, pod, node: the Node became unschedulable or schedulable; a pod was evicted or deleted; the Ready condition changed, or the
-  Node was deleted. The node's own kubelet sees these, so they are missing while it is down
-- kubelet, static-pod: a config restarted the kubelet or a control plane component
-- bootstrap, etcd-join, etcd-leave, etcd-remove: membership in etcd
-- waits: a part of the node is stuck, with the reason that the server's message shows too
-- fault: a planned fault struck
+- apply: a machine config was submitted. The detail has the mode and the result.
+- reboot-begin, shutdown-begin, reset-begin, upgrade-begin: the operation was requested. The
+  matching -end event follows when the node is up or off, and says which system an upgrade booted.
+- power-on, power-off: the power state changed.
+- boot-end: the API, kubelet and etcd are up.
+- cordon, uncordon, pod, node: the Node became unschedulable or schedulable; a pod was evicted or
+  deleted; the Ready condition changed or the Node was deleted. The node's kubelet records these
+  events, so they are missing while it is down.
+- kubelet, static-pod: a config change restarted the kubelet or a control plane component.
+- bootstrap, etcd-join, etcd-leave, etcd-remove: etcd membership changed.
+- waits: a service of the node is stuck. The server's message shows the same reason.
+- fault: an injected fault was triggered.
 """
 
 from __future__ import annotations
@@ -29,18 +33,18 @@ _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 @dataclass(frozen=True)
 class Event:
-    """One thing that happened to a node."""
+    """One event of a node."""
 
     order: int
-    """Grows over all nodes of a lab."""
+    """A sequence number across all nodes of a lab."""
     time: datetime
-    """When, in UTC."""
+    """The time in UTC."""
     node: str
     """Name of the server."""
     kind: str
-    """What, for example `apply`, `cordon`, `reboot-begin` and others above."""
+    """One of the kinds listed above, such as `apply` or `reboot-begin`."""
     detail: str
-    """More about it, for people and for `in`."""
+    """A human-readable description, which tests search with `in`."""
 
     def __str__(self) -> str:
         return f"{self.order} {self.time:%H:%M:%S.%f} {self.node} {self.kind}: {self.detail}"
@@ -63,15 +67,15 @@ def of_lab(lab: Lab, after: int = 0) -> list[Event]:
 
 
 def last_order(lab: Lab) -> int:
-    """Order of the newest event: what comes later has `after=` this."""
+    """The sequence number of the newest event. Pass it as `after` to get only later events."""
     return max((event.order for event in of_lab(lab)), default=0)
 
 
 def spans(events: Iterable[Event], what: str) -> list[tuple[str, datetime, datetime | None]]:
     """
-    Node, begin and end of all `what`, for example "reboot", in the order of their begins.
+    The node, start and end of each operation of one kind, such as "reboot", ordered by start.
 
-    The end is None for one that has not ended.
+    The end is None for an unfinished operation.
     """
     open_spans: dict[str, int] = {}
     found: list[tuple[str, datetime, datetime | None]] = []

@@ -14,14 +14,15 @@ _HEAD = ("NODE", "ROLE", "STATUS", "KUBERNETES", "OS", "ADDRESS")
 
 
 def read(lab: Lab, roles: Mapping[str, str] | None = None) -> str:
-    """Asks the cluster for its nodes and returns them as a table.
+    """
+    Queries the cluster's nodes and returns them as a table.
 
     Args:
-        lab: the instance that the cluster lives in.
-        roles: name -> role; default: as the nodes are labelled, which a new node is a bit late.
+        lab: the instance that runs the cluster.
+        roles: roles by node name. Default: the node labels, which a new node gets with a delay.
 
     Raises:
-        LabError: the Kubernetes API does not answer.
+        LabError: the Kubernetes API does not respond.
     """
     try:
         result = subprocess.run(

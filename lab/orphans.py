@@ -1,4 +1,4 @@
-"""Ends what a killed Pulumi engine left running."""
+"""Stops the processes that a killed Pulumi engine left running."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from pathlib import Path
 from lab import procfs
 
 _GRACE = 3.0
-"""Seconds between asking and killing."""
+"""Seconds between SIGINT and SIGKILL."""
 
 
 def find(home: Path) -> list[procfs.Process]:
-    """Returns the engine's helpers that run for `home` although their engine is gone.
+    """
+    Returns the helper processes of `home` whose engine has exited.
 
-    Helpers are provider plugins, language hosts, programs and the talosctl that a plugin started.
-    What a person runs in a shell of the lab's environment is none of them.
+    Helpers are provider plugins, language hosts, programs, and talosctl processes that a plugin
+    started. Commands that a user runs in a shell with the lab's environment are excluded.
 
     Args:
         home: PULUMI_HOME of the instance.
@@ -35,7 +36,7 @@ def find(home: Path) -> list[procfs.Process]:
 
 
 def end(home: Path) -> list[str]:
-    """Ends the orphans of `home` and returns what they were."""
+    """Stops the orphans of `home` and returns their names and pids."""
     orphans = find(home)
     told = [f"{_title(process)} (pid {process.pid})" for process in orphans]
     for number in (signal.SIGINT, signal.SIGKILL):
@@ -54,8 +55,8 @@ def _is_helper(process: procfs.Process, processes: Mapping[int, procfs.Process])
         return True
     if _program(process) != "talosctl":
         return False
-    # A shell makes each command the leader of its group and outlives it; one that a plugin started
-    # sits in the plugin's group or hangs under it.
+    # A shell makes each command a process group leader and outlives it. A command that a plugin
+    # started is in the plugin's group or is its descendant.
     leader = processes.get(process.group)
     return leader is None or any(map(_is_engines_own, (leader, *_ancestors(process, processes))))
 
@@ -74,7 +75,7 @@ def _program(process: procfs.Process) -> str:
 
 
 def _title(process: procfs.Process) -> str:
-    """What a person knows the process as: for Python, the script or module that it runs."""
+    """Returns a recognizable process name: for Python, the script or module that it runs."""
     name = _program(process)
     if not name.startswith("python"):
         return name

@@ -1,4 +1,4 @@
-"""Where things lie: everything that is built or kept stands under `.lab` of the checkout."""
+"""The lab's paths. All built tools and state are under `.lab` in the checkout."""
 
 from __future__ import annotations
 
@@ -21,10 +21,13 @@ BIN = LAB / "bin"
 """Executables; first on PATH in a lab's environment."""
 
 PLUGINS = LAB / "plugins"
-"""The provider plugins; apart from BIN, because the engine prefers what is on PATH and warns of it."""
+"""
+The provider plugins. They are not in BIN, because Pulumi prefers plugins on PATH and warns about
+them.
+"""
 
 DOWNLOADS = LAB / "downloads"
-"""What makers publish, by host and path; the programs in other places are links to it."""
+"""Downloaded upstream releases, by host and path. The installed programs link to them."""
 
 KUBERNETES = LAB / "kubernetes"
 """One directory per Kubernetes version with the control plane's executables."""
@@ -36,7 +39,7 @@ LOG = LAB / "log"
 """Logs of the installation."""
 
 STAMPS = LAB / "stamps"
-"""What each installed thing was made from."""
+"""Hashes of the inputs from which each tool was installed."""
 
 STACK = "lab"
 """Name of the stack that `make up` runs on the default instance."""

@@ -1,4 +1,4 @@
-"""Looks at processes through /proc."""
+"""Inspects processes through /proc."""
 
 from __future__ import annotations
 
@@ -19,17 +19,19 @@ class Process:
     group: int
     session: int
     started: str
-    """Start time in clock ticks with the boot's id: with the pid, it names one process for good."""
+    """
+    Start time in clock ticks, and the boot ID. With the pid, it identifies the process uniquely.
+    """
 
     @property
     def command(self) -> list[str]:
-        """The command line; empty when the process is gone or is not ours to look at."""
+        """The command line. Empty if the process has exited or is not readable."""
         text = _read(_PROC / str(self.pid) / "cmdline")
         return text.rstrip("\0").split("\0") if text else []
 
     @property
     def executable(self) -> str:
-        """The file that it runs; empty when that cannot be told."""
+        """The path of the executable. Empty if it is unknown."""
         try:
             return os.readlink(_PROC / str(self.pid) / "exe")
         except OSError:
@@ -43,7 +45,7 @@ class Process:
 
 
 def look(pid: int) -> Process | None:
-    """Returns the process with this pid, None when there is none or only its remains."""
+    """Returns the process with this pid, or None if it does not exist or is a zombie."""
     text = _read(_PROC / str(pid) / "stat")
     if not text:
         return None

@@ -1,4 +1,4 @@
-"""Projects of Pulumi: their names, and the Oxide program as one of its own."""
+"""Copies the Oxide program into a separate Pulumi project, and reads project names."""
 
 from __future__ import annotations
 

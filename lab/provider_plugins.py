@@ -19,13 +19,13 @@ DOWNLOAD = "download"
 
 @dataclass(frozen=True)
 class Plugin:
-    """A provider plugin as an installed SDK asks for it."""
+    """A provider plugin that an installed SDK requires."""
 
     name: str
     version: str
     """Without a v, as pulumi-plugin.json has it."""
     server: str = ""
-    """Where it is published; empty for Pulumi's own."""
+    """The download server. Empty for Pulumi's own providers."""
 
     @property
     def executable(self) -> str:
@@ -57,12 +57,13 @@ def wanted() -> list[Plugin]:
 
 
 def place(home: Path, environ: Mapping[str, str] = os.environ) -> None:
-    """Links the plugins into `home`; a changed LAB_PLUGINS takes effect at the next call.
+    """
+    Links the plugins into `home`. A changed LAB_PLUGINS takes effect at the next call.
 
     Args:
         home: PULUMI_HOME of the instance.
-        environ: LAB_PLUGINS names a directory with official plugins, or says `download`; without
-            it those of the installation serve, official ones or the lab's stand-ins.
+        environ: the environment. LAB_PLUGINS is a directory with official plugins, or `download`.
+            If it is unset, the installed plugins are used: official ones or the lab's stand-ins.
 
     Raises:
         LabError: a plugin is missing.

@@ -1,4 +1,4 @@
-"""Looking at something again and again while something else happens."""
+"""Polls in a background thread while a block runs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from threading import Event, Thread
 
 @contextmanager
 def repeated(look: Callable[[], object], pause: float) -> Iterator[None]:
-    """Call a function in a thread until the block ends, each time after so many seconds."""
+    """Call a function in a thread every `pause` seconds until the block ends."""
     over = Event()
 
     def run() -> None:

@@ -1,4 +1,4 @@
-"""What an instance of the lab keeps for good: its addresses, its ports, its token."""
+"""The persistent settings of a lab instance: its IP prefixes, ports and token."""
 
 from __future__ import annotations
 
@@ -13,24 +13,27 @@ from pathlib import Path
 from lab.errors import LabError
 
 _OCTETS = range(16, 251, 2)
-"""Second octets that instances take; each takes an even one and the odd one above it."""
+"""The second octets available to instances. Each uses an even octet and the next odd one."""
 
 CLAIM_PORT = 49999
-"""A running instance listens here on 127.P.0.1, so that no other takes its octet."""
+"""A running instance listens on this port of 127.P.0.1 to reserve its octet."""
 
 VPN_PORT = 49998
 """The proxy into the private networks listens here on 127.P.0.1."""
 
 _CHOICE_PORT = 49997
-"""The process that chose an octet holds this port on 127.P.0.1: a claim follows only when lab-node runs."""
+"""
+The process that chose an octet binds this port of 127.P.0.1, because CLAIM_PORT is only bound once
+lab-node runs.
+"""
 
 
 @dataclass(frozen=True)
 class Settings:
-    """The identity of an instance."""
+    """The values that distinguish a lab instance."""
 
     octet: int
-    """P: public addresses of servers lie in 127.P.0.0/16, internal ones in 127.(P+1).0.0/16."""
+    """The octet P. Public server IPs are in 127.P.0.0/16, internal ones in 127.(P+1).0.0/16."""
     api_port: int
     """Port of the Hetzner Cloud API on 127.0.0.1."""
     node_port: int
@@ -45,12 +48,12 @@ class Settings:
 
     @property
     def internal_prefix(self) -> str:
-        """First two octets of the nodes' wires."""
+        """First two octets of the nodes' internal addresses."""
         return f"127.{self.octet + 1}"
 
     @property
     def claim(self) -> str:
-        """Address that lab-node listens at to hold the octet."""
+        """The address on which lab-node listens to reserve the octet."""
         return f"{self.public_prefix}.0.1:{CLAIM_PORT}"
 
     @property
@@ -65,12 +68,13 @@ class Settings:
 
 
 def load(file: Path, spread: bool) -> Settings:
-    """Returns the settings in `file`; makes and keeps new ones where there are none.
+    """
+    Returns the settings in `file`, or creates and saves new ones if it does not exist.
 
     Args:
         file: lab.json of the instance.
-        spread: start at an octet drawn by chance, so that short-lived instances meet neither each
-            other nor the instance that a person has stopped for the night.
+        spread: start the search at a random octet, so that short-lived instances avoid each other
+            and a user's stopped instance.
 
     Raises:
         LabError: the file cannot be read, or no octet is free.
@@ -98,7 +102,7 @@ def _allocate(spread: bool) -> Settings:
         wanted = [(f"127.{octet}.0.1", CLAIM_PORT)]
         wanted += [("127.0.0.1", port) for port in (api_port, api_port + 1)]
         if all(_is_free(host, port) for host, port in wanted) and _choose(octet):
-            # Below the range that the kernel gives to clients: nobody gets these by accident.
+            # The ports are below the kernel's ephemeral range, so no client gets them by accident.
             return Settings(octet, api_port, api_port + 1, secrets.token_hex(32))
     raise LabError(
         f"no loopback CIDR is free: {len(_OCTETS)} labs are running on this machine. "
@@ -113,14 +117,14 @@ def _candidates(spread: bool) -> Iterator[int]:
 
 
 def _choose(octet: int) -> bool:
-    """Whether no other process has just chosen the octet."""
+    """Reserves the octet. Returns False if another process has just chosen it."""
     choice = socket.socket()
     try:
         choice.bind((f"127.{octet}.0.1", _CHOICE_PORT))
     except OSError:
         choice.close()
         return False
-    # Nobody closes the port any more, so that it is held until this process ends.
+    # Detach the socket to keep the port bound until this process exits.
     choice.detach()
     return True
 

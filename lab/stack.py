@@ -20,11 +20,11 @@ _DEFAULTS = {
     "adminCidrs[0]": "127.0.0.0/8",
     "deletionProtection": "false",
 }
-"""Set where the user has not: path of the setting -> value."""
+"""Values for the settings that the user has not set, by path."""
 
 _CHART = "cilium.chart"
 _CHARTS = {False: "./lab/charts/cilium", True: "./.lab/real/chart"}
-"""Whether nodes are real -> Cilium's chart for them."""
+"""The Cilium chart for real nodes (True) and emulated nodes (False)."""
 
 
 def exists(lab: Lab) -> bool:
@@ -33,10 +33,11 @@ def exists(lab: Lab) -> bool:
 
 
 def select(lab: Lab) -> None:
-    """Selects the stack, makes it where it is missing, and sets what is unset.
+    """
+    Selects the stack, creates it if needed, and fills in missing settings.
 
     Raises:
-        LabError: Pulumi refused.
+        LabError: a Pulumi command failed.
     """
     if not exists(lab):
         _forget_foreign_secrets(_config_file(lab))
@@ -44,7 +45,7 @@ def select(lab: Lab) -> None:
     settings = _settings(_config_file(lab))
     missing = {path: value for path, value in _DEFAULTS.items() if not _is_set(settings, path)}
     chart = _value(settings, _CHART)
-    # A setting may be left from a lab with the other kind of nodes.
+    # The chart setting may be left over from a lab with the other kind of nodes.
     if chart is None or (chart in _CHARTS.values() and chart != _CHARTS[lab.has_real_nodes]):
         missing[_CHART] = _CHARTS[lab.has_real_nodes]
     arguments = [f"--plaintext={path}={value}" for path, value in missing.items()]
@@ -56,12 +57,12 @@ def select(lab: Lab) -> None:
 
 
 def kubernetes_version(lab: Lab) -> str:
-    """The Kubernetes version that the stack asks for, without v; empty for the program's own."""
+    """The stack's `kubernetesVersion` setting, without v. Empty if it is unset."""
     return str(_settings(_config_file(lab)).get(_key("kubernetesVersion")) or "")
 
 
 def up(lab: Lab, events: Path) -> int:
-    """Runs `pulumi up` in the foreground, writes its events down and returns its exit code."""
+    """Runs `pulumi up` in the foreground with an event log, and returns its exit code."""
     return _pulumi(
         lab, "up", "--yes", "--skip-preview", "--suppress-outputs", f"--event-log={events}"
     )
@@ -73,7 +74,7 @@ def destroy(lab: Lab) -> int:
 
 
 def forget(lab: Lab) -> None:
-    """Removes the settings of an instance that is thrown away; those of the default one stay for the next."""
+    """Removes the stack settings of a deleted instance. The default instance keeps its settings."""
     if lab.stack != paths.STACK:
         _config_file(lab).unlink(missing_ok=True)
 
@@ -141,9 +142,10 @@ def _key(name: str) -> str:
 
 
 def _forget_foreign_secrets(file: Path) -> None:
-    """Drops what another passphrase has encrypted; the user's plain settings stay.
+    """
+    Removes values that a different passphrase encrypted, and keeps the user's plain settings.
 
-    The settings of a stack outlive the lab's state when somebody removes `.lab`.
+    The stack's settings outlive the lab's state when a user deletes `.lab`.
     """
     if not file.exists():
         return

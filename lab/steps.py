@@ -1,4 +1,4 @@
-"""What took how long in a run of Pulumi, from the events that its engine writes down."""
+"""Finds the slowest steps of a Pulumi run in its event log."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ from typing import Any
 
 
 def slowest(events: Path, most: int = 5) -> str:
-    """The steps that took longest, each with its time; empty where none took a second.
+    """
+    Returns the slowest steps with their durations. Empty if no step took a second.
 
     Args:
-        events: file that `pulumi --event-log` has written; each of its lines is an event.
-        most: number of steps.
+        events: the file of `pulumi --event-log`, with one event per line.
+        most: the maximum number of steps.
     """
     begun: dict[str, int] = {}
     took: dict[str, int] = {}
@@ -27,7 +28,9 @@ def slowest(events: Path, most: int = 5) -> str:
 
 
 def _resource(event: dict[str, Any] | None) -> str:
-    """URN that an event is about; empty for a component, which takes as long as what it consists of."""
+    """
+    Returns an event's URN. Empty for a component, whose duration is only that of its children.
+    """
     metadata = (event or {}).get("metadata", {})
     return str(metadata["urn"]) if metadata.get("provider") else ""
 

@@ -1,4 +1,4 @@
-"""The way into a lab's private networks: an HTTP proxy, as a bastion offers it."""
+"""Access to a lab's private networks through an HTTP proxy, as on a bastion host."""
 
 from __future__ import annotations
 
@@ -8,15 +8,16 @@ from lab.instance import Lab
 
 
 def connect(lab: Lab, network: str = "") -> str:
-    """Lets the lab's commands reach private addresses, and returns the proxy's URL.
+    """
+    Lets the lab's commands reach private IP addresses, and returns the proxy's URL.
 
     Args:
-        lab: the instance; it must run where a network is named.
-        network: name or id of the only network to be in; default: all of them, which is enough
-            while no address is in two.
+        lab: the instance. It must be running if `network` is given.
+        network: name or ID of the only network to connect to. Default: all networks, which works as
+            long as no IP address is in two of them.
 
     Raises:
-        LabError: there is no such network.
+        LabError: the network does not exist.
     """
     chosen = ""
     if network:

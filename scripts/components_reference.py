@@ -3,7 +3,7 @@ Writes docs/reference.md from the types and docstrings of the exported component
 
     .venv/bin/python -m scripts.components_reference
 
-The docstring below a field is its meaning. A sentence that begins with `Default:` is its default.
+The docstring below a field describes it. A sentence that begins with `Default:` is its default.
 """
 
 import ast

@@ -1,10 +1,14 @@
 """
-Writes what follows from the declared settings: `config:` of Pulumi.yaml, the rows of docs/configuration.md's tables, and the types of
-the arguments of `Cluster`.
+Generates files from the declared settings.
+
+It writes `config:` in Pulumi.yaml, the table rows in docs/configuration.md, and the argument types
+of `Cluster`:
 
     .venv/bin/python -m scripts.settings_reference
 
-A new setting first gets a row in its table of docs/configuration.md, with nothing but its name: | `network.ipv6` | |
+For a new setting, first add a row with only its name to a table in docs/configuration.md:
+
+    | `network.ipv6` | |
 """
 
 import re
@@ -27,11 +31,14 @@ _ROW = re.compile(r"^\| (?:<a .*></a>)?`([\w\[\].]+)` \| .*\|$", re.MULTILINE)
 _LATER = re.compile(
     r" (?:(?P<never>Fixed|Cannot be changed later)|A change (?P<does>(?:may )?\w+ (?:the nodes|Cilium))|For (?P<only>new \w+ only))\.$"
 )
-"""What a change does to a running cluster: the last sentence of a meaning. Without one, nothing restarts."""
+"""
+Matches a description's last sentence, which states the effect of a change on a running cluster.
+Without that sentence, nothing restarts.
+"""
 
 
 def project_with_settings(text: str) -> str:
-    """Pulumi.yaml with the settings as they are declared; they are its last section."""
+    """Return Pulumi.yaml with its last section regenerated from the declared settings."""
     declared = {
         setting.key: _declaration(setting, meaning)
         for path, setting, meaning in declared_settings(Settings)
@@ -42,13 +49,16 @@ def project_with_settings(text: str) -> str:
 
 
 def document_with_settings(text: str) -> str:
-    """docs/configuration.md with every row as the setting is declared."""
+    """Return docs/configuration.md with every row regenerated from its setting."""
     rows = {path: _row(path, *rest) for path, *rest in declared_settings(Settings)}
     return _ROW.sub(lambda match: rows.get(match[1], ""), text)
 
 
 def declared_settings(kind: type[Any], prefix: str = "") -> Iterator[tuple[str, Setting, str]]:
-    """Path, declaration and meaning of each setting, those inside of structures after them."""
+    """
+    Yield the path, declaration and description of each setting. Nested settings follow their
+    parent.
+    """
     for setting in settings_of(kind):
         path = f"{prefix}{setting.key}"
         yield path, setting, descriptions(kind)[setting.name]
@@ -66,14 +76,17 @@ def _row(path: str, setting: Setting, meaning: str) -> str:
 
 
 def _later(setting: Setting, meaning: str) -> str:
-    """The cell about changes in a running cluster. Groups have none, because their settings have."""
+    """Return the cell about changes to a running cluster. It is empty for groups."""
     if found := _LATER.search(meaning):
         return f" {'never' if found['never'] else found['does'] or found['only']} "
     return " " if setting.members else " yes "
 
 
 def _declaration(setting: Setting, meaning: str) -> dict[str, Any]:
-    """Without a type: Pulumi would refuse what the program reads, such as `yes` and one value in place of a list."""
+    """
+    Declare a setting without a type. With a type, Pulumi would reject values that Oxide accepts,
+    such as `yes` or a single value in place of a list.
+    """
     default = setting.default
     if setting.kind == "object":
         default = {}

@@ -26,7 +26,7 @@ from oxide_components.cluster.typed_arguments import (
 '''
 
 _WITH_COMPONENTS = {"CiliumRelease", "ControlPlane", "WorkerPool"}
-"""Their modules derive a spec type that adds the arguments that are components."""
+"""Components whose modules extend the spec type with arguments that are other components."""
 
 _POOL_MEANINGS = {
     "name": "Name of the pool, unique in the cluster. A change replaces the nodes. "
@@ -74,7 +74,7 @@ def _documented(setting: Setting, meaning: str, used: dict[str, str]) -> Iterato
 
 
 def _with_arguments(meaning: str, component: str, own: Argument | None = None) -> str:
-    """Replace the names of settings in a meaning with those of arguments."""
+    """Replace the setting names in a description with argument names."""
     by_path = {one.path: one for one in all_arguments()}
 
     def renamed(name: re.Match[str]) -> str:

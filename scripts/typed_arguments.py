@@ -1,4 +1,4 @@
-"""Writes the types of the arguments of `Cluster`, which follow from the declared settings; `scripts.settings_reference` calls it."""
+"""Generates the argument types of `Cluster` from the settings. `settings_reference` runs it."""
 
 import re
 import textwrap
@@ -34,7 +34,7 @@ from typing import Any, Literal, Required, TypedDict
 
 
 def typed_arguments() -> str:
-    """The module, with what a type needs before it."""
+    """Return the text of the module, with each type after its dependencies."""
     written: dict[str, str] = {}
     _declare(Settings, written)
     return "\n\n".join((_HEAD, *written.values()))
@@ -55,7 +55,7 @@ def _declare(kind: Any, written: dict[str, str]) -> str:
         lines = [
             line
             for setting in settings_of(kind)
-            # An inherited field is repeated only to say something else about it.
+            # An inherited field is repeated only if its description differs.
             if inherited.get(setting.name) != texts[setting.name]
             for line in _field(setting, texts[setting.name], written)
         ]
@@ -85,7 +85,7 @@ def _docstring(text: str) -> str:
 
 
 def _in_python(meaning: str, choices: Collection[Any]) -> str:
-    """A meaning with the names that settings have in a program, and without pages that no package has."""
+    """Return a description with snake_case setting names, and without references to the manual."""
 
     def name(found: re.Match[str]) -> str:
         return found[0] if found[1] in choices else re.sub("[A-Z]", r"_\g<0>", found[0]).lower()
@@ -94,7 +94,7 @@ def _in_python(meaning: str, choices: Collection[Any]) -> str:
 
 
 def default_text(setting: Setting) -> str:
-    """The default as people write it; empty where there is none to show."""
+    """Return the default as a user would write it, or "" if there is none to show."""
     default = setting.default
     if default in (MISSING, None, "", ()) or isinstance(default, dict) or is_dataclass(default):
         return ""
@@ -124,5 +124,5 @@ def _type(hint: Any, written: dict[str, str], setting: Setting | None = None) ->
 
 
 def _is(named: Any, notes: tuple[Any, ...]) -> bool:
-    """Whether notes are those of a type that has a name."""
+    """Whether the annotations belong to the named type alias."""
     return named.__metadata__[0] in notes

@@ -1,1 +1,1 @@
-"""A Hetzner Cloud API on loopback, for rehearsal and tests."""
+"""A Hetzner Cloud API emulator on loopback, for rehearsals and tests."""

@@ -1,4 +1,4 @@
-"""How many requests were made, so that tests can bound what a program costs."""
+"""Counts API requests, so that tests can limit how many a program sends."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Accounting:
         self._statuses: Counter[str] = Counter()
 
     def count(self, method: str, template: str, status: int) -> None:
-        """Note one answer."""
+        """Count one response."""
         self._requests[f"{method} {template}"] += 1
         self._statuses[str(status)] += 1
 

@@ -1,4 +1,4 @@
-"""Actions, of all objects and of one."""
+"""The endpoints that list and get actions, globally and per object."""
 
 from __future__ import annotations
 

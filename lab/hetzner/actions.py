@@ -1,4 +1,4 @@
-"""Actions: the API's records of what is being done, and the doing."""
+"""Runs asynchronous actions and keeps their API records."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Subject = tuple[str, int]
 """Kind and id of an object that an action is about."""
 
 KEPT = 2000
-"""Finished actions that stay in the state."""
+"""Number of finished actions that are kept in the state."""
 
 _NOT_REPEATED = {
     "stop_server",
@@ -29,7 +29,7 @@ _NOT_REPEATED = {
 
 
 class ActionFailed(Exception):
-    """The work of an action could not be done."""
+    """An action's work failed."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -43,12 +43,13 @@ def now() -> str:
 
 
 class ActionBoard:
-    """Starts actions, runs their work on the event loop and keeps the records.
+    """
+    Starts actions, runs their work on the event loop and keeps their records.
 
     Args:
-        store: where the records go.
-        seconds: how long a server creation takes; an action's `share` scales it.
-        changed: called after each background change, so that it gets saved.
+        store: holds the records.
+        seconds: the duration of a server creation. An action's `share` scales it.
+        changed: called after each background change to save the state.
     """
 
     def __init__(self, store: Store, seconds: float, changed: Callable[[], None]) -> None:
@@ -60,13 +61,13 @@ class ActionBoard:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def on(self, store: Store) -> ActionBoard:
-        """The same board for another view of the store."""
+        """This board, bound to a different view of the store."""
         board = copy.copy(self)
         board._store = store
         return board
 
     def is_held(self, kind: str, key: int) -> bool:
-        """Whether an unfinished action holds the object."""
+        """Whether an unfinished action locks the object."""
         return self._held[kind, key] > 0
 
     def begin(
@@ -83,23 +84,25 @@ class ActionBoard:
         next_command: str = "",
         failure: ActionFailed | None = None,
     ) -> list[Record]:
-        """Start an action.
+        """
+        Start an action.
 
         Args:
-            command: the API's name of it.
-            subjects: the objects it is about.
-            share: its length relative to a server creation.
-            work: what it does. Default: nothing.
-            late: do the work when the time is over, not while it passes.
-            then: runs right before it succeeds.
-            holds: objects that count as held until it is finished.
-            transition: an object and the status that it shows until it is finished.
-            next_command: name of a second action, which ends when and as this one ends.
-            failure: end with this error instead of doing anything.
+            command: the action's name in the API.
+            subjects: the objects that it affects.
+            share: its duration relative to a server creation.
+            work: the function to run. Default: none.
+            late: run the work after the duration has passed instead of during it.
+            then: called just before the action succeeds.
+            holds: objects that are locked until the action finishes.
+            transition: an object and the status that it shows until the action finishes.
+            next_command: name of a second action, which finishes at the same time with the same
+                result.
+            failure: fail with this error instead of running the work.
 
         Returns:
-            The records of the action and of the next one, finished already if there is nothing
-            to wait for.
+            The records of the action and the second action. They are already finished if there is
+                nothing to wait for.
         """
         commands = [command, *([next_command] if next_command else [])]
         records = [self._new(name, subjects) for name in commands]
@@ -184,10 +187,11 @@ class ActionBoard:
         return dict(record)
 
     def settle_interrupted(self) -> None:
-        """End what was running when the state was saved.
+        """
+        Finish the actions that were running when the state was saved.
 
-        What the objects say is put in force anew at start-up, so such actions did succeed; a power
-        cycle that was cut off did not, nor did the deletion of a load balancer, which is still there.
+        Most of them succeed, because the stored objects are reapplied at startup. An interrupted
+        power cycle fails, and so does the deletion of a load balancer, which still exists.
         """
         for record in self._store.where("action", status="running"):
             lost = record["command"] in _NOT_REPEATED
@@ -195,7 +199,7 @@ class ActionBoard:
             self._end([record], failure, None)
 
     async def stop(self) -> None:
-        """Cancel what is running; its records stay unfinished."""
+        """Cancel the running actions. Their records stay unfinished."""
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -1,4 +1,4 @@
-"""Which addresses are free, inside private networks and in the public pools."""
+"""Allocates IP addresses in private networks and from the public pools."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _HOSTS_PER_OCTET = 254
 
 
 class NoAddress(Exception):
-    """The pool or the range has no free address."""
+    """The pool or subnet has no free IP address."""
 
 
 def parse_network(text: str) -> Network | None:
@@ -37,7 +37,7 @@ def parse_address(text: str) -> Address | None:
 
 
 def is_private(network: Network) -> bool:
-    """Whether the range lies inside one of RFC 1918."""
+    """Whether the CIDR is inside an RFC 1918 block."""
     return any(network.subnet_of(private) for private in _PRIVATE)
 
 
@@ -47,7 +47,7 @@ def gateway_of(ip_range: str) -> str:
 
 
 def is_assignable(address: Address, subnet: Network, ip_range: str) -> bool:
-    """Whether a machine may have the address; the ends and the routers are reserved."""
+    """Whether a machine may use the IP address. Network, broadcast and gateway IPs are reserved."""
     reserved = {
         subnet.network_address,
         subnet.broadcast_address,
@@ -71,7 +71,9 @@ def first_free(subnet: Network, ip_range: str, used: Collection[str]) -> str:
 
 
 def subnet_to_use(subnets: Sequence[Mapping[str, Any]], zone: str) -> list[Network]:
-    """The subnets of the zone, the last by range first: where unguided attachments land."""
+    """
+    The zone's subnets, highest CIDR first. Attachments that name no subnet try them in this order.
+    """
     ranges = [Network(s["ip_range"]) for s in subnets if s["network_zone"] == zone]
     return sorted(ranges, reverse=True)
 

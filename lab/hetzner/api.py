@@ -1,4 +1,4 @@
-"""What a handler gets and what it returns."""
+"""The request and response types of the handlers."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from lab.hetzner.project import Project
 from lab.hetzner.store import Record, Store
 
 BY_NAME = ("id", "name", "created")
-"""What most lists can be sorted by."""
+"""The sort keys that most lists support."""
 
 
 class Reply(NamedTuple):
-    """Status and JSON document of an answer."""
+    """The status and JSON body of a response."""
 
     status: int
     body: Mapping[str, Any] | None = None
@@ -33,7 +33,7 @@ class Call:
     query: Query
     fields: dict[str, Any] = field(default_factory=dict)
     failure: ActionFailed | None = None
-    """How the first action that the request starts ends, if a fault says so."""
+    """The injected error, if any, of the first action that the request starts."""
 
     @property
     def store(self) -> Store:
@@ -59,12 +59,12 @@ class Call:
     def begin_several(
         self, command: str, *subjects: tuple[str, int], **options: Any
     ) -> list[Record]:
-        """Start an action with a next one; see ActionBoard.begin."""
+        """Start an action and its follow-up action; see ActionBoard.begin."""
         failure, self.failure = self.failure, None
         return self.project.board.begin(command, subjects, failure=failure, **options)
 
     def started(self, *actions: Record, several: bool = False, **more: Any) -> Reply:
-        """The answer to a request that started actions."""
+        """The response to a request that started actions."""
         views = [self.project.board.view(action) for action in actions]
         return Reply(201, {"actions": views, **more} if several else {"action": views[0], **more})
 
@@ -77,7 +77,7 @@ class Call:
         sort: Sequence[str] = BY_NAME,
         exact: Sequence[str] = (),
     ) -> Reply:
-        """The answer to a list request: filtered, ordered, one page."""
+        """The response to a list request: filtered, sorted and paginated."""
         kept = ordered(narrowed(records, self.query, exact), self.query, sort)
         page, meta = page_of(kept, self.query)
         return Reply(200, {key: [view(record) for record in page], "meta": meta})
@@ -112,5 +112,5 @@ class Route(NamedTuple):
 
     method: str
     path: str
-    """Behind /v1, with `{id:int}` where an id stands."""
+    """The path after /v1, with `{id:int}` as the placeholder for an ID."""
     handler: Handler

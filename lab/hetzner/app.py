@@ -1,4 +1,4 @@
-"""The ASGI application: every request passes the same gates before its handler."""
+"""The ASGI application, which runs the same checks on every request before its handler."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ _READS_POWER = ("/servers", "/primary_ips")
 
 
 class Gateway(Exception):
-    """The API is not reached; what stands before it answers with this status."""
+    """A simulated gateway error: a proxy in front of the API responds with this status."""
 
     def __init__(self, status: int) -> None:
         super().__init__(status)
@@ -91,7 +91,7 @@ class Gateway(Exception):
 
 
 class Dropped(Exception):
-    """The answer must never reach the client."""
+    """The response must not reach the client."""
 
 
 class Api:
@@ -107,7 +107,7 @@ class Api:
         )
 
     def endpoint(self, route: Route | None) -> Callable[[Request], Any]:
-        """The ASGI side of a route; None stands for paths that do not exist."""
+        """The ASGI handler of a route. None handles unknown paths."""
         template = route.path.replace(":int", "") if route else ""
 
         async def handle(request: Request) -> Response:

@@ -1,4 +1,4 @@
-"""Keeps the load balancers of the machine daemon as their records say, and learns their health from it."""
+"""Syncs load balancers to the machine daemon (lab-node), and reads their health from it."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from lab.hetzner.node_client import NodeClient
 from lab.hetzner.store import Record, Store
 
 FRESH_SECONDS = 0.2
-"""How old a known health may be."""
+"""Maximum age of a cached health status."""
 
 UNKNOWN = "unknown"
 
 
 def selected(store: Store, target: Record) -> list[int]:
-    """Ids of the servers that a label selector target stands for."""
+    """IDs of the servers that a label selector target matches."""
     matches = parse_selector(target["label_selector"]["selector"])
     return [server["id"] for server in store.all("server") if matches(server["labels"])]
 
@@ -40,7 +40,7 @@ def _destinations(store: Store, balancer: Record) -> list[Record]:
 
 
 def spec_of(store: Store, balancer: Record) -> dict[str, Any]:
-    """The load balancer in the words of the machine daemon."""
+    """The load balancer in the machine daemon's format."""
     return {
         "id": balancer["id"],
         "name": balancer["name"],
@@ -56,11 +56,12 @@ def spec_of(store: Store, balancer: Record) -> dict[str, Any]:
 
 
 class Balancers:
-    """What carries the traffic of the project's load balancers.
+    """
+    Manages the proxies that carry the traffic of the project's load balancers.
 
     Args:
-        store: holds the load balancers and the servers that their label selectors choose.
-        client: speaks to the daemon; None: no traffic flows and nobody's health is known.
+        store: holds the load balancers and the servers that their label selectors match.
+        client: the daemon's client. With None, no traffic flows and all health is unknown.
     """
 
     def __init__(self, store: Store, client: NodeClient | None) -> None:
@@ -74,7 +75,7 @@ class Balancers:
         self._refreshed = 0.0
 
     def touch(self) -> None:
-        """Note that the objects may have changed; the daemon learns it soon."""
+        """Schedule a sync, because the objects may have changed."""
         if self._client is None:
             return
         self._again = True
@@ -90,10 +91,11 @@ class Balancers:
                 print(f"hetzner: load balancers: {error.message}", file=sys.stderr)
 
     async def sync(self) -> None:
-        """Hand over what differs from what the daemon was told last.
+        """
+        Send the daemon everything that changed since the last sync.
 
         Raises:
-            ActionFailed: the daemon cannot be reached or refuses.
+            ActionFailed: the daemon is unreachable or rejected the change.
         """
         if self._client is None:
             return
@@ -110,11 +112,11 @@ class Balancers:
             for key, spec in wanted.items():
                 if self._sent.get(key) != spec:
                     await self._client.call("PUT", f"/load_balancers/{key}", spec)
-                    # The lists inside belong to the records, which go on changing.
+                    # Copy the spec, because its lists belong to records that keep changing.
                     self._sent[key] = copy.deepcopy(spec)
 
     async def reconcile(self) -> None:
-        """After a start: take over what the daemon kept, and remove what nobody owns."""
+        """At startup, adopt the daemon's load balancers and delete those without a record."""
         if self._client is None:
             return
         try:
@@ -125,7 +127,7 @@ class Balancers:
             print(f"hetzner: load balancers: {error.message}", file=sys.stderr)
 
     async def refresh(self) -> None:
-        """Learn the health of all targets, unless that is known well enough."""
+        """Fetch the health of all targets, unless the cache is fresh."""
         if self._client is None or time.monotonic() - self._refreshed < FRESH_SECONDS:
             return
         try:
@@ -140,12 +142,13 @@ class Balancers:
         }
 
     def health(self, balancer: Record, where: int | str, private: bool) -> list[dict[str, Any]]:
-        """The health of a target, by the load balancer's listening ports.
+        """
+        The health of a target for each listening port of the load balancer.
 
         Args:
-            balancer: whose target it is.
-            where: id of the server, or the address of an IP target.
-            private: whether the private address is meant.
+            balancer: the target's load balancer.
+            where: the server's ID, or the address of an IP target.
+            private: whether the target uses the private IP address.
         """
         known = self._health.get((balancer["id"], where, private), {})
         return [

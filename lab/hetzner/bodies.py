@@ -1,4 +1,4 @@
-"""Reading request bodies: every problem of a body is reported in one answer."""
+"""Parses request bodies, and reports all problems of a body in one response."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from lab.hetzner.errors import invalid_input
 from lab.hetzner.labels import problem_with_key, problem_with_value
 
 NAME = re.compile(r"\S(.{0,126}\S)?")
-"""A name of anything but a server."""
+"""The name format of all objects except servers."""
 
 HOSTNAME = re.compile(
     r"(?=.{1,253}$)[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
@@ -20,10 +20,11 @@ HOSTNAME = re.compile(
 
 
 class Body:
-    """The fields of a JSON object, checked while they are read.
+    """
+    The fields of a JSON object, validated as they are read.
 
-    A reader returns None (or the default) for a missing field as well as for a bad one; `check`
-    then raises for all bad ones together. `null` counts as missing.
+    A getter returns None (or the default) for a missing or invalid field. `check` then raises one
+    error for all invalid fields. `null` counts as missing.
     """
 
     def __init__(
@@ -34,11 +35,11 @@ class Body:
         self._problems: dict[str, list[str]] = {} if problems is None else problems
 
     def fail(self, name: str, message: str) -> None:
-        """Note that a field cannot be accepted."""
+        """Record a field as invalid."""
         self._problems.setdefault(self._at + name, []).append(message)
 
     def check(self) -> None:
-        """Raise `invalid_input` if any field so far could not be accepted."""
+        """Raise `invalid_input` if any field read so far was invalid."""
         if self._problems:
             raise invalid_input(self._problems)
 
@@ -61,7 +62,7 @@ class Body:
         choices: Sequence[str] = (),
         maximum: int = 0,
     ) -> str | None:
-        """A string, optionally of a form, out of a set, or of a length in characters."""
+        """A string, optionally restricted by pattern, choices or length."""
         value = self._value(name, required)
         if value is None:
             return None
@@ -80,7 +81,7 @@ class Body:
     def integer(
         self, name: str, *, required: bool = False, low: int | None = None, high: int | None = None
     ) -> int | None:
-        """A whole number within bounds."""
+        """An integer within bounds."""
         value = self._value(name, required)
         if value is None:
             return None
@@ -103,7 +104,7 @@ class Body:
         return value
 
     def reference(self, name: str, *, required: bool = False) -> str | None:
-        """The id or the name of an object, as text."""
+        """The ID or name of an object, as a string."""
         value = self._value(name, required)
         if value is None:
             return None
@@ -131,11 +132,11 @@ class Body:
         return cast("list[str] | None", self._list(name, str, "strings", required))
 
     def integers(self, name: str) -> list[int]:
-        """A list of ids; an absent one is empty."""
+        """A list of IDs; empty if the field is missing."""
         return cast("list[int]", self._list(name, int, "integers", False) or [])
 
     def references(self, name: str) -> list[str]:
-        """A list of ids or names, as text; an absent one is empty."""
+        """A list of IDs or names as strings; empty if the field is missing."""
         return [str(item) for item in self._list(name, (int, str), "IDs or names", False) or []]
 
     def _list(
@@ -162,7 +163,7 @@ class Body:
         return Body(value, f"{self._at}{name}.", self._problems)
 
     def children(self, name: str, *, required: bool = False) -> list[Body]:
-        """A list of nested objects; an absent one is empty."""
+        """A list of nested objects; empty if the field is missing."""
         items = self._list(name, dict, "objects", required) or []
         return [
             Body(item, f"{self._at}{name}.{i}.", self._problems) for i, item in enumerate(items)

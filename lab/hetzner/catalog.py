@@ -1,4 +1,4 @@
-"""What Hetzner sells: locations and types, with the EU prices of June 2026 for all locations."""
+"""Hetzner's locations and types. All locations use the EU prices of June 2026."""
 
 from __future__ import annotations
 
@@ -178,7 +178,7 @@ LOAD_BALANCER_TYPES: dict[str, Record] = {
 }
 
 ISOS: dict[str, Record] = {}
-"""None: nothing in the lab boots from one."""
+"""Empty, because nothing in the lab boots from an ISO."""
 
 
 def lookup(things: dict[str, Record], reference: str) -> Record | None:

@@ -1,4 +1,4 @@
-"""/certificates: uploaded ones, kept unread; nobody can issue managed ones here."""
+"""/certificates: uploaded certificates are stored unparsed. Managed ones are not supported."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The error answers of the API, with the codes and statuses of its documentation."""
+"""The API's error responses, with the documented codes and statuses."""
 
 from __future__ import annotations
 
@@ -7,12 +7,13 @@ from typing import Any
 
 
 class ApiError(Exception):
-    """An answer other than success.
+    """
+    An error response.
 
     Args:
         status: HTTP status.
         code: machine-readable code, as documented.
-        message: one sentence for people.
+        message: one human-readable sentence.
         details: object whose shape depends on the code.
     """
 
@@ -31,14 +32,14 @@ class ApiError(Exception):
 
 
 def invalid_input(problems: Mapping[str, Sequence[str]]) -> ApiError:
-    """422: fields of the request that cannot be accepted, with the reasons for each."""
+    """422: invalid request fields, with the reasons for each."""
     said = "; ".join(f"invalid input in field '{n}': {', '.join(m)}" for n, m in problems.items())
     fields = [{"name": name, "messages": list(messages)} for name, messages in problems.items()]
     return ApiError(422, "invalid_input", said or "invalid input", {"fields": fields})
 
 
 def invalid_field(name: str, message: str) -> ApiError:
-    """422: one field that cannot be accepted."""
+    """422: one invalid field."""
     return invalid_input({name: [message]})
 
 
@@ -74,11 +75,11 @@ def protected(kind: str, what: str = "deletion") -> ApiError:
 
 
 def limit_exceeded(limits: Iterable[str], message: str) -> ApiError:
-    """403: a quota of the project or of the product."""
+    """403: a project quota or a product limit is exceeded."""
     details = {"limits": [{"name": name} for name in limits]}
     return ApiError(403, "resource_limit_exceeded", message, details)
 
 
 def refused(code: str, message: str, status: int = 422) -> ApiError:
-    """An operation-specific refusal."""
+    """An operation-specific error."""
     return ApiError(status, code, message)

@@ -1,4 +1,4 @@
-"""Faults on demand: what goes wrong with the next requests that match."""
+"""Fault injection for the next matching requests."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ KINDS = {
 
 @dataclass
 class Fault:
-    """One planned fault."""
+    """One injected fault."""
 
     kind: str
     """One of KINDS."""
     method: str = ""
     """HTTP method it is limited to. Default: any."""
     path: str = ""
-    """Regular expression searched in the path, which starts behind `/v1`. Default: any."""
+    """Regular expression that is searched in the path after `/v1`. Default: any."""
     count: int = 1
-    """How many requests are hit; 0: all until faults are cleared."""
+    """Number of requests to affect. 0 affects all until the faults are cleared."""
     seconds: float = 1.0
     """See KINDS."""
     status: int = 0
@@ -49,7 +49,7 @@ class Fault:
     location: str = ""
     """Locations that it is limited to, in the same form. Default: any."""
     after: int = 0
-    """How many matching requests pass before the first is hit."""
+    """Number of matching requests to let through first."""
     stock: int = 0
     """See KINDS."""
     servers: int | None = None
@@ -59,7 +59,7 @@ class Fault:
     primary_ips: int | None = None
     """See KINDS. IPv4 and IPv6 both count. Default: no limit."""
     hits: int = 0
-    """How many requests it has hit."""
+    """Number of requests affected so far."""
 
     def __post_init__(self) -> None:
         if self.kind not in KINDS:
@@ -84,16 +84,17 @@ class Fault:
 
 
 class Faults:
-    """The planned faults, oldest first."""
+    """The pending faults, oldest first."""
 
     def __init__(self) -> None:
         self.planned: list[Fault] = []
 
     def plan(self, fields: Mapping[str, Any]) -> Fault:
-        """Add a fault.
+        """
+        Add a fault.
 
         Raises:
-            ValueError, TypeError, re.error: the description makes no sense.
+            ValueError, TypeError, re.error: the fields are invalid.
         """
         fault = Fault(**fields)
         self.planned.append(fault)
@@ -104,13 +105,13 @@ class Faults:
         self.planned.clear()
 
     def lasting(self, kind: str) -> list[Fault]:
-        """The faults of a kind that describes a state: they hold until they are cleared."""
+        """The faults of a persistent kind, which apply until they are cleared."""
         return [fault for fault in self.planned if fault.kind == kind]
 
     def take(
         self, kind: str, method: str, path: str, body: Mapping[str, Any] | None = None
     ) -> Fault | None:
-        """The fault of the kind that hits this request, counted as used."""
+        """Return the fault of this kind that matches the request, and count the hit."""
         for fault in self.planned:
             if fault.kind == kind and fault._matches(method, path, body or {}):
                 if fault.after:

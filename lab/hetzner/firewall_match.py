@@ -1,4 +1,4 @@
-"""Which firewall is on which server."""
+"""Determines which firewalls apply to which servers."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ def has_public_net(store: Store, server: Record) -> bool:
 
 
 def is_selected(store: Store, selector: str, server: Record) -> bool:
-    """Whether a firewall with this label selector is on the server."""
+    """Whether a firewall with this label selector applies to the server."""
     return has_public_net(store, server) and parse_selector(selector)(server["labels"])
 
 
 def is_applied(store: Store, firewall: Record, server: Record) -> bool:
-    """Whether the firewall is on the server, directly or by a label selector."""
+    """Whether the firewall applies to the server, directly or by a label selector."""
     for resource in firewall["applied_to"]:
         if resource["type"] == "server":
             if resource["server"]["id"] == server["id"]:
@@ -28,10 +28,10 @@ def is_applied(store: Store, firewall: Record, server: Record) -> bool:
 
 
 def firewalls_of(store: Store, server: Record) -> list[Record]:
-    """The firewalls on the server."""
+    """The firewalls that apply to the server."""
     return [f for f in store.all("firewall") if is_applied(store, f, server)]
 
 
 def servers_of(store: Store, firewall: Record) -> list[int]:
-    """The ids of the servers that the firewall is on."""
+    """The IDs of the servers that the firewall applies to."""
     return [s["id"] for s in store.all("server") if is_applied(store, firewall, s)]

@@ -1,4 +1,4 @@
-"""Firewall rules out of a request."""
+"""Parses and validates the firewall rules in a request."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lab.hetzner.store import Record
 MOST_RULES = 50
 MOST_RANGES = 100
 MOST_EFFECTIVE = 500
-"""Rules of a firewall, each counted once for every range."""
+"""Maximum effective rules per firewall. A rule counts once for each of its CIDRs."""
 
 _ANY_PORT = "any"
 _PORT = re.compile(r"\d{1,5}(-\d{1,5})?")

@@ -17,10 +17,10 @@ from lab.hetzner.store import Record, Store
 MOST_ON_A_SERVER = 5
 
 MOST_FIREWALLS = 50
-"""In all projects of a user together."""
+"""Maximum firewalls across all projects of an account."""
 
 SHARE = 0.25
-"""Length of a change, relative to a server creation."""
+"""Duration of a change, relative to a server creation."""
 
 
 def view(store: Store, firewall: Record) -> dict[str, Any]:
@@ -93,7 +93,7 @@ def _apply(call: Call, firewall: Record, resources: Iterable[Record]) -> None:
 def _enforce(
     call: Call, firewall: Record, commands: list[str], also: Iterable[int] = ()
 ) -> list[Record]:
-    """Bring the machines of the firewall's servers up to date; the actions that stand for it."""
+    """Update the machines of the firewall's servers, and return the resulting actions."""
     machines = call.project.machines
     servers = {*servers_of(call.store, firewall), *also}
     subjects = [("firewall", firewall["id"]), *(("server", key) for key in sorted(servers))]

@@ -9,7 +9,7 @@ from typing import Any
 from lab.hetzner.store import Store
 
 ARCHITECTURES = {"x86": "amd64", "arm": "arm64"}
-"""Hetzner's words for architectures and Talos' words for the same."""
+"""Maps Hetzner's architecture names to those of Talos."""
 
 _SYSTEM = (
     ("ubuntu-24.04", "Ubuntu 24.04", "ubuntu", "24.04", None),
@@ -46,11 +46,12 @@ def image(kind: str, architecture: str, description: str, **fields: Any) -> dict
 
 
 def seed(store: Store, talos_versions: Sequence[str]) -> None:
-    """Add the images that are not there yet.
+    """
+    Add the missing images.
 
     Args:
-        store: receives them.
-        talos_versions: releases to have snapshots of; those of the first are the newest.
+        store: receives the images.
+        talos_versions: the releases to create snapshots for. The first gets the newest snapshots.
     """
     known = {(i["name"], i["architecture"]) for i in store.all("image") if i["type"] == "system"}
     for name, description, flavor, version, deprecated in _SYSTEM:

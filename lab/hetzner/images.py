@@ -57,7 +57,7 @@ def _protect(call: Call) -> Reply:
 
 
 def drop_backups(store: Store, server_id: int) -> None:
-    """Delete a server's backups, which go with the server and with the option."""
+    """Delete a server's backups, when the server is deleted or backups are disabled."""
     for image in list(store.where("image", bound_to=server_id)):
         store.remove("image", image["id"])
 

@@ -1,4 +1,4 @@
-"""/_lab: what the real API does not have. Needs no token, is neither counted nor limited."""
+"""/_lab: endpoints that the real API lacks. They need no token and are not counted or limited."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from lab.hetzner.store import Record
 
 
 def routes(project: Project, accounting: Accounting, buckets: dict[str, Bucket]) -> list[Route]:
-    """The endpoints for tests and for people who run the lab."""
+    """The endpoints for tests and lab users."""
 
     async def health(_: Request) -> Response:
         return JSONResponse({"pid": os.getpid(), "machines_synced": project.machines.synced})

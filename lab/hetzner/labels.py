@@ -1,4 +1,4 @@
-"""Labels: what may be one, and the selector language."""
+"""Validates labels and parses label selectors."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Predicate = Callable[[Labels], bool]
 
 
 def problem_with_key(key: str) -> str | None:
-    """Why a label key is not acceptable, or None."""
+    """The reason why a label key is invalid, or None."""
     if key.startswith(_RESERVED):
         return f"label key '{key}': the prefix '{_RESERVED}' is reserved"
     prefix, slash, name = key.rpartition("/")
@@ -27,7 +27,7 @@ def problem_with_key(key: str) -> str | None:
 
 
 def problem_with_value(key: str, value: object) -> str | None:
-    """Why a label value is not acceptable, or None."""
+    """The reason why a label value is invalid, or None."""
     if not isinstance(value, str):
         return f"label '{key}': the value is not a string"
     if value and not _NAME.fullmatch(value):

@@ -1,4 +1,4 @@
-"""What a load balancer listens to."""
+"""The services (listening ports) of a load balancer."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def _default_http_check() -> Record:
 
 
 def new_service(body: Body) -> Record:
-    """A service as a request asks for it; problems are noted in the body."""
+    """Parse a service from a request. Problems are recorded in the body."""
     protocol = body.text("protocol", required=True, choices=PROTOCOLS)
     usual = _USUAL_PORTS.get(protocol or "", (None, None))
     listen = body.integer("listen_port", required=usual[0] is None, **_PORT) or usual[0]
@@ -94,7 +94,8 @@ def new_service(body: Body) -> Record:
 
 
 def add(balancer: Record, service: Record) -> None:
-    """Add the service, if the load balancer can take it.
+    """
+    Add the service if its port is free and the limit allows it.
 
     Raises:
         ApiError: source_port_already_used or resource_limit_exceeded.

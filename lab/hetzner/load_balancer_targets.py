@@ -1,4 +1,4 @@
-"""Where a load balancer sends traffic."""
+"""The targets of a load balancer."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ KINDS = ("server", "label_selector", "ip")
 
 
 def read_target(body: Body) -> Record:
-    """A target as a request names it; problems are noted in the body."""
+    """Parse a target from a request. Problems are recorded in the body."""
     kind = body.text("type", required=True, choices=KINDS)
     private = body.flag("use_private_ip", False)
     if kind is None:
@@ -49,10 +49,11 @@ def _key(target: Record) -> tuple[str, Any]:
 
 
 def add(store: Store, balancer: Record, target: Record) -> None:
-    """Add the target, if the load balancer can reach it.
+    """
+    Add the target if the load balancer can reach it.
 
     Raises:
-        ApiError: the documented refusals of add_target.
+        ApiError: the documented errors of add_target.
     """
     kind = catalog.LOAD_BALANCER_TYPES[balancer["load_balancer_type"]]
     if _key(target) in [_key(other) for other in balancer["targets"]]:

@@ -1,4 +1,4 @@
-"""/load_balancers: what they are; `balancers` makes traffic flow."""
+"""/load_balancers: the API objects. The module `balancers` handles their traffic."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from lab.hetzner.store import Record, Store
 ALGORITHMS = ("round_robin", "least_connections")
 
 SHARE = 0.25
-"""Length of a change, relative to a server creation."""
+"""Duration of a change, relative to a server creation."""
 
 
 def view(project: Project, balancer: Record) -> dict[str, Any]:
@@ -147,7 +147,7 @@ def _delete(call: Call) -> Reply:
         call.store.remove(*subject)
         call.project.balancers.touch()
 
-    # It is there until the action is done, and so is its place in the network.
+    # The load balancer and its network attachment exist until the action finishes.
     action = call.begin("delete_load_balancer", subject, share=SHARE, then=vanish, holds=[subject])
     return call.started(action)
 

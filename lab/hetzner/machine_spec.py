@@ -1,4 +1,4 @@
-"""The machine that a server should have, in the words of the machine daemon."""
+"""Translates a server record into the machine daemon's format."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from lab.hetzner.store import Record, Store
 
 
 def machine_of(store: Store, server: Record) -> dict[str, Any]:
-    """The hardware, the wiring and the power of the server's machine."""
+    """The hardware, network interfaces and power state of the server's machine."""
     kind = catalog.server_type(server["server_type"])
     ipv4 = next(store.where("primary_ip", assignee_id=server["id"], type="ipv4"), None)
     ipv6 = next(store.where("primary_ip", assignee_id=server["id"], type="ipv6"), None)
@@ -46,14 +46,16 @@ def machine_of(store: Store, server: Record) -> dict[str, Any]:
 
 
 def _default_route(network: Record) -> str:
-    """Where the network's default route goes; empty without one."""
+    """The gateway of the network's default route, or "" if it has none."""
     return next(
         (r["gateway"] for r in network["routes"] if r["destination"] == addresses.DEFAULT_ROUTE), ""
     )
 
 
 def _rules(store: Store, server: Record) -> list[dict[str, Any]] | None:
-    """The rules of all its firewalls; None, which means that all is open, without one."""
+    """
+    The rules of all the server's firewalls. None without a firewall, which allows all traffic.
+    """
     firewalls = firewall_match.firewalls_of(store, server)
     if not firewalls:
         return None

@@ -1,4 +1,4 @@
-"""Keeps the machine behind each server as its record says, and learns its power from it."""
+"""Syncs each server record to its machine in lab-node, and reads back the power state."""
 
 from __future__ import annotations
 
@@ -15,20 +15,21 @@ from lab.hetzner.node_client import NodeClient, NodeUnreachable
 from lab.hetzner.store import Record, Store
 
 INITIALIZING = "initializing"
-"""Status of a server that is being made: its disk is not ready, and it has no machine yet."""
+"""Status of a server that is being created: its disk is not ready, and it has no machine yet."""
 
 FRESH_SECONDS = 0.2
-"""How old a known power status may be."""
+"""Maximum age of a cached power state."""
 
 
 class Machines:
-    """The machines of the project's servers.
+    """
+    The machines of the project's servers.
 
     Args:
         store: holds the servers.
-        client: speaks to the daemon; None: servers without machines.
-        describe: what the machine of a server should be, as the daemon wants it.
-        changed: called when a server's power turned out to be another.
+        client: the daemon's client. With None, servers have no machines.
+        describe: returns a server's machine spec in the daemon's format.
+        changed: called when a machine's power state differs from the record.
     """
 
     def __init__(
@@ -48,7 +49,7 @@ class Machines:
         self._refreshing: asyncio.Task[None] | None = None
         self._complained = False
         self.synced = client is None
-        """Whether all servers have been handed to the daemon since the start."""
+        """Whether all servers have been sent to the daemon since startup."""
 
     @property
     def exist(self) -> bool:
@@ -57,7 +58,7 @@ class Machines:
 
     @asynccontextmanager
     async def _turn(self, client: NodeClient, key: int) -> AsyncIterator[NodeClient]:
-        """One operation at a time for a machine; what a refresh saw meanwhile does not count."""
+        """Serialize the operations on a machine, and invalidate any refresh that overlaps them."""
         async with self._locks[key]:
             self._touched[key] += 1
             try:
@@ -66,19 +67,20 @@ class Machines:
                 self._touched[key] += 1
 
     async def create(self, key: int) -> None:
-        """Build the machine and give it the power that the record says."""
+        """Create the machine with the power state of the record."""
         if self._client is None:
             return
         async with self._turn(self._client, key) as client:
             await self._put(client, key)
 
     async def apply(self, key: int) -> None:
-        """Hand the current record of the server to its machine."""
+        """Send the server's current record to its machine."""
         server = self._store.get("server", key)
         if self._client is None or (server and server["transition"] == INITIALIZING):
             return
         async with self._turn(self._client, key) as client:
-            # A machine may have switched itself off: the record must learn that, not undo it.
+            # Read the power state first: a machine that powered itself off must not be started
+            # again.
             self._adopt(key, await client.call("GET", f"/servers/{key}"))
             await self._put(client, key)
 
@@ -87,7 +89,7 @@ class Machines:
         await asyncio.gather(*(self.apply(key) for key in set(keys)))
 
     async def power(self, key: int, verb: str) -> None:
-        """Press a button: poweron, poweroff, reboot, shutdown or reset."""
+        """Run a power action: poweron, poweroff, reboot, shutdown or reset."""
         if self._client is None:
             return
         async with self._turn(self._client, key) as client:
@@ -102,7 +104,7 @@ class Machines:
             await self._put(client, key)
 
     async def destroy(self, key: int) -> None:
-        """Take the machine away."""
+        """Delete the machine."""
         if self._client is None:
             return
         async with self._turn(self._client, key) as client:
@@ -110,7 +112,7 @@ class Machines:
         self._locks.pop(key, None)
 
     async def fault(self, method: str, body: dict[str, Any] | None = None) -> Any:
-        """List, plan or clear faults of machines."""
+        """List, inject or clear machine faults."""
         if self._client is None:
             raise ActionFailed("unsupported_error", "there are no machines in this lab")
         return await self._client.call(method, "/faults", body)
@@ -129,7 +131,7 @@ class Machines:
             self._changed()
 
     async def refresh(self) -> None:
-        """Learn the power of all machines, unless that is known well enough."""
+        """Fetch the power state of all machines, unless the cache is fresh."""
         if self._client is None or time.monotonic() - self._refreshed < FRESH_SECONDS:
             return
         if self._refreshing is None or self._refreshing.done():
@@ -156,7 +158,7 @@ class Machines:
                 self._adopt(key, seen)
 
     async def reconcile(self) -> None:
-        """After a start: hand all servers over, take away machines that nobody owns any more."""
+        """At startup, send all servers to the daemon and delete machines without a record."""
         client = self._client
         if client is None:
             return
@@ -176,6 +178,6 @@ class Machines:
         self.synced = True
 
     def close(self) -> None:
-        """Stop speaking to the daemon."""
+        """Close the daemon's client."""
         if self._client is not None:
             self._client.close()

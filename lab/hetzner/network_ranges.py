@@ -1,4 +1,4 @@
-"""Ranges and addresses of private networks: what fits, what is free."""
+"""Validates the CIDRs of private networks and allocates their IP addresses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SUBNET_TYPES = ("cloud", "server", "vswitch")
 def read_range(
     body: Body, name: str, *, longest_prefix: int, required: bool = True
 ) -> Network | None:
-    """A private IPv4 range out of a request; problems are noted in the body."""
+    """Parse a private IPv4 CIDR from a request. Problems are recorded in the body."""
     text = body.text(name, required=required)
     if text is None:
         return None
@@ -37,7 +37,7 @@ def read_range(
 
 
 def new_subnet(network: Record, body: Body) -> Record:
-    """A subnet as a request asks for it, checked against what the network has already."""
+    """Parse a subnet from a request and check it against the network's existing subnets."""
     kind = body.text("type", required=True, choices=SUBNET_TYPES)
     zone = body.text("network_zone", required=True, choices=catalog.ZONES)
     wanted = read_range(body, "ip_range", longest_prefix=30, required=False)
@@ -73,7 +73,7 @@ def _first_free_24(whole: Network, taken: list[Network]) -> Network:
 
 
 def new_route(network: Record, body: Body) -> Record:
-    """A route as a request asks for it, checked against the network."""
+    """Parse a route from a request and check it against the network."""
     destination = body.text("destination", required=True) or ""
     gateway = body.text("gateway", required=True) or ""
     body.check()
@@ -97,7 +97,7 @@ def new_route(network: Record, body: Body) -> Record:
 
 
 def attachments(store: Store, network: Record) -> list[tuple[str, Record, dict[str, Any]]]:
-    """What is in the network: kind, object and its `private_net` entry."""
+    """The kind, record and `private_net` entry of each object attached to the network."""
     return [
         (kind, record, attachment)
         for kind in ("server", "load_balancer")
@@ -124,14 +124,15 @@ def require_room(store: Store, network: Record) -> None:
 def choose_address(
     store: Store, network: Record, location: str, ip: str | None, ip_range: str | None
 ) -> str:
-    """The address that an attachment gets.
+    """
+    Choose the IP address of an attachment.
 
     Args:
         store: the project's objects.
-        network: where to attach.
-        location: where the object stands; only subnets of its network zone are for it.
-        ip: the address asked for, if any.
-        ip_range: the subnet asked for, if any.
+        network: the network to attach to.
+        location: the object's location. Only subnets in its network zone are eligible.
+        ip: the requested IP address, if any.
+        ip_range: the requested subnet, if any.
 
     Raises:
         ApiError: no_subnet_available, ip_not_available or invalid_input.
@@ -154,7 +155,8 @@ def choose_address(
 
 
 def checked_address(network: Record, subnets: list[Network], ip: str, used: set[str]) -> str:
-    """The address, if it may be given out.
+    """
+    Return the IP address if it can be assigned.
 
     Raises:
         ApiError: ip_not_available or invalid_input.

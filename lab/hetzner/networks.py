@@ -13,7 +13,7 @@ from lab.hetzner.network_ranges import attachments, new_route, new_subnet, read_
 from lab.hetzner.store import Record, Store
 
 SHARE = 0.05
-"""Length of a change of a network, relative to a server creation: about a second at Hetzner."""
+"""Duration of a network change, relative to a server creation. Hetzner takes about a second."""
 
 
 def view(store: Store, network: Record) -> dict[str, Any]:
@@ -98,7 +98,7 @@ def _change(call: Call, network: Record, command: str) -> Reply:
     servers = [
         record["id"] for kind, record, _ in attachments(call.store, network) if kind == "server"
     ]
-    # A default route decides whether they reach the internet.
+    # Update the machines: the default route decides whether they reach the internet.
     work = (lambda: machines.apply_all(servers)) if "route" in command else None
     return call.started(call.begin(command, subject, share=SHARE, work=work, holds=[subject]))
 
@@ -126,7 +126,7 @@ def _delete_subnet(call: Call) -> Reply:
     for kind, _, attachment in attachments(call.store, network):
         for text in (attachment["ip"], *attachment.get("alias_ips", [])):
             if Network(text).subnet_of(inside):
-                # This code and these words are what the Terraform provider waits on.
+                # The Terraform provider retries on exactly this code and these messages.
                 message = "cannot remove subnet because servers are attached to it"
                 if kind == "load_balancer":
                     message = "network has attached resources"

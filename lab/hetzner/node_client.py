@@ -1,4 +1,4 @@
-"""The HTTP client of the machine daemon."""
+"""The HTTP client of the machine daemon, lab-node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from lab.hetzner.actions import ActionFailed
 
 TIMEOUT = 30.0
-"""Seconds for one exchange."""
+"""Timeout of one request, in seconds."""
 
 _PAUSE = 0.2
 _BUSY_PAUSE = 1.0
@@ -28,11 +28,12 @@ class NodeUnreachable(ActionFailed):
 
 
 class NodeClient:
-    """Speaks the control API of the daemon that runs the machines.
+    """
+    A client for the machine daemon's control API.
 
     Args:
-        url: its base URL.
-        patience: seconds for which a refused connection is tried again.
+        url: the base URL.
+        patience: seconds for which a refused connection is retried.
     """
 
     def __init__(self, url: str, patience: float) -> None:
@@ -46,11 +47,12 @@ class NodeClient:
     async def call(
         self, method: str, path: str, body: Any = None, *, patience: float | None = None
     ) -> Any:
-        """Send a request and return the JSON answer; None for 404 and for an empty one.
+        """
+        Send a request and return the JSON response, or None for 404 or an empty body.
 
         Raises:
-            NodeUnreachable: no answer within the patience.
-            ActionFailed: the daemon refused.
+            NodeUnreachable: the daemon did not respond within `patience` seconds.
+            ActionFailed: the daemon rejected the request.
         """
         deadline = time.monotonic() + (self._patience if patience is None else patience)
         loop = asyncio.get_running_loop()
@@ -62,7 +64,7 @@ class NodeClient:
                 )
                 if status != http.HTTPStatus.SERVICE_UNAVAILABLE:
                     break
-                # It says what it waits for, and that may take as long as it wants.
+                # The daemon is busy and reports what it waits for. Retry without a timeout.
                 if text != told:
                     print(f"hetzner: {method} {path} waits: {text[:300]}", file=sys.stderr)
                 told = text

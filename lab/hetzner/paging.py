@@ -1,4 +1,4 @@
-"""Lists: filter, order, and cut into pages."""
+"""Filters, sorts and paginates lists."""
 
 from __future__ import annotations
 
@@ -19,12 +19,13 @@ __all__ = ["Query", "Record", "narrowed", "ordered", "page_of"]
 
 
 def narrowed(records: Iterable[Record], query: Query, exact: Sequence[str] = ()) -> list[Record]:
-    """The records that the filters of the query leave.
+    """
+    The records that match the query's filters.
 
     Args:
         records: objects as stored.
-        query: may hold `name`, `label_selector` and the fields in `exact`.
-        exact: further fields that may be given several times; a record needs one of the values.
+        query: may contain `name`, `label_selector` and the fields in `exact`.
+        exact: further filter fields. Each may be repeated, and a record must match one value.
     """
     kept = list(records)
     for field in ("name", *exact):
@@ -41,7 +42,7 @@ def narrowed(records: Iterable[Record], query: Query, exact: Sequence[str] = ())
 
 
 def ordered(records: list[Record], query: Query, keys: Sequence[str]) -> list[Record]:
-    """The records in the order of the `sort` parameters; the first given counts most."""
+    """The records sorted by the `sort` parameters. The first parameter has priority."""
     result = sorted(records, key=lambda record: record["id"])
     for term in reversed(query.getlist("sort")):
         key, _, direction = term.partition(":")

@@ -11,10 +11,10 @@ from lab.hetzner.errors import limit_exceeded, refused
 from lab.hetzner.store import Record, Store
 
 MOST_SERVERS = 10
-"""Servers in a spread group."""
+"""Maximum servers in a spread group."""
 
 MOST_GROUPS = 50
-"""In a project."""
+"""Maximum placement groups in a project."""
 
 
 def view(store: Store, group: Record) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from lab.hetzner.store import Record, Store
 TYPES = ("ipv4", "ipv6")
 
 SHARE = 0.25
-"""Length of an assignment, relative to a server creation."""
+"""Duration of an assignment, relative to a server creation."""
 
 
 def view(record: Record) -> dict[str, Any]:
@@ -33,12 +33,13 @@ def of_server(store: Store, server_id: int, version: str) -> Record | None:
 
 
 def new(project: Project, version: str, location: str, **fields: Any) -> Record:
-    """Take an address out of the pool.
+    """
+    Allocate a primary IP from the pool.
 
     Args:
         project: owner of the pool.
         version: ipv4 or ipv6.
-        location: where it can be used.
+        location: the location in which it can be used.
         fields: overrides of the record's other fields.
     """
     ip = project.new_public_ipv4() if version == "ipv4" else project.new_public_ipv6()
@@ -60,7 +61,7 @@ def new(project: Project, version: str, location: str, **fields: Any) -> Record:
 
 
 def release(store: Store, record: Record) -> None:
-    """What happens to the address when its server is deleted."""
+    """Delete or unassign the primary IP of a deleted server, depending on `auto_delete`."""
     if record["auto_delete"]:
         store.remove("primary_ip", record["id"])
     else:

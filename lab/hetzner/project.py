@@ -21,7 +21,7 @@ from lab.hetzner.store import Record, Store
 
 
 class Project:
-    """What the API's handlers work on."""
+    """The state that the API's handlers work on."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -37,7 +37,7 @@ class Project:
         self._background: set[asyncio.Task[None]] = set()
 
     def seen_by(self, project: str) -> Project:
-        """One of the projects that share the machines: it sees its own objects only."""
+        """A view with only one project's objects. All projects share the machines."""
         one = copy.copy(self)
         one.store = self.store.of(project)
         one.board = self.board.on(one.store)
@@ -47,7 +47,7 @@ class Project:
         return machine_spec.machine_of(self.store.around("server", server["id"]), server)
 
     async def open(self) -> None:
-        """Take up the saved state, if any, and hand the servers to their machines."""
+        """Load the saved state, if any, and sync the servers to their machines."""
         path = self.settings.state_file
         if path and path.exists():
             self.store.load(path.read_text())
@@ -60,7 +60,7 @@ class Project:
         self._in_background(self.balancers.reconcile())
 
     async def close(self) -> None:
-        """Stop what is running and save."""
+        """Stop the background tasks and save the state."""
         for task in self._background:
             task.cancel()
         await self.board.stop()

@@ -7,12 +7,13 @@ from collections.abc import Callable
 
 
 class Bucket:
-    """Requests that one token has left.
+    """
+    The remaining requests of one API token.
 
     Args:
-        per_hour: size of the bucket and what flows in within an hour; 0 never runs out.
-        monotonic: seconds that only grow.
-        wall: seconds since 1970.
+        per_hour: the bucket's size and hourly refill. 0 disables the limit.
+        monotonic: a monotonic clock in seconds.
+        wall: a clock in Unix time.
     """
 
     def __init__(
@@ -25,7 +26,7 @@ class Bucket:
         self._seen = monotonic()
 
     def take(self) -> bool:
-        """Use one request up. False: none was left."""
+        """Consume one request. Return False if none is left."""
         if not self._size:
             return True
         now = self._monotonic()

@@ -1,4 +1,4 @@
-"""The rescue system: an SSH server at the server's public address, which writes disk images from the Image Factory."""
+"""The emulated rescue system: an SSH server that writes Image Factory images to the disk."""
 
 # ruff: noqa: ARG002  parameters are the library's
 
@@ -21,7 +21,7 @@ PORT = int(os.environ.get("OXIDE_RESCUE_PORT", "22"))
 """Port of the SSH servers; without root it has to be above 1023."""
 
 MISSING = ".99"
-"""End of the versions that the Image Factory does not know."""
+"""Version suffix that makes the emulated Image Factory report an unknown image."""
 
 _SCHEMATIC = re.compile(r"--data-binary '([^']*)' https://factory\.talos\.dev/schematics")
 _IMAGE = re.compile(
@@ -29,18 +29,18 @@ _IMAGE = re.compile(
 )
 
 _SCHEMATICS = {"376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"}
-"""Ids of the schematics that the Image Factory knows, which is one for all: first that without any extension."""
+"""IDs of the schematics known to the shared Image Factory. Initially only the empty schematic."""
 
 
 class Rescue:
-    """The rescue systems that run. They end with the emulator."""
+    """The running rescue systems. They stop with the emulator."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._running: dict[int, _SshServer] = {}
 
     def boot(self, server: Record) -> None:
-        """What runs after a server was switched on: its rescue system where that was asked for, once."""
+        """On power-on, start the server's rescue system if it is enabled. This also disables it."""
         self.end(server["id"])
         address = next(self._store.where("primary_ip", assignee_id=server["id"], type="ipv4"), None)
         if not server["rescue_enabled"] or address is None:
@@ -51,12 +51,12 @@ class Rescue:
         self._running[server["id"]] = _SshServer(address["ip"], keys, server)
 
     def end(self, key: int) -> None:
-        """The server goes off, or is gone."""
+        """Stop the rescue system of a server that is powered off or deleted."""
         if running := self._running.pop(key, None):
             running.end()
 
     def close(self) -> None:
-        """Ends all of them."""
+        """Stop all rescue systems."""
         for key in list(self._running):
             self.end(key)
 
@@ -87,7 +87,7 @@ class _Connection(socketserver.BaseRequestHandler):
 
 
 class _Login(paramiko.ServerInterface):
-    """Lets the keys in and runs one command at a time."""
+    """Accepts the given SSH keys and runs one command at a time."""
 
     def __init__(self, keys: Collection[str], machine: Record) -> None:
         self._keys, self._machine = keys, machine
@@ -109,9 +109,10 @@ class _Login(paramiko.ServerInterface):
 
 def run(script: str, machine: Record) -> tuple[str, int]:
     """
-    What a script says, and its exit status.
+    Emulate a script, and return its output and exit status.
 
-    One thing is understood: to write an image of the factory to the disk, and before that to tell the factory its schematic.
+    Only one script is supported: it optionally registers a schematic, then writes an Image Factory
+    image to the disk.
     """
     if schematic := _SCHEMATIC.search(script):
         _SCHEMATICS.add(_id_of(schematic[1]))
@@ -132,7 +133,7 @@ class _FactoryDumper(yaml.SafeDumper):
 
 
 def _id_of(schematic: str) -> str:
-    """Id that the factory gives a schematic, however that is written."""
+    """The ID that the Image Factory gives a schematic, regardless of its formatting."""
     text = yaml.dump(yaml.safe_load(schematic), Dumper=_FactoryDumper, indent=4)
     return hashlib.sha256(text.encode()).hexdigest()
 

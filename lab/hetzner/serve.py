@@ -37,7 +37,8 @@ def listen(address: str) -> socket.socket:
         raise ValueError(
             f"'{address}': only loopback addresses are allowed, such as 127.0.0.1:8080"
         )
-    # asyncio turns Nagle off only for sockets that say they are TCP; with it, answers take 40 ms.
+    # Name the protocol: asyncio disables Nagle's algorithm only on TCP sockets, and with it
+    # responses take 40 ms.
     bound = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:

@@ -14,7 +14,7 @@ from lab.hetzner.server_power import target
 from lab.hetzner.store import Record
 
 COPY_SHARE = 0.5
-"""Length of the copy of a disk, relative to a server creation."""
+"""Duration of a disk copy, relative to a server creation."""
 
 
 def _done(call: Call, command: str, server: Record, **more: Any) -> Reply:

@@ -1,4 +1,4 @@
-"""A server's place in private networks."""
+"""Attaches servers to private networks and detaches them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from lab.hetzner.network_ranges import (
 from lab.hetzner.store import Record
 
 SHARE = 0.5
-"""Length of an attachment, relative to a server creation."""
+"""Duration of an attachment, relative to a server creation."""
 
 
 def attach(
@@ -25,10 +25,11 @@ def attach(
     ip_range: str | None = None,
     alias_ips: list[str] | None = None,
 ) -> None:
-    """Give the server an interface in the network.
+    """
+    Give the server an interface in the network.
 
     Raises:
-        ApiError: the documented refusals of attach_to_network.
+        ApiError: the documented errors of attach_to_network.
     """
     store = call.store
     for attachment in server["private_net"]:

@@ -18,7 +18,7 @@ from lab.hetzner.servers import forget
 from lab.hetzner.store import Record
 
 MOST_USER_DATA = 32 * 1024
-"""Bytes."""
+"""Maximum size of the user data, in bytes."""
 
 DEFAULT_LOCATIONS = ("fsn1", "nbg1", "hel1", "ash", "hil", "sin")
 """Tried in this order when a request names none."""
@@ -39,7 +39,8 @@ def orderable_type(reference: str) -> Record:
 
 
 def usable_image(call: Call, reference: str, architecture: str) -> Record:
-    """The image that is meant, if servers of the architecture can boot it.
+    """
+    The referenced image, if servers of this architecture can boot it.
 
     Raises:
         ApiError: invalid_input.
@@ -55,7 +56,9 @@ def usable_image(call: Call, reference: str, architecture: str) -> Record:
 
 
 def _place(body: Body, kind: Record, ips: dict[str, Record]) -> str:
-    """The location: as asked for, else where the primary IPs are, else any that has the type."""
+    """
+    The location: the requested one, or else that of the primary IPs, or else any with the type.
+    """
     sold = {place["name"]: place["available"] for place in kind["locations"]}
     wanted = body.reference("location")
     body.check()
@@ -74,7 +77,7 @@ def _place(body: Body, kind: Record, ips: dict[str, Record]) -> str:
 
 
 def _own_ips(call: Call, net: Body | None) -> dict[str, Record]:
-    """The primary IPs that the request brings along, by type."""
+    """The existing primary IPs that the request names, by type."""
     found = {}
     for version in primary_ips.TYPES:
         key = net.integer(version) if net else None

@@ -1,4 +1,4 @@
-"""A server's buttons, and the changes of it that need it off."""
+"""A server's power actions, and the changes that require it to be off."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from lab.hetzner.server_create import MOST_USER_DATA, orderable_type, usable_ima
 from lab.hetzner.store import Record
 
 SHARE = 0.5
-"""Length of a press of a button, relative to a server creation."""
+"""Duration of a power action, relative to a server creation."""
 
 
 def target(call: Call) -> Record:
-    """The server of the path, which no other action may hold."""
+    """The server that the path names. It must not be locked by another action."""
     server = call.target("server")
     call.project.require_unlocked("server", server["id"])
     return server
@@ -70,7 +70,7 @@ def _poweroff(call: Call) -> Reply:
 
 
 def _shutdown(call: Call) -> Reply:
-    # The action only says that the signal was sent; a real machine goes off when its system obeys.
+    # The action only confirms that the signal was sent. A machine powers off when its OS reacts.
     then = _leave if call.project.machines.exist else _turn("off")
     return _press(call, "shutdown_server", "shutdown", None, then)
 

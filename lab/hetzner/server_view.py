@@ -12,7 +12,7 @@ from lab.hetzner.store import Record, Store
 
 
 def status(server: Record) -> str:
-    """What an unfinished action makes of the server, else what its power is."""
+    """The server's transitional status during an action, or else its power state."""
     return server["transition"] or ("running" if server["power"] == "on" else "off")
 
 

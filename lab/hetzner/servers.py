@@ -12,7 +12,7 @@ from lab.hetzner.server_view import status, view
 from lab.hetzner.store import Store
 
 SHARE = 0.25
-"""Length of a deletion, relative to a server creation."""
+"""Duration of a deletion, relative to a server creation."""
 
 
 def _list(call: Call) -> Reply:

@@ -1,4 +1,4 @@
-"""What an emulator instance is started with."""
+"""The startup settings of an emulator instance."""
 
 from __future__ import annotations
 
@@ -11,11 +11,13 @@ class Settings:
     """Everything that can differ between two instances."""
 
     token: str
-    """The one API token that is accepted. Empty: every non-empty token is."""
+    """The only accepted API token. If empty, any non-empty token is accepted."""
     other_token: str = ""
-    """The token of a second project, which is empty and shares nothing but the machines. Empty: there is none."""
+    """
+    The token of a second, empty project that shares only the machines. If empty, there is none.
+    """
     state_file: Path | None = None
-    """Where the objects are kept. Default: in memory only."""
+    """The file that stores the objects. Default: in memory only."""
     nodes_url: str | None = None
     """Base URL of the daemon that runs the machines. Default: servers have no machines."""
     public_prefix: str = "127.16"
@@ -27,6 +29,6 @@ class Settings:
     requests_per_hour: int = 3600
     """Rate limit of one token, refilled evenly over the hour. 0: unlimited."""
     server_limit: int = 250
-    """Servers in the project before `resource_limit_exceeded`."""
+    """Maximum servers in a project. Further orders fail with `resource_limit_exceeded`."""
     node_patience: float = 15.0
     """Seconds for which an unreachable machine daemon is retried before the action fails."""

@@ -1,4 +1,4 @@
-"""Writing the state to disk: atomically, readable by the owner only, many changes in one write."""
+"""Writes the state to disk atomically, with mode 0600, and batches changes into one write."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class StateFile:
         self._writer: asyncio.Task[None] | None = None
 
     def touch(self) -> None:
-        """Note a change; it is written soon, together with others."""
+        """Schedule a write, which is batched with other changes."""
         if self._path is None:
             return
         self._wanted += 1

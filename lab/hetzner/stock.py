@@ -1,4 +1,4 @@
-"""Stock and account limits: which orders Hetzner refuses, and what it lists as available."""
+"""Stock and account limits: rejects orders, and reports which server types are available."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from lab.hetzner.store import Record
 
 
 def listed(project: Project, kind: Record) -> Record:
-    """Return a server type with the flag `available` as the planned faults set it."""
+    """Return a server type with its `available` flags set according to the injected faults."""
     hidden = project.faults.lasting("listed_unavailable")
 
     def is_available(location: str) -> bool:
@@ -36,7 +36,7 @@ def require_stock(project: Project, server_type: str, location: str) -> None:
 
 
 def late_refusal(project: Project, server_type: str, location: str) -> ActionFailed | None:
-    """Return the error with which an accepted order fails, if it is to vanish."""
+    """Return the injected error with which an accepted order fails later, if any."""
     fault = _take(project, "order_vanishes", server_type, location)
     if fault is None:
         return None

@@ -1,4 +1,4 @@
-"""All objects of the project, in memory, and the JSON text that survives a restart."""
+"""Stores all objects in memory, and serializes them as JSON to survive a restart."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ Record = dict[str, Any]
 """One object as stored: plain JSON values, references as ids, nothing derived."""
 
 FIRST_IDS = {
-    # Fixed by the lab: the low 16 bits of a server's id are its machine's address.
+    # The lab requires this range: the low 16 bits of a server's ID form its machine's address.
     "server": 1001,
-    # Far apart, so that an id of one kind is never one of another by luck.
+    # The ranges are far apart, so an ID of the wrong kind never matches by accident.
     "network": 4_000_001,
     "firewall": 1_000_001,
     "placement_group": 200_001,
@@ -31,30 +31,30 @@ FIRST_IDS = {
 
 
 class Store:
-    """The objects by kind and id. Ids are never used twice.
+    """
+    The objects by kind and ID. IDs are never reused.
 
-    All methods are synchronous and run on the event loop, so a caller that does not await between
-    reading and writing sees and leaves a consistent project. Several projects share a store; `of`
-    shows it as one of them sees it.
+    All methods are synchronous and run on the event loop, so a read and a write are atomic unless
+    the caller awaits between them. Several projects share a store; `of` returns one project's view.
     """
 
     def __init__(self) -> None:
         self._objects: dict[str, dict[int, Record]] = {kind: {} for kind in FIRST_IDS}
         self._next = dict(FIRST_IDS)
         self.counters: dict[str, int] = {}
-        """Where the address pools stand."""
+        """The next position in each IP address pool."""
         self._owners: dict[tuple[str, int], str] = {}
-        """Projects of the objects that are not the first project's."""
+        """The project of each object that does not belong to the first project."""
         self._project: str | None = None
 
     def of(self, project: str | None) -> Store:
-        """The store as a project sees it, and fills it; None sees the objects of all."""
+        """A read-write view of one project's objects. None gives a view of all projects."""
         view = copy.copy(self)
         view._project = project
         return view
 
     def around(self, kind: str, key: int) -> Store:
-        """The store as the project of this object sees it."""
+        """The view of the project that owns this object."""
         return self.of(self._owners.get((kind, key), ""))
 
     def _sees(self, kind: str, record: Record) -> bool:
@@ -65,7 +65,7 @@ class Store:
         )
 
     def add(self, kind: str, record: Record) -> Record:
-        """Keep a new object under a new id."""
+        """Store a new object under a new ID."""
         record = {"id": self._next[kind], **record}
         self._next[kind] += 1
         self._objects[kind][record["id"]] = record
@@ -112,7 +112,7 @@ class Store:
         self._owners.pop((kind, key), None)
 
     def require_free_name(self, kind: str, name: str | None, but: int = 0) -> None:
-        """Raise `uniqueness_error` if another object than `but` has the name."""
+        """Raise `uniqueness_error` if an object other than `but` has the name."""
         for record in self.all(kind):
             if name is not None and record["name"] == name and record["id"] != but:
                 raise not_unique(kind, "name")
@@ -129,15 +129,16 @@ class Store:
         return json.dumps({**head, **objects})
 
     def load(self, text: str) -> None:
-        """Take over what `dump` returned.
+        """
+        Load the output of `dump`.
 
         Raises:
-            ValueError: the text is not a project's state.
+            ValueError: the text is not a valid state.
         """
         try:
             state = json.loads(text)
             saved = state["next"]
-            # In place: other views of the store have the same dictionaries.
+            # Update in place, because other views of the store share these dictionaries.
             self._next.update(
                 {kind: int(saved.get(kind, first)) for kind, first in FIRST_IDS.items()}
             )

@@ -20,7 +20,7 @@ TOKEN = "t" * 64
 
 @contextmanager
 def running(settings: Settings) -> Iterator[str]:
-    """Run an emulator on a free port; the value is its root URL, without /v1."""
+    """Run an emulator on a free port, and yield its root URL without /v1."""
     bound = serve.listen("127.0.0.1:0")
     server = serve.server(settings)
     thread = threading.Thread(target=server.run, kwargs={"sockets": [bound]}, daemon=True)
@@ -38,7 +38,7 @@ def running(settings: Settings) -> Iterator[str]:
 
 
 def ask(method: str, url: str, body: Any = None, token: str = TOKEN) -> tuple[int, Any, Any]:
-    """Send one request: status, decoded JSON (None if empty) and headers of the answer."""
+    """Send one request, and return the status, decoded JSON (None if empty) and headers."""
     data = None if body is None else body if isinstance(body, bytes) else json.dumps(body).encode()
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     request = urllib.request.Request(url, data, headers, method=method)
@@ -52,24 +52,24 @@ def ask(method: str, url: str, body: Any = None, token: str = TOKEN) -> tuple[in
 
 
 class FakeMachines:
-    """Answers the machine daemon's control API and remembers what it was told."""
+    """A fake of the machine daemon's control API that records the requests."""
 
     def __init__(self) -> None:
         self.machines: dict[int, dict[str, Any]] = {}
         """The last PUT of each machine that exists, with its live `power`."""
         self.calls: list[tuple[str, str]] = []
-        """Method and path of every request except readings of status."""
+        """Method and path of every request except GET."""
         self.balancers: dict[int, dict[str, Any]] = {}
         """The last PUT of each load balancer that exists."""
         self.health: dict[int, dict[str, str]] = {}
         """Health of servers by listening port, for all load balancers."""
         self.faults: list[dict[str, Any]] = []
-        """The planned faults."""
+        """The pending faults."""
         self.waits = 0
-        """How many declarations of servers are answered with what they wait for."""
+        """Number of server PUTs that get a "busy" response first."""
 
     def answer(self, method: str, path: str, body: Any) -> tuple[int, Any]:
-        """What the daemon would say."""
+        """Return the status and body that the daemon would send."""
         if method != "GET":
             self.calls.append((method, path))
         parts = path.strip("/").split("/")
@@ -116,7 +116,7 @@ class FakeMachines:
 
 @contextmanager
 def fake_machines() -> Iterator[tuple[FakeMachines, str]]:
-    """Run a FakeMachines on a free port; the values are it and its URL."""
+    """Run a FakeMachines on a free port, and yield it and its URL."""
     fake = FakeMachines()
 
     class Handler(BaseHTTPRequestHandler):
@@ -132,7 +132,7 @@ def fake_machines() -> Iterator[tuple[FakeMachines, str]]:
         do_GET = do_PUT = do_POST = do_DELETE = _serve  # noqa: N815 - http.server's names
 
         def log_message(self, *_: Any) -> None:
-            """Say nothing."""
+            """Disable logging."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.daemon_threads = True

@@ -12,7 +12,7 @@ from lab.hetzner.errors import protected, refused
 from lab.hetzner.store import Record
 
 SIZES = {"low": 10, "high": 10240}
-"""Gigabytes."""
+"""The allowed volume sizes, in GB."""
 
 
 def view(volume: Record) -> dict[str, Any]:

@@ -1,1 +1,3 @@
-"""`python -m lab rehearse`: the next change of somebody's cluster, tried on a copy in a lab of its own."""
+"""
+`python -m lab rehearse`: tests the next update of a user's cluster on a copy in a separate lab.
+"""

@@ -1,4 +1,4 @@
-"""Somebody's manifests as real nodes run them: their own containers, without what only their cluster has."""
+"""Adapts a user's manifests for real nodes: keeps the containers, drops cluster-specific parts."""
 
 from __future__ import annotations
 
@@ -26,20 +26,21 @@ _LEFT_OUT = frozenset(
         "ReplicaSet",
     ]
 )
-"""What Kubernetes makes by itself, and volumes, in whose place pods get an empty directory."""
+"""Omitted kinds: objects that Kubernetes creates, and volumes, which become an emptyDir."""
 
 _OF_THE_API = ("clusterIP", "clusterIPs", "healthCheckNodePort", "loadBalancerClass")
-"""What another cluster's API has given a Service."""
+"""Service fields that the original cluster's API server assigned."""
 
 _WAITS = {"image": "lab/box:1", "command": ["/bin/wait"]}
 
 
 def fitted(one: Object, replaced: set[str]) -> Object:
     """
-    An object for the lab; empty for those that it has by itself.
+    Returns an object adapted for the lab, or an empty dict if the lab does not need it.
 
     Args:
-        replaced: Gets the names of images whose registry cannot be reached. A container that only waits takes their place.
+        replaced: Collects the images whose registry is unreachable. An idle placeholder container
+            replaces them.
     """
     metadata = one["metadata"]
     is_made = "ownerReferences" in metadata or metadata["name"] == "kube-root-ca.crt"
@@ -51,7 +52,7 @@ def fitted(one: Object, replaced: set[str]) -> Object:
     spec = found.get("spec") or {}
     if one["kind"] == "Service":
         found["spec"] = {key: value for key, value in spec.items() if key not in _OF_THE_API}
-        # No load balancer reaches a real node.
+        # Load balancers cannot reach real nodes.
         if spec.get("type") == "LoadBalancer":
             found["spec"]["type"] = "NodePort"
     for pod in _pods(spec):
@@ -60,7 +61,7 @@ def fitted(one: Object, replaced: set[str]) -> Object:
 
 
 def _pods(spec: Object) -> Iterator[Object]:
-    """The description of the pods in that of a Deployment, a StatefulSet or a CronJob."""
+    """Adapts the pod template of a Deployment, StatefulSet or CronJob."""
     spec = (spec.get("jobTemplate") or {}).get("spec") or spec
     if "template" in spec:
         pod = spec["template"]["spec"]
@@ -72,13 +73,13 @@ def _pods(spec: Object) -> Iterator[Object]:
 
 
 def _fit_pod(pod: Object, replaced: set[str]) -> None:
-    # Their registries would ask for the password.
+    # The lab has no credentials for private registries.
     pod.pop("imagePullSecrets", None)
     pod["volumes"] = [
         {"name": one["name"], "emptyDir": {}} if "persistentVolumeClaim" in one else one
         for one in pod.get("volumes") or ()
     ]
-    # An init container that only waits would never end.
+    # Drop init containers with unreachable images: an idle placeholder would never finish.
     before = [one for one in pod.pop("initContainers", None) or () if _is_there(one, replaced)]
     pod["initContainers"] = before
     pod["containers"] = [
@@ -108,7 +109,7 @@ def _is_reached(registry: str) -> bool:
         with urlopen(f"https://{registry}/v2/", timeout=5):
             return True
     except HTTPError:
-        # It asks who is there.
+        # A registry that requires authentication is reachable.
         return True
     except OSError:
         return False

@@ -1,4 +1,4 @@
-"""What a change has done to each node: the events of the nodes and the errors of Pulumi in one table."""
+"""Summarizes a rehearsal in a table of each node's events and Pulumi errors."""
 
 import json
 import re
@@ -16,16 +16,16 @@ _HAPPENED = {
     "apply": Effect.SERVING,
     "cordon": "not drained",
 }
-"""What events come to, in the words of `oxide plan`: the first that a node has."""
+"""The wording of `oxide plan` for each event kind. The first kind that a node has is shown."""
 
 _FRAME = re.compile(
     r"<\{%.*?%\}>|(error: )?\d+ errors? occurred:\s*\* |\. The remaining nodes .*", re.S
 )
-"""What Pulumi and Oxide put around a reason."""
+"""The text that Pulumi and Oxide add around an error's reason."""
 
 
 def refusals(log: Path, cluster: str, nodes: Collection[str]) -> list[tuple[str, str]]:
-    """Errors that `pulumi --event-log` has written: the node, which may be empty, and the reason."""
+    """Returns the node (or "") and the reason for each error in a `pulumi --event-log` file."""
     found = []
     for event in map(json.loads, log.read_text().splitlines()):
         one = event.get("diagnosticEvent") or {}
@@ -39,7 +39,7 @@ def refusals(log: Path, cluster: str, nodes: Collection[str]) -> list[tuple[str,
 
 
 def applied(log: Path, cluster: str, nodes: Collection[str]) -> list[Event]:
-    """Nodes whose config Pulumi has changed, out of the same log."""
+    """Returns an `apply` event for each node config that a Pulumi event log shows as updated."""
     found = []
     for number, event in enumerate(map(json.loads, log.read_text().splitlines())):
         metadata = (event.get("resOutputsEvent") or {}).get("metadata") or {}
@@ -52,7 +52,9 @@ def applied(log: Path, cluster: str, nodes: Collection[str]) -> list[Event]:
 
 
 def table(nodes: Iterable[str], events: Iterable[Event], refused: Mapping[str, str]) -> str:
-    """The nodes in the order in which the run came to them, then those that it has not reached."""
+    """
+    Returns a table of the nodes in update order, followed by those that the run did not reach.
+    """
     found: dict[str, list[Event]] = {}
     for event in sorted(events, key=lambda one: one.time):
         if event.kind in _HAPPENED or event.kind == "uncordon":
@@ -68,7 +70,7 @@ def table(nodes: Iterable[str], events: Iterable[Event], refused: Mapping[str, s
 
 
 def _away(events: Sequence[Event]) -> str:
-    """How long a node took no pods, or was down."""
+    """Formats how long a node was cordoned or down."""
     back = "uncordon" if any(event.kind == "cordon" for event in events) else "boot-end"
     seconds, since = 0.0, None
     for event in events:

@@ -1,4 +1,6 @@
-"""Somebody's own stack: what its state backend and its folder tell. Nothing is changed, and no secret is asked for."""
+"""
+Reads a user's stack from its backend and directory, without changing it or decrypting secrets.
+"""
 
 import json
 import re
@@ -19,12 +21,14 @@ Settings = dict[str, Any]
 
 _DONE = ("update", "succeeded")
 _MADE_UP = "A" * 43 + "="
-"""In the place of a secret: a text, and a key of 32 bytes in Base64."""
+"""The placeholder for secrets. It is valid both as a string and as a 32-byte Base64 key."""
 
 
 @dataclass(frozen=True)
 class RealStack:
-    """What the lab has to know of it. `unknown` are settings that are not Oxide's, or hold secrets."""
+    """
+    The stack data that a rehearsal needs. `unknown` lists settings that are secret or not Oxide's.
+    """
 
     name: str
     cluster: str
@@ -62,7 +66,8 @@ def read(pulumi: PulumiCli) -> RealStack:
         for key, one in config.items():
             owner, _, setting = key.partition(":")
             if owner == project["name"]:
-                # Pulumi hides the whole mapping around a secret; the file shows the rest.
+                # Pulumi hides the whole mapping that contains a secret. Read its other values from
+                # the file.
                 shown = one.get("objectValue", one.get("value"))
                 found[setting] = _plain(written.get(key)) if one["secret"] else shown
             if owner != "hcloud" and (one["secret"] or owner != project["name"]):
@@ -70,7 +75,7 @@ def read(pulumi: PulumiCli) -> RealStack:
         return found
 
     recorded, wanted = settings(done[0]), settings(json.loads(pulumi.read("config", "--json")))
-    # Some nodes may wait with an older version: the copy has the oldest.
+    # A paused upgrade can leave nodes on an older version. The copy uses the oldest.
     numbers = {one["talos_version"]: re.findall(r"\d+", one["talos_version"]) for one in nodes}
     talos = min(numbers, key=lambda version: [int(number) for number in numbers[version]])
     versions = {"talosVersion": talos, "kubernetesVersion": kubernetes[0]["version"]}
@@ -79,7 +84,10 @@ def read(pulumi: PulumiCli) -> RealStack:
 
 
 def _plain(value: Any) -> Any:
-    """A value of a stack's file with made-up secrets. Lists lose theirs: a patch cannot be made up."""
+    """
+    Replaces the secrets in a value with placeholders. Secret list items are dropped, because no
+    placeholder is a valid patch.
+    """
     if isinstance(value, list):
         return [_plain(one) for one in value if not _is_secret(one)]
     if isinstance(value, dict) and not _is_secret(value):

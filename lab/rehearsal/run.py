@@ -1,4 +1,6 @@
-"""The rehearsal itself: the cluster as it is, then the settings as they are in the folder."""
+"""
+Runs a rehearsal: creates the cluster as deployed, then applies the project's current settings.
+"""
 
 import argparse
 import json
@@ -25,20 +27,22 @@ from oxide_components.commands.stack import PulumiCli
 from oxide_components.errors import OxideError
 
 REFUSED = 2
-"""Exit code where the change is refused or fails. Where there is no rehearsal, it is 1."""
+"""Exit code if the update is rejected or fails. It is 1 if the rehearsal cannot run."""
 
 _UP = ("up", "--yes", "--skip-preview")
 _UNKNOWN = ("your program (it is not run)", "volumes", "pod placement")
 
 _NOWHERE, _HERE = "http://127.0.0.1:9", "127.0.0.0/8,localhost,::1,127.0.0.1"
 _CLOSED = {"http_proxy": _NOWHERE, "https_proxy": _NOWHERE, "no_proxy": _HERE}
-"""There is no such proxy, so that only loopback addresses can be reached."""
+"""A proxy that does not exist, so that only loopback addresses are reachable."""
 
 _ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def rehearse(args: argparse.Namespace) -> int:
-    """Creates somebody's cluster in a lab of its own, changes it, and tells what happened to the nodes."""
+    """
+    Creates a copy of a user's cluster in a separate lab, updates it, and reports on each node.
+    """
     for number in _ENDS:
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, _interrupt)
@@ -55,7 +59,8 @@ def rehearse(args: argparse.Namespace) -> int:
             if not is_real:
                 _close()
             with running(Path(home, "state"), real_nodes=is_real) as lab:
-                # By then, the nodes know their way to the registries.
+                # Block the network only now: the nodes already have their proxy settings for the
+                # registries.
                 _close()
                 project = Path(home, "project")
                 project.mkdir()
@@ -74,17 +79,17 @@ def _close() -> None:
 
 
 def _interrupt(*_: object) -> None:
-    # A second Ctrl-C would end what cleans up.
+    # Ignore further signals: a second Ctrl-C would abort the cleanup.
     for number in _ENDS:
         signal.signal(number, signal.SIG_IGN)
     raise KeyboardInterrupt
 
 
 def _run(lab: Lab, real: RealStack, objects: list[stand_ins.Object]) -> int:
-    """The rehearsal in a lab that runs, in the folder of a new project."""
+    """Runs the rehearsal in a started lab. The working directory is a new project."""
     for name in FOREIGN:
         os.environ.pop(name, None)
-    # Without the second one, the CLI has no --event-log.
+    # The CLI accepts --event-log only with PULUMI_DEBUG_COMMANDS.
     os.environ.update(lab.variables(), PULUMI_DEBUG_COMMANDS="true")
     lab.pulumi("stack", "init", real.name, cwd=".")
     plan = _plan(lab, real, {**real.recorded, **real.versions})
@@ -125,7 +130,7 @@ def _run(lab: Lab, real: RealStack, objects: list[stand_ins.Object]) -> int:
 
 
 def _plan(lab: Lab, real: RealStack, settings: Settings) -> Plan:
-    """Writes these settings into the stack's file, and returns what `oxide plan` says."""
+    """Writes these settings into the stack's file, and returns the result of `oxide plan`."""
     file = Path(f"Pulumi.{real.name}.yaml")
     document = yaml.safe_load(file.read_text())
     fitted = stand_ins.fitted(settings, real.unknown, has_real_nodes=lab.has_real_nodes)

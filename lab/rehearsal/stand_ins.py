@@ -1,4 +1,4 @@
-"""What somebody's cluster has outside of this machine, as the lab has it."""
+"""Replaces the external dependencies of a user's cluster with the lab's stand-ins."""
 
 import re
 from collections.abc import Callable
@@ -25,18 +25,23 @@ _LEFT_OUT = {
     "backup": ("bucket", "schedule", "restoreFrom", "ageKeyFile", "secretsFile"),
     "network": ("id", "publicNodes", "natGateway"),
 }
-"""What asks somebody outside, needs secret files, or a gateway to the internet."""
+"""Omitted settings: they need external services, secret files or an internet gateway."""
 
 _OF_THE_KERNEL = ("version", "encryption", "hubble")
-"""What real nodes have one version of, or not at all: images, and modules of this computer's kernel."""
+"""
+Settings that real nodes cannot follow: they have fixed images and use the host's kernel modules.
+"""
 
 _KINDS = ("Deployment", "StatefulSet", "PodDisruptionBudget")
 _PLACING = ("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints")
-"""What of a pod decides where it runs. The lab has no accounts, priorities and volumes for it."""
+"""
+The pod fields that affect scheduling. The lab lacks the pod's service account, priority class and
+volumes.
+"""
 
 
 def fitted(settings: Settings, unknown: list[str], *, has_real_nodes: bool = False) -> Settings:
-    """The settings for the lab. `unknown` gets the names of those that are left out."""
+    """Returns the settings for the lab, and adds the names of omitted settings to `unknown`."""
     found = deepcopy(settings)
     left_out = {**_LEFT_OUT, "cilium": (*_LEFT_OUT["cilium"], *has_real_nodes * _OF_THE_KERNEL)}
     for group in (*left_out, "addons", "rollout"):
@@ -54,19 +59,22 @@ def fitted(settings: Settings, unknown: list[str], *, has_real_nodes: bool = Fal
         if isinstance(addon, dict) or str(addon).lower() in ("true", "yes", "on"):
             own = addon if isinstance(addon, dict) else {}
             found["addons"][name] = {**own, "repository": "", "chart": f"./lab/charts/{chart}"}
-    # What a budget holds longer, it holds for ever: other pods are Ready within seconds.
+    # Limit the drain to 60 s. Pods are Ready within seconds here, so a PDB that blocks longer
+    # blocks forever.
     drain = str(found["rollout"].get("drainTimeout"))
     found["rollout"]["drainTimeout"] = min(int(drain) if drain.isdigit() else 60, 60)
     return {**found, "adminCidrs": ["127.0.0.0/8"]}
 
 
 def place_kubernetes(directory: Path, real: RealStack) -> None:
-    """Puts all patch versions of Kubernetes into a directory: each is the one that the lab has of its minor.
+    """
+    Provides every Kubernetes patch version in a directory, using the lab's build of its minor
+    version.
 
     Raises:
-        LabError: the lab has none of the minor that the cluster has or gets.
+        LabError: the lab lacks the cluster's current or desired minor version.
     """
-    # Small files are scripts, which hold the place of what is yet to be installed.
+    # Small files are placeholder scripts for versions that are not installed yet.
     files = [f for f in paths.KUBERNETES.glob("*/kube-apiserver") if f.stat().st_size > 10_000]
     there = {one.parent.name[1:].rpartition(".")[0]: one.parent for one in files}
     for version in (real.versions["kubernetesVersion"], real.wanted.get("kubernetesVersion")):
@@ -81,10 +89,11 @@ def place_kubernetes(directory: Path, real: RealStack) -> None:
 
 def objects(file: Path, fit: Callable[[Object], Object] | None = None) -> list[Object]:
     """
-    Objects out of a file that kubectl has written: applications and budgets, or what `fit` makes of all of them.
+    Reads workloads and PDBs from kubectl's output. With `fit`, converts every object with it
+    instead.
 
     Raises:
-        LabError: it is no such file.
+        LabError: the file is not kubectl output.
     """
     try:
         documents = filter(None, yaml.safe_load_all(file.read_text()))
@@ -95,7 +104,9 @@ def objects(file: Path, fit: Callable[[Object], Object] | None = None) -> list[O
 
 
 def _plain(one: Object) -> Object:
-    """An object as far as nodes have to do with it; empty for other kinds."""
+    """
+    Reduces an object to the fields that matter for scheduling and drains. Empty for other kinds.
+    """
     metadata = one["metadata"]
     if one["kind"] not in _KINDS or metadata.get("namespace") == "kube-system":
         return {}

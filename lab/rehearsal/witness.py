@@ -1,4 +1,4 @@
-"""What happens to the nodes of a cluster, as its Kubernetes API shows it: real nodes keep no journal."""
+"""Derives node events from the Kubernetes API, because real nodes have no event log."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from lab.repeating import repeated
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 
 _INTERVAL = 0.5
-"""Seconds between two looks."""
+"""Seconds between polls."""
 
 _State = tuple[str, str, bool]
-"""Boot id, version of the kubelet, and whether the node takes no pods."""
+"""A node's boot ID, its kubelet version, and whether it is cordoned."""
 
 
 @contextmanager
 def watched(kubeconfig: str) -> Iterator[list[Event]]:
-    """What happens to the nodes meanwhile; the list grows."""
+    """Yields a list that collects node events while the block runs."""
     api, seen = KubernetesApi(kubeconfig, timeout=2), list[Event]()
     before: dict[str, _State] | None = None
 
     def look() -> None:
         nonlocal before
-        # While the only control plane restarts, nobody answers.
+        # The API is down while the only control plane restarts.
         with suppress(ApiUnavailableError):
             after = _nodes(api)
             for node, kind in _differences(before or after, after):
@@ -43,7 +43,7 @@ def _nodes(api: KubernetesApi) -> dict[str, _State]:
 
 
 def _differences(before: dict[str, _State], after: dict[str, _State]) -> Iterator[tuple[str, str]]:
-    """Nodes, and the kinds of events that the lab's journal would have."""
+    """Yields the node and event kind for each change, as the lab's event log would record it."""
     for node in before.keys() - after.keys():
         yield node, "reset-begin"
     for node, (boot, kubelet, is_out) in after.items():

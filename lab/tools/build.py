@@ -20,18 +20,20 @@ NEEDED_GO = (1, 26)
 """Go release that the pinned modules need."""
 
 PREFIX = "build-"
-"""Starts the names of the directories in `.lab` in which unfinished work lies."""
+"""Name prefix of the temporary directories in `.lab`."""
 
 GO_ENVIRONMENT = {
     "GOFLAGS": "-mod=readonly -trimpath -buildvcs=false -gcflags=all=-dwarf=false",
     "CGO_ENABLED": "0",
     "GOWORK": "off",
 }
-"""How the lab's Go code is built, so that packages that were compiled once are found again."""
+"""The environment of every Go build. Identical flags let builds share the Go cache."""
 
 
 def recipe(tool: Tool, executables: list[Executable]) -> list[str]:
-    """Returns the go command without the output directory: the same text, the same product."""
+    """
+    Returns the go command without the output directory. Equal commands build equal executables.
+    """
     values = "".join(
         f" -X '{name}={value}'" if " " in value else f" -X {name}={value}"
         for name, value in sorted(tool.variables.items())
@@ -54,17 +56,18 @@ def build(
     progress: Progress,
     architecture: str = "",
 ) -> None:
-    """Builds and installs the executables; a failed build leaves the old ones in place.
+    """
+    Builds and installs the executables. A failed build leaves the old ones in place.
 
     Args:
-        tool: the module.
-        executables: which of its executables.
-        log: gets the output of the compiler.
-        progress: hears how many packages are compiled.
-        architecture: of the processors that they are for, as Go names it; default: this machine's.
+        tool: the tool to build.
+        executables: the subset of its executables to build.
+        log: the file for the compiler's output.
+        progress: receives the number of compiled packages.
+        architecture: the target GOARCH. Default: this machine's.
 
     Raises:
-        InstallError: no fit Go, or the build failed.
+        InstallError: Go is missing or too old, or the build failed.
     """
     _require_go(tool)
     paths.LAB.mkdir(parents=True, exist_ok=True)
@@ -84,7 +87,10 @@ def build(
 
 
 def source(module: str, directory: Path, checksum: str = "") -> Path:
-    """Where Go keeps a module; without a version and a checksum, those of the go.mod in a directory count."""
+    """
+    Downloads a Go module and returns its directory. Version and checksum default to the directory's
+    go.mod.
+    """
     result = subprocess.run(
         ["go", "mod", "download", "-json", module],
         cwd=directory,
@@ -104,13 +110,16 @@ def source(module: str, directory: Path, checksum: str = "") -> Path:
 
 
 def remove_leftovers() -> None:
-    """Removes what killed installations left; no other may be at work."""
+    """
+    Removes the temporary directories of killed installations. No other installation may be running.
+    """
     for folder in paths.LAB.glob(f"{PREFIX}*"):
         shutil.rmtree(folder, ignore_errors=True)
 
 
 def _built_name(one: Executable, tool: Tool, built: dict[str, Path]) -> str:
-    # `go build` names the file after the package's last element that is no major version, or after the module.
+    # `go build` names the file after the last package element that is not a major version, or after
+    # the module.
     last = next(
         part for part in reversed(one.package.split("/")) if not re.fullmatch(r"v\d+", part)
     )
@@ -124,7 +133,7 @@ def _built_name(one: Executable, tool: Tool, built: dict[str, Path]) -> str:
 
 def _go(arguments: list[str], tool: Tool, log: Path, progress: Progress, architecture: str) -> int:
     env = {**os.environ, **GO_ENVIRONMENT, **tool.environment}
-    # The tests set it, and some of them have something built.
+    # Use all CPUs. The tests set GOMAXPROCS, and some of them trigger a build.
     env.pop("GOMAXPROCS", None)
     if architecture:
         env["GOARCH"] = architecture

@@ -1,4 +1,4 @@
-"""What gets installed, in which order, and which program on PATH is as good."""
+"""The tools to install, their order, and the versions that are accepted from PATH."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ _NEWER = _LAB / "tools" / "newer-kubernetes"
 _CONTROL_PLANE = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
 _OLDER_KUBERNETES = "v1.35.4"
-"""If the download fails, the default's source is built with this number, which selects the control plane's APIs and feature gates."""
+"""
+If the download fails, the default's source is built with this number, which selects the control
+plane's APIs and feature gates.
+"""
 
 _TALOS_BACKUP = "v0.1.0"
 """The version that Oxide's clusters run."""
@@ -37,25 +40,25 @@ class Executable:
     package: str
     """The Go package that it is built from."""
     file: Path
-    """Where it goes."""
+    """The installation path."""
     version: str = ""
     """Pinned version with its v; empty for the project's own programs."""
     version_arguments: tuple[str, ...] = ()
-    """Makes it print its version."""
+    """The arguments that print its version."""
     fits: Callable[[Version], bool] = lambda _: False
-    """Whether a version found on PATH serves as well."""
+    """Returns whether a version found on PATH is compatible."""
     beside: tuple[str, ...] = ()
     """Programs that it needs in the same directory."""
     release: Release | None = None
-    """Has it and what it needs, where somebody publishes them."""
+    """The published release that contains it and its companion programs, if any."""
 
     @property
     def names(self) -> tuple[str, ...]:
-        """File names of the program and of what it needs."""
+        """File names of the program and its companion programs."""
         return (self.file.name, *self.beside)
 
     def link_to(self, program: Path) -> None:
-        """Puts links to a program elsewhere, and to what it has beside it, into place."""
+        """Installs symlinks to an existing program and its companion programs."""
         self.file.parent.mkdir(parents=True, exist_ok=True)
         for name in self.names:
             link = self.file.with_name(name)
@@ -65,7 +68,7 @@ class Executable:
 
 @dataclass(frozen=True, kw_only=True)
 class Tool:
-    """Executables that one `go build` makes."""
+    """The executables of one `go build`."""
 
     name: str
     """Name in progress lines, of the log file and of the stamp."""
@@ -77,13 +80,13 @@ class Tool:
     variables: dict[str, str] = field(default_factory=dict)
     """Linker variables that carry versions."""
     tags: str = ""
-    """Build tags, with commas."""
+    """Comma-separated build tags."""
     environment: dict[str, str] = field(default_factory=dict)
-    """What the compiler finds in its environment besides the usual."""
+    """Additional environment variables for the compiler."""
     on_demand: bool = False
     """Whether it is installed when it is first used."""
     rare: bool = False
-    """Whether `install --all` leaves it out, too."""
+    """Whether even `install --all` skips it."""
 
 
 def parse_version(text: str) -> Version | None:
@@ -109,7 +112,7 @@ def catalog() -> list[Tool]:
 
 
 def makers_tools() -> list[Tool]:
-    """Returns what others make."""
+    """Returns the upstream tools."""
     kubernetes = pinned("k8s.io/kubernetes")
     newer = pinned("k8s.io/kubernetes", _NEWER)
     pulumi = pinned("github.com/pulumi/pulumi/pkg/v3")
@@ -159,7 +162,8 @@ def makers_tools() -> list[Tool]:
             name="talos-backup",
             executables=[
                 Executable(
-                    # Where its makers cannot be reached, a stand-in serves: it is no Go module that can be had.
+                    # If the download fails, a stand-in is built. The real program is not available
+                    # as a Go module.
                     package="./talos-backup",
                     file=paths.BIN / "talos-backup",
                     version=_TALOS_BACKUP,
@@ -170,7 +174,7 @@ def makers_tools() -> list[Tool]:
             on_demand=True,
         ),
         _kubernetes("kubernetes", _OLDER_KUBERNETES, _LAB, _CONTROL_PLANE),
-        # Only real nodes need it, and of the tests only those of `make soak`.
+        # Only real nodes need it, and only in `make soak`.
         _kubernetes("kubelet", _OLDER_KUBERNETES, _LAB / "real", ("kubelet",), rare=True),
         # One minor beyond what Oxide is tested with, for `make soak`.
         _kubernetes("kubernetes", newer, _NEWER, _CONTROL_PLANE, rare=True),
@@ -180,7 +184,7 @@ def makers_tools() -> list[Tool]:
 def _kubernetes(
     name: str, version: str, module: Path, programs: tuple[str, ...], *, rare: bool = False
 ) -> Tool:
-    """Programs of another minor."""
+    """Returns programs of a different Kubernetes minor version."""
     return Tool(
         name=f"{name}-{version}",
         module=module,
@@ -194,7 +198,7 @@ def _kubernetes(
 def own_programs() -> Tool:
     """Returns lab-node and the provider plugins, in the versions of the virtualenv's SDKs."""
     asked: dict[str, provider_plugins.Plugin] = {}
-    # The lab's stand-ins serve in every version.
+    # The lab's stand-in plugins work with every SDK version.
     if os.environ.get("LAB_TOOLS") != "build":
         with suppress(LabError):
             asked = {one.name: one for one in provider_plugins.wanted()}
@@ -213,7 +217,9 @@ def own_programs() -> Tool:
 
 
 def language_host() -> Tool:
-    """Returns what runs Python programs for a Pulumi that was built; releases bring their own."""
+    """
+    Returns the Python language host for a Pulumi built from source. Releases include their own.
+    """
     return Tool(
         name="pulumi-language-python",
         executables=[
@@ -224,7 +230,7 @@ def language_host() -> Tool:
 
 
 def node_source() -> str:
-    """Returns a hash over all that lab-node is made from."""
+    """Returns a hash of lab-node's sources."""
     return stamps.digest([stamps.source_digest(_LAB / "node"), (_LAB / "go.mod").read_bytes()])
 
 
@@ -268,7 +274,7 @@ def _components(version: str, names: tuple[str, ...]) -> list[Executable]:
 
 
 def kubernetes_variables(version: str) -> dict[str, str]:
-    """Without these, clients cannot parse the server's version."""
+    """Returns the linker variables that set the version. Clients cannot parse it without them."""
     major, minor, _ = version.removeprefix("v").split(".")
     return {
         f"{package}.{name}": value

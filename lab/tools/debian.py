@@ -13,27 +13,28 @@ from lab.tools.errors import InstallError
 _LEFT_OUT = re.compile(
     r"lib([alt]|ub)san\d*|libitm\d*|libobjc.*|libgprofng.*|libclang1-.*|.*-dev|libc-dev-bin|dpkg|debconf|openssl|rpcsvc-proto"
 )
-"""What packages need that were only asked for their programs."""
+"""Dependencies to skip, because only the packages' programs are needed."""
 
 
 def unpack(packages: Sequence[str], into: Path, work: Path) -> None:
     """
-    Unpacks packages with all that their programs need.
+    Unpacks packages and the dependencies of their programs.
 
     Args:
-        packages: their names.
-        into: the directory, which is made anew.
-        work: keeps the downloads.
+        packages: the package names.
+        into: the target directory, which is recreated.
+        work: the directory for downloads.
 
     Raises:
-        InstallError: a package cannot be had.
+        InstallError: a package is not available.
     """
     status = work / "status"
     (work / "lists" / "partial").mkdir(parents=True, exist_ok=True)
     status.touch()
     for left in work.glob("*.deb"):
         left.unlink()
-    # With lists and a status of its own, apt-get changes nothing and takes all packages for missing.
+    # With separate lists and an empty status file, apt-get leaves the host unchanged and treats all
+    # packages as missing.
     options = [f"-oDir::State::lists={work / 'lists'}", f"-oDir::State::status={status}"]
     _run("apt-get", *options, "-qq", "update", cwd=work)
     planned = _run(

@@ -1,4 +1,4 @@
-"""Installs what makers publish, so that nobody has to compile it."""
+"""Downloads upstream releases, so that the tools need not be compiled."""
 
 from __future__ import annotations
 
@@ -23,20 +23,21 @@ from lab.tools.progress import Progress
 from lab.tools.releases import Release
 
 ANSWER = 5.0
-"""Seconds that a server has for its first answer; one that needs longer is not asked again."""
+"""Timeout for a server's first response, in seconds. A slower server is not tried again."""
 
 
 class Downloads:
     """The downloads of one installation."""
 
     def __init__(self, progress: Progress) -> None:
-        """Asks nobody yet.
+        """
+        Reads LAB_TOOLS. Sends no request yet.
 
         Args:
-            progress: gets the lines about what is downloaded, and what is not and why.
+            progress: receives a line for each download and each failure.
 
         Raises:
-            InstallError: LAB_TOOLS has a value without a meaning.
+            InstallError: LAB_TOOLS is invalid.
         """
         self._progress = progress
         self._way = os.environ.get("LAB_TOOLS", "")
@@ -46,7 +47,7 @@ class Downloads:
                 "only the tools that cannot be downloaded"
             )
         self._servers: dict[str, str] = {}
-        """Why each server that was asked does not answer; empty for one that does."""
+        """The error of each probed server. Empty for a reachable server."""
         self._told: set[str] = set()
         self._asking = threading.Lock()
 
@@ -82,7 +83,7 @@ class Downloads:
         return rest
 
     def _fetch(self, wanted: Mapping[Release, tuple[str, ...]]) -> dict[Release, str]:
-        """Downloads programs side by side; returns the releases that cannot be had, and why."""
+        """Downloads programs concurrently, and returns the error of each release that failed."""
         self._ask(wanted)
         silent = {server: why for server, why in self._servers.items() if why}
         told = f"{', '.join(silent)} cannot be reached ({', '.join(_once(silent))})"
@@ -110,7 +111,7 @@ class Downloads:
         return problems
 
     def _ask(self, wanted: Iterable[Release]) -> None:
-        """Finds out, for all servers at the same time, which answer; nobody is asked twice."""
+        """Probes all servers concurrently, each at most once."""
         found: dict[str, str] = {}
 
         def ask(server: str, release: Release) -> None:
@@ -119,7 +120,7 @@ class Downloads:
         with self._asking:
             new = {_server(one): one for one in wanted if _server(one) not in self._servers}
             _wait([_start(ask, server, release) for server, release in new.items()], ANSWER)
-            # A search for a name can take longer than anybody wants to wait; its result comes too late.
+            # A DNS lookup can outlast the timeout. Its late result is ignored.
             for server in new:
                 self._servers[server] = found.get(server, f"timed out after {ANSWER:g} s")
 
@@ -128,10 +129,12 @@ class Downloads:
 def _fetching(
     wanted: Mapping[Release, tuple[str, ...]],
 ) -> Iterator[SimpleQueue[tuple[Release, Path, str]]]:
-    """Fetches releases side by side while the block runs; nothing of them outlasts it.
+    """
+    Fetches releases concurrently while the block runs, and deletes their temporary files
+    afterwards.
 
     Yields:
-        Each release when it is done, the directory with its programs, and what went wrong, if anything.
+        Each finished release, the directory with its programs, and the error, if any.
     """
     done: SimpleQueue[tuple[Release, Path, str]] = SimpleQueue()
     stop = threading.Event()
@@ -156,7 +159,8 @@ def _fetching(
                 threads.append(_start(work, release, place))
             yield done
         finally:
-            # Those that write have to stop before the directory goes; those that wait for a server may stay.
+            # Threads that write must stop before the directory is deleted. Threads that wait for a
+            # server may keep running.
             stop.set()
             _wait(threads, 1)
 
@@ -174,14 +178,14 @@ def _once(problems: Mapping[Any, str]) -> list[str]:
 
 
 def _start(work: Any, *arguments: Any) -> threading.Thread:
-    # A daemon, so that the end of the process waits for none that waits for a server.
+    # Use a daemon thread, so that a hanging server does not delay the exit.
     thread = threading.Thread(target=work, args=arguments, daemon=True)
     thread.start()
     return thread
 
 
 def _wait(threads: list[threading.Thread], seconds: float) -> None:
-    """Waits for all threads, together no longer than that."""
+    """Waits for all threads, at most `seconds` in total."""
     deadline = time.monotonic() + seconds
     for thread in threads:
         thread.join(max(0, deadline - time.monotonic()))

@@ -1,7 +1,7 @@
-"""The error of an installation."""
+"""The installer's exception."""
 
 from __future__ import annotations
 
 
 class InstallError(Exception):
-    """Something could not be installed; the text names it, the reason and the way out."""
+    """An installation failed. The message states the tool, the reason and the fix."""

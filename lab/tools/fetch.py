@@ -1,4 +1,4 @@
-"""Fetches what a maker publishes: whole and checked, or not at all."""
+"""Downloads an upstream release and verifies its size and checksum."""
 
 from __future__ import annotations
 
@@ -17,27 +17,28 @@ from lab.tools import releases
 from lab.tools.releases import Release
 
 STALL = 20.0
-"""Seconds without data after which a download is given up."""
+"""Seconds without data after which a download is aborted."""
 
 _ALGORITHMS = {40: "sha1", 64: "sha256", 128: "sha512"}
-"""By the number of digits of a checksum."""
+"""Hash algorithms by the length of their hex digest."""
 
 
 class FetchError(Exception):
-    """An address and what is wrong with it, in one line."""
+    """A failed download. The message is one line with the URL and the reason."""
 
 
 def fetch(release: Release, names: set[str], place: Path, stop: threading.Event) -> None:
-    """Puts the programs with these names into `place`, and nothing else of the release.
+    """
+    Downloads a release and puts only the named programs into `place`.
 
     Args:
-        release: where they are published.
-        names: of the programs; a release that is no archive has one.
+        release: the published file.
+        names: the program names. A release that is not an archive has one.
         place: an empty directory.
-        stop: ends it at the next piece of data.
+        stop: cancels the download at the next chunk.
 
     Raises:
-        FetchError: the release cannot be had as its maker published it.
+        FetchError: the release is unavailable, incomplete or corrupt.
     """
     url = releases.address(release.path)
     expected = _checksum(release)
@@ -64,11 +65,12 @@ def fetch(release: Release, names: set[str], place: Path, stop: threading.Event)
 
 
 def silence(url: str, patience: float) -> str:
-    """Returns why the server of an address does not answer, or nothing if it does, with whatever.
+    """
+    Returns the reason why a URL's server is unreachable, or "" if it sends any HTTP response.
 
     Args:
-        url: any address there.
-        patience: seconds for each step: name, connection, answer.
+        url: any URL on the server.
+        patience: the timeout in seconds for each step: DNS, connection and response.
     """
     try:
         _open(url, patience).close()
@@ -93,7 +95,9 @@ def _checksum(release: Release) -> str:
 
 
 def _unpack(archive: Path, names: set[str], place: Path, stop: threading.Event) -> set[str]:
-    """Unpacks programs from wherever they lie in the archive; returns those that are not in it."""
+    """
+    Extracts programs from any directory of the archive, and returns the names that are missing.
+    """
     missing = set(names)
     with tarfile.open(archive) as packed:
         for member in packed:
@@ -112,7 +116,7 @@ def _unpack(archive: Path, names: set[str], place: Path, stop: threading.Event) 
 
 @contextmanager
 def _answer(url: str) -> Iterator[HTTPResponse]:
-    """The answer of a server that neither refuses, breaks off nor falls silent while it is read."""
+    """Yields a server's response. HTTP errors, disconnects and timeouts raise FetchError."""
     try:
         with _open(url, STALL) as answer:
             yield answer
@@ -124,7 +128,7 @@ def _answer(url: str) -> Iterator[HTTPResponse]:
 
 
 def _open(url: str, patience: float) -> Any:
-    # Some servers refuse the name that urllib gives itself.
+    # Some servers reject urllib's default User-Agent.
     return urlopen(Request(url, headers={"User-Agent": "oxide-lab"}), timeout=patience)
 
 

@@ -1,4 +1,4 @@
-"""The installation: virtualenv, tools, the project's own programs, the language host."""
+"""Installs the virtualenv, the tools, the lab's own programs and the language host."""
 
 from __future__ import annotations
 
@@ -16,23 +16,24 @@ from lab.tools.errors import InstallError
 from lab.tools.progress import Progress
 
 _COMPILER = threading.Lock()
-"""Held by the only build: two at a time would compile the same packages twice."""
+"""Serializes builds: two at a time would compile the same packages twice."""
 
 
 def install(only: set[str] | None = None, *, everything: bool = False, real: bool = True) -> None:
-    """Installs what is missing or made from older sources, with lines about each step.
+    """
+    Installs everything that is missing or outdated, and prints progress.
 
     Args:
-        only: names of the steps to look at: `virtualenv` and the tools'; None for all.
-        everything: also what is otherwise installed when it is first used.
-        real: whether `everything` includes real nodes, where this machine can run them.
+        only: the steps to run, `virtualenv` or tool names. None runs all.
+        everything: also install the tools that are otherwise installed on first use.
+        real: whether `everything` includes real nodes, if this machine supports them.
 
     Raises:
-        InstallError: names what could not be installed, why, and the way out.
+        InstallError: a step failed. The message states the reason and the fix.
     """
     progress = Progress()
     if only == {"virtualenv"}:
-        # All that `make check` needs, on any system.
+        # This is all that `make check` needs, and it works on any system.
         _install_virtualenv(progress)
         return
     if platform.system() != "Linux":
@@ -62,10 +63,10 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
     def take_own() -> None:
         if only is None or "virtualenv" in only:
             _install_virtualenv(progress)
-        # The SDKs in it say which plugins they want.
+        # The virtualenv comes first, because its SDKs determine the plugin versions.
         take([own_programs()])
 
-    # Some of it waits for the network, some for processors.
+    # Run both parts concurrently: some steps wait for the network, others for the CPU.
     with locks.installation(), ThreadPoolExecutor(1) as beside:
         own = beside.submit(take_own)
         try:
@@ -118,7 +119,7 @@ def _not_on_path(tool: Tool, progress: Progress) -> list[Executable]:
 
 
 def _linked(one: Executable, progress: Progress) -> bool:
-    """Takes a fit program from PATH, where there is one."""
+    """Links a compatible program from PATH, and returns whether there was one."""
     found = on_path.find(one)
     if found is None:
         return False

@@ -1,4 +1,4 @@
-"""Scripts in the place of programs."""
+"""Scripts that are installed in place of programs."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ def place_installer(file: Path, tool: str) -> None:
 
 
 def place_program_starter() -> None:
-    """Copies the script with which `pulumi-language-python` runs a program out of the SDK's Go module."""
+    """
+    Copies the script that `pulumi-language-python` starts programs with from the SDK's Go module.
+    """
     starter = paths.BIN / "pulumi-language-python-exec"
     module = paths.ROOT / "lab"
     if starter.exists() and starter.stat().st_mtime > (module / "go.mod").stat().st_mtime:

@@ -1,4 +1,4 @@
-"""Finds fit tools on PATH."""
+"""Finds compatible tools on PATH."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from lab.tools.catalog import Executable, parse_version
 
 
 def find(one: Executable) -> Path | None:
-    """Returns a program on PATH that serves as well as the one that would be built, or None."""
+    """Returns a program on PATH that is compatible with the pinned version, or None."""
     if not one.version_arguments:
         return None
     elsewhere = [

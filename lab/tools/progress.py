@@ -1,4 +1,4 @@
-"""Lines about the steps of an installation, with the time that they took."""
+"""Prints the steps of an installation and their durations."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from contextlib import contextmanager
 from lab.tools.errors import InstallError
 
 NEWS_SECONDS = 30.0
-"""Seconds between two lines about a step that takes long."""
+"""Seconds between progress lines of a long step."""
 
 
 class Progress:
-    """Writes the steps of an installation; says nothing where nothing was to be done."""
+    """Prints the steps of an installation. Prints nothing if there was nothing to do."""
 
     def __init__(self) -> None:
         self._started = time.monotonic()
@@ -24,7 +24,7 @@ class Progress:
 
     @contextmanager
     def step(self, text: str) -> Iterator[None]:
-        """Announces a step and says when it is done; several may run side by side."""
+        """Reports the start and end of a step. Steps may run concurrently."""
         started = time.monotonic()
         self.note(f"{text} ...")
         yield
@@ -32,10 +32,11 @@ class Progress:
         self.note(f"{text}: done in {duration(self._seconds[text])}")
 
     def news(self, text: str) -> None:
-        """Writes how far a long step has come, unless the last such line is only just written.
+        """
+        Prints the progress of a long step, at most once in NEWS_SECONDS.
 
         Raises:
-            InstallError: the installation has come to an end elsewhere.
+            InstallError: another thread has stopped the installation.
         """
         if self._stopped:
             raise InstallError("the installation was stopped")
@@ -44,22 +45,22 @@ class Progress:
             self.note(f"  {text}")
 
     def stop(self) -> None:
-        """Ends steps that run side by side at their next news, which all have once a second."""
+        """Aborts concurrent steps at their next call of `news`, which each makes once a second."""
         self._stopped = True
 
     def note(self, text: str) -> None:
         """Writes one line."""
-        # Not on standard output: `make -s env` is evaluated by a shell.
+        # Use stderr, because a shell evaluates the output of `make -s env`.
         print(f"  {text}", file=sys.stderr, flush=True)
 
     def total(self) -> None:
-        """Writes how long everything took, where there was anything to do."""
+        """Prints the total duration if any step ran."""
         if self._seconds:
             self.note(f"installed in {duration(time.monotonic() - self._started)}")
 
 
 def duration(seconds: float) -> str:
-    """Writes seconds as people do: 0.4 s, 12 s, 2:05 min."""
+    """Formats a duration: 0.4 s, 12 s, 2:05 min."""
     if seconds < 10:
         return f"{seconds:.1f} s"
     if seconds < 60:

@@ -1,4 +1,4 @@
-"""Makes the archives from which others install lab-node without a compiler."""
+"""Builds the archives from which lab-node can be installed without a compiler."""
 
 from __future__ import annotations
 
@@ -15,14 +15,15 @@ from lab.tools.catalog import node_source, own_programs
 from lab.tools.progress import Progress
 
 ARCHITECTURES = ("amd64", "arm64")
-"""Processors that lab-node is built for, as Go names them."""
+"""The GOARCH values that lab-node is built for."""
 
 
 def publish(folder: Path) -> None:
-    """Builds lab-node and puts an archive for each architecture into `folder`, with its checksum beside it.
+    """
+    Builds lab-node and writes an archive and a checksum file for each architecture to `folder`.
 
     Raises:
-        InstallError: no fit Go, or the build failed.
+        InstallError: Go is missing or too old, or the build failed.
     """
     tool = own_programs()
     (node,) = (one for one in tool.executables if one.file.name == "lab-node")

@@ -1,4 +1,4 @@
-"""Where the makers publish their programs for Linux, and the checksums of them."""
+"""The download locations and checksums of upstream Linux releases."""
 
 from __future__ import annotations
 
@@ -8,30 +8,37 @@ import re
 from dataclasses import dataclass
 
 PROJECT = ""
-"""Host and path of the project's own release with lab-node, like `github.com/OWNER/oxide/releases/download/lab`.
+"""
+Host and path of lab-node's release, like `github.com/OWNER/oxide/releases/download/lab`.
 
-Empty: nothing is published yet, and lab-node is built unless LAB_MIRROR has it.
+It is empty because nothing is published yet, so lab-node is built unless LAB_MIRROR has it.
 """
 
 _KWOK = {
     "v0.8.0/amd64": "f5a4385a2ae1b9dd7f8acae18e002a75c0ebba124ae9d7259aa8dadb50711f46",
     "v0.8.0/arm64": "628f7d277860f524a2a775c217adcc58828e7b59ab0933680315784f1b8b0e37",
 }
-"""SHA-256 of kwok's programs: the only maker without a file of checksums. GitHub shows them beside the release's files."""
+"""
+SHA-256 of the kwok binaries, as shown on GitHub's release page. Only kwok has no checksum file.
+"""
 
 
 @dataclass(frozen=True)
 class Release:
-    """One published file: a program, or a .tar.gz in which programs lie under their own names."""
+    """
+    One published file: a program, or a .tar.gz that contains programs under their usual names.
+    """
 
     path: str
-    """Its host and the path there."""
+    """The URL without its scheme."""
     checksum: str
     """Its checksum in hex, or host and path of the file that has it."""
 
 
 def address(path: str) -> str:
-    """The address of a host and path; the mirror that LAB_MIRROR names has both below its own."""
+    """
+    Returns the URL for a host and path. With LAB_MIRROR, both are appended to the mirror's URL.
+    """
     return f"{os.environ.get('LAB_MIRROR', '').rstrip('/') or 'https:/'}/{path}"
 
 
@@ -57,7 +64,7 @@ def plugin(name: str, version: str, server: str = "") -> Release:
 
 
 def kubernetes(version: str, component: str) -> Release:
-    """One program of Kubernetes, such as kube-apiserver."""
+    """One Kubernetes binary, such as kube-apiserver."""
     path = f"dl.k8s.io/release/{version}/bin/linux/{_architecture()}/{component}"
     return Release(path, f"{path}.sha256")
 
@@ -75,19 +82,19 @@ def helm(version: str) -> Release:
 
 
 def talosctl(version: str) -> Release:
-    """The CLI of Talos."""
+    """The Talos CLI."""
     name = f"talosctl-linux-{_architecture()}"
     return _github("siderolabs/talos", version, name, "sha256sum.txt")
 
 
 def talos_backup(version: str) -> Release:
-    """Talos' program for backups of etcd."""
+    """The Talos tool for etcd backups."""
     name = f"talos-backup-linux-{_architecture()}"
     return _github("siderolabs/talos-backup", version, name, "sha256sum.txt")
 
 
 def kwok(version: str) -> Release | None:
-    """The program that plays pods; None for a version whose checksum is not known here."""
+    """The pod simulator kwok, or None for a version without a known checksum."""
     arch = _architecture()
     checksum = _KWOK.get(f"{version}/{arch}")
     if checksum is None:
@@ -97,7 +104,8 @@ def kwok(version: str) -> Release | None:
 
 
 def lab_node(source: str) -> Release | None:
-    """The project's own program, made from exactly these sources; None while nobody publishes it.
+    """
+    The lab-node release for exactly these sources, or None if no location is configured.
 
     Args:
         source: digest of lab/node.
@@ -109,16 +117,19 @@ def lab_node(source: str) -> Release | None:
 
 
 def lab_node_archive(source: str, architecture: str) -> str:
-    """File name of the archive; sources that changed have another name, so an old one never serves."""
+    """
+    Returns the archive's file name. It includes the source hash, so a stale archive is never used.
+    """
     return f"lab-node-{source[:16]}-linux-{architecture}.tar.gz"
 
 
 def checksum_of(name: str, text: str) -> str | None:
-    """Finds a checksum in what a maker publishes.
+    """
+    Finds a file's checksum in an upstream checksum file.
 
     Args:
-        name: of the file that was summed.
-        text: a lone checksum, or lines as sha1sum, sha256sum and sha512sum write them.
+        name: the file name.
+        text: a single checksum, or the output of sha1sum, sha256sum or sha512sum.
     """
     for line in text.splitlines():
         found = re.fullmatch(

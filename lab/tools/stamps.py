@@ -1,4 +1,4 @@
-"""Remembers what an installed thing was made from, so that a second run does nothing."""
+"""Records a hash of each installed tool's inputs, so that a second run does nothing."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def digest(parts: Iterable[str | bytes]) -> str:
 
 
 def source_digest(directory: Path) -> str:
-    """Returns a hash over what a Go build of `directory` can see: all files but its tests."""
+    """Returns a hash of the inputs of a Go build of `directory`: all files except tests."""
     parts: list[str | bytes] = []
     for folder, subfolders, names in os.walk(directory):
         subfolders[:] = sorted(set(subfolders) - _IGNORED_DIRECTORIES)
@@ -35,7 +35,7 @@ def source_digest(directory: Path) -> str:
 
 
 def is_current(name: str, made_from: str, products: Iterable[Path]) -> bool:
-    """Tells whether `name` was made from the same and all its products are there."""
+    """Returns whether `name` was built from the same inputs and all its files exist."""
     stamp = paths.STAMPS / name
     return (
         stamp.exists()
@@ -45,6 +45,6 @@ def is_current(name: str, made_from: str, products: Iterable[Path]) -> bool:
 
 
 def record(name: str, made_from: str) -> None:
-    """Notes that `name` is now installed."""
+    """Records that `name` is installed."""
     paths.STAMPS.mkdir(parents=True, exist_ok=True)
     (paths.STAMPS / name).write_text(made_from)

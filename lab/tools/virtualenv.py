@@ -1,4 +1,4 @@
-"""Makes the project's virtualenv."""
+"""Creates the project's virtualenv."""
 
 from __future__ import annotations
 
@@ -18,12 +18,13 @@ _LOCK = "requirements-dev.txt"
 
 
 def is_current() -> bool:
-    """Tells whether `.venv` has everything already."""
+    """Returns whether `.venv` is up to date."""
     return stamps.is_current(_STAMP, _made_from(), [paths.PYTHON])
 
 
 def install(progress: Progress) -> None:
-    """Makes `.venv` with the project and everything that its lab and tests need.
+    """
+    Creates `.venv` with the project and the dependencies of its lab and tests.
 
     Raises:
         InstallError: pip failed.
@@ -45,7 +46,8 @@ def _made_from() -> str:
 def _install_packages() -> None:
     python = str(paths.PYTHON)
     pip = [python, "-m", "pip", "install", "--disable-pip-version-check", "--quiet"]
-    # The lock is complete. Without a resolver, `make lock` also starts after a range has changed.
+    # The lock file is complete. --no-deps also lets `make lock` run after a version range has
+    # changed.
     packages = ["--no-deps", "-r", _LOCK, "-e", "."]
     try:
         # uv does in seconds what takes pip a minute.
@@ -53,7 +55,7 @@ def _install_packages() -> None:
         uv = [python, "-m", "uv", "pip", "install", "--python", python, "--no-cache"]
         _run([*uv, *packages], "installing Python packages with uv")
     except InstallError:
-        # uv does not read pip's settings, which may name the only index that is in reach.
+        # Fall back to pip. uv ignores pip's settings, which may name the only reachable index.
         _run([*pip, *packages], "installing Python packages")
 
 
