@@ -1,16 +1,19 @@
 """
-The life of one small cluster at the real Hetzner: created, changed, upgraded, grown, healed, given
-a server type of another family, destroyed. It prints the firmware and the routes of each node.
+Tests one small cluster at the real Hetzner, from creation to deletion.
+
+The cluster is reconfigured, upgraded, scaled up, healed, and given a server type of another family.
+The test prints the firmware and the routes of each node.
 
     HCLOUD_TOKEN=... make acceptance
 
-The token's project has to be empty (images may be there, and stay) and to allow 5 servers. pulumi, kubectl and talosctl have to be on
-PATH. Other variables:
+The token's project must be empty (existing images are allowed and kept) and must allow 5 servers.
+pulumi, kubectl and talosctl must be on PATH. Other variables:
 
-- ACCEPTANCE_YES: 1 agrees to the price in advance.
-- ACCEPTANCE_SETTINGS: settings of the stack as JSON, all of them texts: {"location": "hel1"} where nbg1 has no free server.
+- ACCEPTANCE_YES: 1 accepts the price without a prompt.
+- ACCEPTANCE_SETTINGS: stack settings as JSON with string values, such as {"location": "hel1"} if
+  nbg1 is sold out.
 - ACCEPTANCE_OTHER_TYPE: the workers' second server type, of another family. Default: cpx22.
-- HCLOUD_ENDPOINT: another Hetzner, such as the lab's.
+- HCLOUD_ENDPOINT: a different Hetzner API, such as the lab's.
 """
 
 import json
@@ -47,7 +50,9 @@ _YES = ("--yes", "--skip-preview")
 
 
 class _Cluster:
-    """The cluster as a user drives it, with the command line. Its state goes with the project's directory."""
+    """
+    Drives the cluster through the command line. Its state is deleted with the project directory.
+    """
 
     def __init__(self, project: Path) -> None:
         copy_program(project)
@@ -62,7 +67,7 @@ class _Cluster:
         }
 
     def run(self, *command: str) -> str:
-        """What a command says. RuntimeError, with the same, if it fails."""
+        """Run a command and return its output. Raise RuntimeError with the output if it fails."""
         with subprocess.Popen(
             command,
             cwd=self._project,
@@ -71,7 +76,8 @@ class _Cluster:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            # Pulumi drops everything at a second Ctrl-C, so it gets none but the one below.
+            # Keep the terminal's Ctrl-C away from Pulumi: it gets one signal below, and a second
+            # would abort it.
             start_new_session=True,
         ) as child:
             try:
@@ -79,7 +85,7 @@ class _Cluster:
             except KeyboardInterrupt:
                 _ignore_interrupts()
                 os.killpg(child.pid, signal.SIGINT)
-                # What it has begun has to get into the state, or it would not be destroyed.
+                # Wait until Pulumi has saved its pending resources, or the destroy would miss them.
                 child.communicate()
                 raise
         if child.returncode:
@@ -87,7 +93,9 @@ class _Cluster:
         return said
 
     def up(self, settings: Mapping[str, str], nodes: int, *shown: str) -> None:
-        """Change settings. So many nodes have to be Ready then, with these texts in `kubectl get nodes`, and nothing to diagnose."""
+        """
+        Apply settings, then check the Ready nodes, the text of `kubectl get nodes`, and `diagnose`.
+        """
         plain = (f"--plaintext={path}={value}" for path, value in settings.items())
         self.run("pulumi", "config", "set-all", "--path", *plain)
         self.run("pulumi", "up", "--refresh", *_YES)
@@ -126,7 +134,7 @@ def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str]) -> None:
     rolled_out = ("kubectl", "rollout", "status", "deployment/web", "--timeout=5m")
     with _step("create 3 control planes and 1 worker"):
         cluster.run("pulumi", "stack", "init", NAME, "--no-select")
-        # Arguments can be seen by everybody on the machine.
+        # Pass the token through stdin, because all local users can read command arguments.
         token = 'printf %s "$HCLOUD_TOKEN" | pulumi config set --secret hcloud:token'
         cluster.run("sh", "-c", token)
         cluster.up(settings, 4)
@@ -170,7 +178,7 @@ def _live(cluster: _Cluster, cloud: Client, settings: dict[str, str]) -> None:
 
 @contextmanager
 def _step(title: str) -> Iterator[None]:
-    """A line with the time that the step takes, and with what goes wrong."""
+    """Print a step's title, duration and error, if any."""
     print(f"{title} ... ", end="", flush=True)
     begin, problem = time.monotonic(), ""
     try:
@@ -183,14 +191,14 @@ def _step(title: str) -> Iterator[None]:
 
 
 def _ignore_interrupts() -> None:
-    """From here on everything comes to its end: what stays behind costs money."""
+    """Ignore interrupts from now on: leftover resources cost money."""
     for number in (signal.SIGINT, signal.SIGTERM):
         # Not SIG_IGN, which children would inherit.
         signal.signal(number, lambda *_: None)
 
 
 def contents(cloud: Client) -> set[str]:
-    """Everything that a project holds: kind, name and id."""
+    """The kind, name and ID of every object in a project."""
     found = {kind: getattr(cloud, kind).get_all() for kind in _KINDS}
     found["images"] = cloud.images.get_all(type=["snapshot", "backup"])
     return {
@@ -201,7 +209,9 @@ def contents(cloud: Client) -> set[str]:
 
 
 def _cost(cloud: Client, settings: Mapping[str, str]) -> str:
-    """What a life costs at Hetzner's list price, where a begun hour counts as a whole one. KeyError if something is not sold."""
+    """
+    Describe the test's cost at list price, in started hours. Raise KeyError if a type is not sold.
+    """
     prices = {
         (kind.name, price["location"]): float(price["price_hourly"]["gross"])
         for kind in cloud.server_types.get_all()
@@ -210,7 +220,8 @@ def _cost(cloud: Client, settings: Mapping[str, str]) -> str:
     location = settings["location"]
     control_planes, workers = settings["controlPlaneServerType"], settings["workerServerType"]
     hourly = 3 * prices[control_planes, location] + 2 * prices[workers, location]
-    # One worker is lost, and two servers, which cost about as much, write the images of both Talos versions.
+    # One worker is lost, and two servers, which cost about as much, write the images of both Talos
+    # versions.
     total = hourly + 3 * prices[workers, location] + 2 * prices[_OTHER_TYPE, location]
     return (
         f"3 {control_planes} and 2 {workers} in {location} for about an hour, {hourly:.3f} an hour; with 3 more and 2 {_OTHER_TYPE} "
@@ -219,7 +230,7 @@ def _cost(cloud: Client, settings: Mapping[str, str]) -> str:
 
 
 def main() -> None:
-    """Exit code 0: every step has passed, and nothing is left."""
+    """Return 0 if every step passed and no resources are left."""
     if missing := [tool for tool in ("pulumi", "kubectl", "talosctl") if not shutil.which(tool)]:
         sys.exit(f"{', '.join(missing)} not found on PATH; README.md tells where to get them")
     talos, _, talos_patch = DEFAULT_TALOS_VERSION.rpartition(".")
@@ -252,7 +263,7 @@ def main() -> None:
     begin, passed = time.monotonic(), False
     with tempfile.TemporaryDirectory(prefix="oxide-", ignore_cleanup_errors=True) as folder:
         cluster = _Cluster(Path(folder))
-        # Each step has said why it failed.
+        # The failing step has already printed its error.
         with suppress(Exception, KeyboardInterrupt):
             try:
                 _live(cluster, cloud, settings)
@@ -261,7 +272,7 @@ def main() -> None:
                 with _step("destroy"):
                     cluster.run("pulumi", "destroy", *_YES)
             passed = True
-    # Addresses may go a moment after their servers.
+    # Primary IPs may be deleted a moment after their servers.
     comes_true(lambda: contents(cloud) <= before, 30, interval=5)
     left = ", ".join(sorted(contents(cloud) - before))
     verdict = f"{'passed' if passed else 'FAILED'} after {duration(time.monotonic() - begin)}"

@@ -1,4 +1,4 @@
-"""Life cycles as the engine asks them, for tests that write properties down as it has them: mappings with text keys."""
+"""Calls life cycles as the engine does, with properties as plain string-keyed mappings."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, fields
@@ -26,7 +26,7 @@ def new_run() -> Run:
 
 
 class Outs(dict[str, Any]):
-    """Recorded properties. What is not recorded has its default when it is read again."""
+    """Properties in the state. A missing property reads as its default."""
 
     def __init__(self, kind: type[Any], values: Mapping[str, Any]) -> None:
         super().__init__(values)
@@ -37,7 +37,7 @@ class Outs(dict[str, Any]):
 
 
 def whole(kind: type[Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """These properties, and something in place of others that every state has and a test does not care about."""
+    """The given properties, plus placeholders for the required ones that the test does not set."""
     return {**_required(kind), **given}
 
 
@@ -52,7 +52,7 @@ def _required(kind: type[Any]) -> dict[str, Any]:
 
 
 class ByText:
-    """One life cycle."""
+    """Wraps one life cycle."""
 
     def __init__(self, life_cycle: LifeCycle[Any]) -> None:
         self._life_cycle = life_cycle
@@ -64,7 +64,8 @@ class ByText:
             SimpleNamespace(property="", reason=reason)
             for reason in self._life_cycle.check(before, after)
         ]
-        # The common case, and comparing two dumps is a third of the time of tests/model.
+        # Shortcut for the common case: comparing two dumps takes a third of the time of
+        # tests/model.
         inputs = Outs(self._life_cycle.kind, news) if after == given else self._outs(news, after)
         return SimpleNamespace(inputs=inputs, failures=failures)
 
@@ -97,7 +98,7 @@ class ByText:
         return load(kind, {**whole(kind, given), "run": this_run()})
 
     def _outs(self, given: Mapping[str, Any], found: Any) -> Outs:
-        """What is recorded then, without what was not given and has not changed."""
+        """The resulting state, without the properties that were neither given nor changed."""
         before, after = dump(self._typed(given)), dump(found)
         changes = {key: value for key, value in after.items() if value != before.get(key)}
         return Outs(self._life_cycle.kind, {**given, **changes})

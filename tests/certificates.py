@@ -1,4 +1,4 @@
-"""Kubeconfigs and talosconfigs whose certificates expire when a test wants them to."""
+"""Kubeconfigs and talosconfigs with a chosen certificate expiry."""
 
 import base64
 import json
@@ -13,7 +13,7 @@ _PEM = serialization.Encoding.PEM
 
 
 def day(days: int) -> str:
-    """The date in so many days."""
+    """The date `days` days from now."""
     return f"{datetime.now(UTC) + timedelta(days=days):%Y-%m-%d}"
 
 

@@ -1,7 +1,10 @@
-"""An object storage on loopback: the requests of the S3 protocol that Oxide and its clusters make, with signatures and checksums checked as documented.
+"""
+An S3 server on loopback for the requests that Oxide and its clusters send.
 
-https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html
-https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html
+It verifies signatures and checksums as documented:
+
+    https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html
+    https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html
 """
 
 import base64
@@ -22,7 +25,7 @@ SECRET_KEY = "planted-secret-key"
 REGION = "fsn1"
 
 _IN_CHUNKS = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
-"""What stands in place of a body's checksum where clients such as talos-backup sign it in chunks."""
+"""The value that replaces the body's checksum when a client such as talos-backup signs chunks."""
 
 
 class ObjectStorage(ThreadingHTTPServer):
@@ -31,8 +34,8 @@ class ObjectStorage(ThreadingHTTPServer):
 
     Attributes:
         buckets: Objects of each bucket.
-        loses: Bytes at the end of an upload that get lost although it counts as done.
-        refuses: Code of an error that answers every upload, such as QuotaExceeded. Empty for none.
+        loses: Number of bytes that are silently dropped from the end of each upload.
+        refuses: An error code for every upload, such as QuotaExceeded. Empty for none.
         secret_key: The key that signatures are checked with.
         requests: Method and path of every request.
     """
@@ -51,11 +54,11 @@ class ObjectStorage(ThreadingHTTPServer):
 
     @property
     def endpoint(self) -> str:
-        """Its address."""
+        """The server's URL."""
         return f"http://127.0.0.1:{self.server_port}"
 
     def put(self, bucket: str, key: str, content: bytes) -> None:
-        """Keep an object; the order of uploads is that of their times."""
+        """Store an object. Each upload gets a later timestamp."""
         self.buckets[bucket][key] = content
         self._uploads += 1
         self.times[bucket, key] = f"2026-11-29T12:00:{self._uploads:02}.000Z"
@@ -111,7 +114,7 @@ class _Handler(BaseHTTPRequestHandler):
             self._answer(200, f"<ListBucketResult>{listed}</ListBucketResult>".encode())
 
     def _place(self, body: bytes) -> tuple[str, str] | None:
-        """The bucket and the key of a request that is signed as it has to be."""
+        """Verify a request's signature, and return its bucket and key."""
         self.server.requests.append(f"{self.command} {self.path}")
         path = urlsplit(self.path).path
         bucket, _, key = unquote(path).removeprefix("/").partition("/")
@@ -169,7 +172,7 @@ class _Handler(BaseHTTPRequestHandler):
         ) == fields["Signature"]
 
     def _refuse(self, status: int, code: str) -> None:
-        # The answer to HEAD has no body, so that clients see the status alone.
+        # A response to HEAD has no body, so clients see only the status.
         text = f"<Error><Code>{code}</Code><Message>{code}</Message></Error>"
         self._answer(status, text.encode())
 
@@ -183,11 +186,13 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, *_: Any) -> None:
-        """Tests read `requests`."""
+        """Disable logging. Tests read `requests` instead."""
 
 
 def _chunks(body: bytes) -> Iterator[tuple[str, bytes]]:
-    """Signature and content of each chunk of a body that is signed in chunks; the last one is empty."""
+    """
+    Signature and content of each chunk of a body that is signed in chunks; the last one is empty.
+    """
     while body:
         head, _, body = body.partition(b"\r\n")
         size, _, signed = head.decode().partition(";chunk-signature=")

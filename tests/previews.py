@@ -1,9 +1,11 @@
 """
-Previews that a real run has given, small enough to be kept: `tests/golden/previews`.
+Trims real previews for `tests/golden/previews`.
 
-To renew them, start the lab with `talosVersion` v1.14.6 (`make up`), and for each file make the setting that `SETTINGS` names:
+To regenerate them, start the lab with `talosVersion` v1.14.6 (`make up`). For each file, apply the
+settings in `SETTINGS` and run:
 
-    OXIDE_FACTS=true pulumi preview --json --show-sames | .venv/bin/python -m tests.previews > tests/golden/previews/NAME.json
+    OXIDE_FACTS=true pulumi preview --json --show-sames |
+        .venv/bin/python -m tests.previews > tests/golden/previews/NAME.json
 """
 
 import json
@@ -32,7 +34,7 @@ SETTINGS = {
     "control-planes": {"controlPlanes": 1},
     "refused": {"podCidr": "10.0.64.0/20"},
 }
-"""What differs from the running cluster of three control planes and two workers."""
+"""Each preview's changes to a running cluster of three control planes and two workers."""
 
 _KEPT = {*READERS, "hcloud:index/server:Server", "oxide:index:ClusterIdentity"}
 
@@ -42,7 +44,7 @@ _DROPPED = re.compile(
 
 
 def small(digest: Mapping[str, Any]) -> dict[str, Any]:
-    """A preview without what says nothing of nodes."""
+    """Remove the parts of a preview that do not concern nodes."""
     kept = {one["urn"] for one in digest["steps"] if one["op"] != "same" or _kind(one) in _KEPT}
     steps = []
     for one in digest["steps"]:

@@ -1,4 +1,8 @@
-"""What other people's programs, stacks and scripts use of Oxide, by name. `tests/released.py` keeps what each release had."""
+"""
+Lists the public names that users' programs, stacks and scripts depend on.
+
+`tests/released.py` locates the list of each release.
+"""
 
 import contextlib
 import inspect
@@ -21,7 +25,9 @@ _LAST_RECORDED = [one for one in VERSIONS if golden(one, "surface").exists()][-1
 
 
 def surface() -> dict[str, Any]:
-    """Names with what they take and give, settings, commands with their flags, targets of the Makefile."""
+    """
+    Exported names with their signatures, settings, commands with their flags, and make targets.
+    """
     makefile = (Path(__file__).parents[1] / "Makefile").read_text()
     commands = sorted(re.findall(r"^    ([a-z][a-z-]*) ", _help(), re.MULTILINE))
     schema = package_schema("0")
@@ -44,7 +50,9 @@ def surface() -> dict[str, Any]:
 
 
 def missing(then: Any, now: Any, place: str = "") -> list[str]:
-    """What was there and is not, and what has become required; whatever is new besides is welcome."""
+    """
+    List the entries that were removed or have become required. Optional additions are allowed.
+    """
     if isinstance(then, Mapping):
         found = [f"{place}{name}" for name in then if name not in now]
         for name in then.keys() & now.keys():
@@ -53,14 +61,14 @@ def missing(then: Any, now: Any, place: str = "") -> list[str]:
     if place.endswith("required: "):
         return [f"{place}{name} is new" for name in now if name not in then]
     if place.endswith("parameters: "):
-        # Programs may give them by place.
+        # Programs may pass them positionally.
         kept = [one for one in now[len(then) :] if not one.endswith("=")]
         return [f"{place}{then} -> {now}"] if now[: len(then)] != then or kept else []
     return [f"{place}{name}" for name in then if name not in now]
 
 
 def written(value: Mapping[str, Any]) -> str:
-    """JSON with a line for each entry of each part, so that changes are seen."""
+    """Format JSON with one line per entry, for readable diffs."""
     parts = []
     for name, part in value.items():
         pairs = part.items() if isinstance(part, Mapping) else ((None, one) for one in part)
@@ -94,7 +102,7 @@ def _parameters(thing: Any) -> list[str]:
     try:
         found = inspect.signature(thing).parameters
     except ValueError:
-        # An exception's are Python's own.
+        # Exceptions have Python's built-in signature.
         return []
     names = [f"{name}{'' if one.default is one.empty else '='}" for name, one in found.items()]
     if any(one.kind != one.KEYWORD_ONLY for one in found.values()):
@@ -105,7 +113,7 @@ def _parameters(thing: Any) -> list[str]:
 
 
 def _taken(*command: str) -> list[str]:
-    """Arguments and flags of a command. argparse takes the first words of a flag for the whole, as scripts may have them."""
+    """Arguments and flags of a command, including the flag prefixes that argparse accepts."""
     found = re.findall(r"^  (?:-\w, )?(--[\w-]+|\w+)\b", _help(*command), re.MULTILINE)
     return sorted({one[: end.start()] for one in found for end in re.finditer(r"\b(-|$)", one)})
 

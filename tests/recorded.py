@@ -1,7 +1,7 @@
 """
-What a stack records of Oxide's own resources and gives to others: names and kinds of properties, no values.
+The shape of a stack's Oxide resources and outputs: property names and types, without values.
 
-`tests/lab/released_state.py` asks a release, and `tests/released.py` keeps the answers.
+`tests/lab/released_state.py` captures it for a release, and `tests/released.py` locates the files.
 """
 
 import json
@@ -20,7 +20,7 @@ def cluster(gateway_api: Path) -> dict[str, Any]:
     Arguments of a small cluster that has a resource of every type.
 
     Args:
-        gateway_api: File with the definitions of the Gateway API.
+        gateway_api: File with the Gateway API CRDs.
     """
     charts = "./lab/charts"
     return {
@@ -45,7 +45,7 @@ def cluster(gateway_api: Path) -> dict[str, Any]:
 
 
 def shape(value: Any) -> Any:
-    """Kinds instead of values: of a list one entry that has all that any has."""
+    """Replace values with their types. A list becomes one entry that merges all its entries."""
     if isinstance(value, Mapping):
         return {key: shape(entry) for key, entry in sorted(value.items())}
     if isinstance(value, list | tuple):
@@ -54,7 +54,7 @@ def shape(value: Any) -> Any:
 
 
 def merged(shapes: Iterable[Any]) -> Any:
-    """One shape for values that differ; kinds of a property that has several are joined."""
+    """Merge several shapes into one. A property with several types gets their union."""
     found: Any = None
     for one in shapes:
         if found is None:
@@ -73,7 +73,7 @@ def merged(shapes: Iterable[Any]) -> Any:
 
 
 def missing(then: Any, now: Any, place: str = "") -> list[str]:
-    """What was recorded and is not, or not as it was; whatever is new besides is welcome."""
+    """List the properties that were removed or changed type. Additions are allowed."""
     if isinstance(then, dict) and isinstance(now, dict):
         gone = [f"{place}{key}" for key in then if key not in now]
         both = [key for key in then if key in now]
@@ -100,7 +100,7 @@ def opened(value: Any) -> Any:
 
 
 def of_state(state: str) -> dict[str, Any]:
-    """What an exported state in plain text records, by the type of the resource; and what the stack gives to others."""
+    """The shape of a decrypted state export, by resource type, and of the stack's outputs."""
     resources = json.loads(state)["deployment"]["resources"]
     found: dict[str, Any] = {}
     for one in resources:

@@ -1,8 +1,8 @@
 """
-The releases whose programs and stacks go on working.
+The releases whose programs and stacks must keep working.
 
-`tests/releases` has the wheel of each, and `tests/golden` three files for each: what it offers, how it understands settings, what it
-records. `scripts/release_golden.py` writes them.
+`tests/releases` has each release's wheel. `tests/golden` has three files for each: its public
+surface, its parsed settings and its state. `scripts/release_golden.py` writes them.
 """
 
 from pathlib import Path
@@ -14,7 +14,7 @@ WHEELS: Final = {wheel.name.split("-")[1]: wheel for wheel in (_TESTS / "release
 
 
 def by_number(version: str) -> list[int]:
-    """Sorts 0.10.0 behind 0.9.0."""
+    """A sort key that puts 0.10.0 after 0.9.0."""
     return [int(part) for part in version.split(".")]
 
 
@@ -24,7 +24,7 @@ LAST: Final = VERSIONS[-1]
 
 
 def golden(version: str, part: str) -> Path:
-    """Where it stands what a release has: its `surface`, `settings` or `state`."""
+    """Path of a release's golden file: `surface`, `settings` or `state`."""
     return _TESTS / "golden" / f"released-{version}-{part}.json"
 
 

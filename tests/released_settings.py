@@ -1,9 +1,9 @@
 """
-What settings of a stack mean to a release.
+Records how a release parses a stack's settings.
 
-`tests/released.py` keeps rows for each: the path of a setting, what a stack gives for it, and the clean form of what the release takes
-that for, unless it is the same. A new release is asked all rows of those before it. Rows that are added to its file need no clean form,
-and what it refuses is left out.
+Each row of a release's golden file has a setting's path, the raw value, and the parsed value in
+canonical form if it differs. A new release is run on the rows of all earlier releases. Rows added
+to its file need no canonical form, and rows that it rejects are dropped.
 """
 
 import json
@@ -33,24 +33,26 @@ _OTHERS = {
         }
     },
 }
-"""What some settings need beside them."""
+"""Other settings that some settings require."""
 
 
 class _SilentHetzner(Hetzner):
     def look(self, wanted: Any) -> Catalogue | None:
-        """Nothing, so that the cluster may exist, and with what a new one does not get."""
+        """
+        Return no result, so that the cluster may exist and have settings that a new one cannot.
+        """
         return None
 
 
 def meaning(path: str, given: Any) -> Any:
-    """The clean form of what a setting means; its value may be a text where others have a structure."""
+    """Parse a setting and return its canonical form. A structure may also be given as a string."""
     stack = json.loads(json.dumps(_OTHERS))
     *groups, key = path.split(".")
     place = stack
     for group in groups:
         place = place.setdefault(group, {})
     place[key] = given
-    # The engine hands over texts, and structures as JSON.
+    # The engine passes strings, and structures as JSON.
     texts = {name: one if isinstance(one, str) else json.dumps(one) for name, one in stack.items()}
     found: Any = ClusterConfig.parse(
         texts, secret_keys=["backup"], stack="demo", hetzner=_SilentHetzner(token="")
@@ -63,7 +65,7 @@ def meaning(path: str, given: Any) -> Any:
 
 def _clean(value: Any) -> Any:
     if isinstance(value, ExtraRule):
-        # Hetzner gets ranges in their one form, whatever the setting looks like.
+        # Compare the normalized CIDRs that Hetzner receives, regardless of the setting's spelling.
         sent = value.rule
         value = replace(
             value,
@@ -85,7 +87,7 @@ def _clean(value: Any) -> Any:
 
 if __name__ == "__main__":
     version = sys.argv[1]
-    # That of nobody, as in the tests.
+    # The same fake home directory as in the tests.
     os.environ["HOME"] = "/home/me"
     files = [golden(one, "settings") for one in VERSIONS[: VERSIONS.index(version) + 1]]
     asked = [row[:2] for file in files if file.exists() for row in json.loads(file.read_text())]

@@ -1,4 +1,4 @@
-"""Servers that run beside a test."""
+"""Runs a server in a thread during a test."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,7 +11,7 @@ Server = TypeVar("Server", bound=HTTPServer)
 
 @contextmanager
 def serving(server: Server) -> Iterator[Server]:
-    """The server, which answers as long as the block lasts."""
+    """Run the server while the block runs."""
     thread = Thread(target=server.serve_forever, args=(0.05,), daemon=True)
     thread.start()
     try:

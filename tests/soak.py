@@ -1,14 +1,14 @@
 """
-What `make soak` does more of than `make test-all`: random lives, points to kill at, combinations of settings.
+The switch for `make soak`, which runs more random sequences, kill points and setting combinations.
 
-`make test-all` proves each behaviour once, with the same examples every time. OXIDE_SOAK is the seed of a soak: with that of a
-failed one, the failure comes back.
+`make test-all` tests each behavior once, with fixed examples. OXIDE_SOAK is the seed of a soak.
+Reuse the seed of a failed soak to reproduce the failure.
 """
 
 import os
 
 SEED = int(os.environ.get("OXIDE_SOAK", "0"))
-"""What draws the examples."""
+"""The random seed for the examples."""
 
 SOAK = SEED != 0
 """Whether this is a soak."""

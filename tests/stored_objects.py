@@ -1,4 +1,4 @@
-"""A Kubernetes API that stores objects by their paths, below the real client."""
+"""A fake Kubernetes API behind the real client. It stores objects by path."""
 
 import base64
 import gzip

@@ -1,4 +1,4 @@
-"""The closing lines of `pytest --summary`: what was real, what stood in, and one count."""
+"""The last lines of `pytest --summary`: the real components, the stand-ins, and the test count."""
 
 import os
 from collections import Counter

@@ -1,4 +1,5 @@
-"""HashiCorp Vault's transit engine on loopback, as far as Pulumi's `hashivault://` keeps the key of a stack's secrets with it.
+"""
+A loopback fake of HashiCorp Vault's transit engine, for Pulumi's `hashivault://` provider.
 
 https://developer.hashicorp.com/vault/api-docs/secret/transit
 """
@@ -18,7 +19,7 @@ _PREFIX = "vault:v1:"
 
 @contextmanager
 def vault() -> Iterator[dict[str, str]]:
-    """The variables with which Pulumi finds it, as long as the block lasts."""
+    """Run the server while the block runs, and yield the environment variables for Pulumi."""
     with serving(ThreadingHTTPServer(("127.0.0.1", 0), _Transit)) as server:
         yield {
             "VAULT_SERVER_URL": f"http://127.0.0.1:{server.server_port}",
@@ -40,4 +41,4 @@ class _Transit(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
-        """Requests are no news."""
+        """Disable logging."""

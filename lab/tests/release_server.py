@@ -1,4 +1,4 @@
-"""A mirror on loopback with releases in the form of their makers', which can also go wrong."""
+"""A loopback mirror that serves releases in upstream's format and can inject faults."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ PROGRAM = b"#!/bin/sh\n" + b"#" * 990
 
 
 class ReleaseServer(ThreadingHTTPServer):
-    """Serves `files` by host and path; `faults` has what goes wrong with one: `silent`, `stalls` or `cut`."""
+    """Serves `files` by host and path. `faults` maps a path to `silent`, `stalls` or `cut`."""
 
     daemon_threads = True
     request_queue_size = 50
@@ -30,7 +30,10 @@ class ReleaseServer(ThreadingHTTPServer):
         self.end = threading.Event()
 
     def publish(self, release: Release, *programs: str) -> None:
-        """Serves a release and its checksum; an archive also has a file that nobody wants."""
+        """
+        Serves a release and its checksum. An archive also contains a file that must not be
+        extracted.
+        """
         content = PROGRAM
         if release.path.endswith(".tar.gz"):
             packed = io.BytesIO()

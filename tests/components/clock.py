@@ -1,10 +1,10 @@
-"""Time for tests: it passes only while somebody waits."""
+"""A fake clock that advances only during sleeps."""
 
 from collections.abc import Callable
 
 
 class Clock:
-    """Time that passes only while somebody sleeps, and what happens at which time."""
+    """A clock that advances only during sleeps, and runs scheduled callbacks."""
 
     def __init__(self) -> None:
         self.now = 0.0

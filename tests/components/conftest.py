@@ -19,7 +19,7 @@ def cluster() -> ClusterArgs:
 
 @pytest.fixture
 def join() -> JoinArgs:
-    """What the pools of a whole cluster get to join it: no credentials to live by themselves."""
+    """The join data that a `Cluster` passes to its own pools. It has no talosconfig."""
     return cast(JoinArgs, {key: value for key, value in JOIN.items() if key != "talosconfig"})
 
 
@@ -31,5 +31,5 @@ def client_configuration() -> dict[str, str]:
 
 @pytest.fixture
 def living(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Living:
-    """A living cluster, with time that passes only in sleeps."""
+    """A running fake cluster with a fake clock."""
     return Living(monkeypatch, tmp_path)

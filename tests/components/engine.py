@@ -1,7 +1,7 @@
 """
-What Pulumi's engine does with one resource of Oxide's own, without an engine: it asks the plugin, and records what comes back.
+A fake Pulumi engine for one Oxide resource: it calls the plugin and stores the results.
 
-Properties go over the wire's format, in which numbers are floats and what is None does not exist.
+Properties pass through the wire format, which turns numbers into floats and drops None.
 """
 
 import asyncio
@@ -21,17 +21,17 @@ _R = TypeVar("_R")
 
 
 class FailedError(Exception):
-    """A run that the plugin has failed, with what a person reads."""
+    """The plugin failed the run. The message is the one that users see."""
 
 
 class Engine:
     """
-    One resource through several runs.
+    Tracks one resource across several runs.
 
     Attributes:
-        inputs: Recorded inputs; None while there is no resource.
-        outputs: Recorded outputs.
-        is_open: Whether its last change has failed, so that the next run updates it whatever the settings say.
+        inputs: The inputs in the state, or None if the resource does not exist.
+        outputs: The outputs in the state.
+        is_open: Whether the last change failed, which forces an update in the next run.
     """
 
     def __init__(self, kind: type[Resource]) -> None:
@@ -44,10 +44,10 @@ class Engine:
 
     def up(self, wanted: Mapping[str, Any]) -> bool:
         """
-        One `pulumi up`; returns whether the resource was made or changed.
+        Run one `pulumi up`, and return whether the resource was created or updated.
 
         Raises:
-            FailedError: The check refuses, or the change has failed.
+            FailedError: The check rejected the inputs, or the change failed.
         """
         self._plugin = self._started()
         inputs = self._checked(wanted)
@@ -85,7 +85,7 @@ class Engine:
         self.outputs = _plain(self._ask(self._plugin.Read(request, _Context())).properties)
 
     def delete(self) -> None:
-        """The resource leaves the program."""
+        """Delete the resource, as when it is removed from the program."""
         self._plugin = self._started()
         request = provider_pb2.DeleteRequest(
             urn=self._urn,
@@ -97,7 +97,7 @@ class Engine:
         self.inputs, self.outputs = None, {}
 
     def recorded(self, inputs: Mapping[str, Any], outputs: Mapping[str, Any]) -> None:
-        """Begin with a resource that an earlier run has made."""
+        """Start with a resource that an earlier run created."""
         self.inputs, self.outputs, self._id = dict(inputs), dict(outputs), "id"
 
     def _started(self) -> Servicer:
@@ -111,7 +111,7 @@ class Engine:
 
     def _checked(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
         if self._urn.split("::")[2].endswith(":Node") and "machine_configuration" in wanted:
-            # A program gives the config to a `NodeConfig`, which comes first.
+            # In a program, a `NodeConfig` receives the machine config and is checked first.
             urn = self._urn.replace(":Node::", ":NodeConfig::")
             declared = provider_pb2.CheckRequest(urn=urn, news=_struct(wanted))
             self._ask(self._plugin.Check(declared, _Context()))
@@ -136,7 +136,7 @@ class Engine:
         return bool(answer.changes == provider_pb2.DiffResponse.DIFF_SOME)
 
     def _ask(self, answer: Awaitable[_R], inputs: dict[str, Any] | None = None) -> _R:
-        # Not by `asyncio.run`, which would take away the loop of programs that other tests record.
+        # Avoid `asyncio.run`, which would unset the event loop that other tests' programs use.
         loop = asyncio.new_event_loop()
         try:
             return loop.run_until_complete(_awaited(answer))
@@ -160,7 +160,7 @@ class _AbortedError(Exception):
 
 
 class _Context:
-    """What gRPC gives the plugin to answer with."""
+    """A fake of gRPC's servicer context."""
 
     async def abort(self, _code: Any, text: str, details: Any = ()) -> None:
         recorded = None

@@ -1,4 +1,4 @@
-"""A load balancer at Hetzner, with the servers behind it."""
+"""A fake Hetzner load balancer with its target servers."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -9,18 +9,18 @@ from oxide_components.facts import naming
 
 
 class FakeBalancer:
-    """Its own client; what is done to it stands in `done`."""
+    """Acts as both the load balancer and the API client. Changes are logged in `done`."""
 
     def __init__(self, done: list[str], *servers: int) -> None:
         self._done = done
         self.server_ids = list(servers)
-        # Somebody has renamed it.
+        # A user has renamed it.
         self.name, self.labels = "ingress", naming.labels("demo", role=naming.ROLE_CONTROL_PLANE)
         self.refusal: Exception | None = None
 
     @property
     def load_balancers(self) -> "FakeBalancer":
-        """The load balancer is its own client, which knows no other."""
+        """Return itself as the client for load balancers."""
         return self
 
     @property
@@ -53,5 +53,5 @@ class FakeBalancer:
 
 
 def refused(code: str) -> APIException:
-    """What Hetzner answers when it will not."""
+    """A Hetzner API error with this code."""
     return APIException(code, "planted refusal", details=None)

@@ -20,7 +20,7 @@ _MARK = "talos.dev/config-version"
 _LOCATION = "csi.hetzner.cloud/location"
 
 BOOT_SECONDS = 20.0
-"""How long a node is away when it restarts; its kubelet reports ten seconds later."""
+"""Downtime of a rebooting node. Its kubelet reports ten seconds later."""
 
 
 def address_of(index: int) -> str:
@@ -29,7 +29,7 @@ def address_of(index: int) -> str:
 
 
 class FakeCluster(KubernetesApi):
-    """Nodes, members and Node objects; every call that changes something is kept in `done`."""
+    """Nodes, etcd members and Node objects. Every mutating call is logged in `done`."""
 
     def __init__(self, control_planes: int, workers: int, clock: Clock | None = None) -> None:
         self.members = {f"demo-cp-{i}": address_of(i) for i in range(1, control_planes + 1)}
@@ -52,7 +52,7 @@ class FakeCluster(KubernetesApi):
         self.report_interval = timedelta(seconds=10)
         self.done: list[str] = []
         self.recorded: list[dict[str, Any]] = []
-        """What the engine records of changes that failed."""
+        """The state that the engine saved for failed changes."""
         self.clock = clock or Clock()
         self.configs = dict.fromkeys(self.nodes, "")
         self.staged: dict[str, str] = {}
@@ -64,14 +64,14 @@ class FakeCluster(KubernetesApi):
         self.installed: dict[str, str] = {}
         """Talos version that each node boots next."""
         self.other_slot: dict[str, str] = {}
-        """Talos version that the boot loader starts where that does not boot."""
+        """Talos version that the boot loader falls back to if the installed one does not boot."""
         self.falls_back: set[str] = set()
         """Nodes that do not boot what was installed."""
         self.images_missing = False
         self.boot_seconds = BOOT_SECONDS
         self.dead_kubelets: set[str] = set()
         self.given_up: dict[str, str] = {}
-        """Why Talos has given up a service, by the words `SERVICE NODE`."""
+        """The errors of services that Talos no longer restarts, keyed by `SERVICE NODE`."""
         self.kubelet_starts = dict.fromkeys(self.nodes, 1)
         self.learners: set[str] = set()
         self.etcd = FakeEtcd(
@@ -84,16 +84,16 @@ class FakeCluster(KubernetesApi):
         self.api_unready: set[str] = set()
         """Public addresses whose Kubernetes API does not serve."""
         self.outdated: dict[str, str] = {}
-        """Static pods by their name, each with the mark that it still carries."""
+        """The outdated version marker of each static pod, by pod name."""
         self.conflicts = 0
         self.keeps_cordons = False
         self.cordons_fail = False
-        """Whether no node that is cordoned takes pods again, because the API is silent by then."""
+        """Whether uncordoning fails because the API has become unreachable."""
         self.calls: list[str] = []
         self.lists = 0
         """How often Node objects were listed."""
         self.during: dict[str, Callable[[], None]] = {}
-        """What happens right before a call, by the call's first words."""
+        """Hooks that run just before a call, keyed by the call's first words."""
         self.client = "v1.14.8"
         """Version of talosctl."""
         self._files: dict[str, str] = {}
@@ -152,7 +152,7 @@ class FakeCluster(KubernetesApi):
                 holds = name in self.members and name not in self.no_data
                 return "NODE   NAME\n.\nmember\n" if holds else "NODE   NAME\n.\n"
             case ["etcd", "members" | "status" as question] if not self.etcd.is_running(name):
-                # As long as the caller waits, Talos waits for etcd.
+                # Talos waits for etcd until the caller's timeout.
                 self.clock.sleep(timeout)
                 raise NoAnswerError(f"talosctl etcd {question} on {node}: no answer")
             case ["bootstrap"]:
@@ -182,7 +182,7 @@ class FakeCluster(KubernetesApi):
                 waits = "error running etcd, going to restart forever" if ended else None
                 return service_text(self.given_up.get(f"{service} {name}"), waits)
             case ["service", service, "start"]:
-                # Talos lets nobody start its etcd.
+                # Talos does not allow starting etcd through its API.
                 assert service == "kubelet"
                 self.done.append(f"start {service} {name}")
                 self.given_up.pop(f"{service} {name}", None)
@@ -230,7 +230,7 @@ class FakeCluster(KubernetesApi):
         self._files[name] = "gone"
 
     def goes_down(self, name: str) -> None:
-        """Take the node away; it boots into what is staged for it, unless it is lost."""
+        """Shut the node down. Unless it is in `lost`, it then boots with its staged changes."""
         address = self.addresses[name]
         del self.alive[address]
         if name not in self.lost:
@@ -280,7 +280,7 @@ class FakeCluster(KubernetesApi):
                 "error applying new configuration: rpc error: code = InvalidArgument desc = 1 error occurred:\n"
                 "\t* a label is refused\n",
             )
-        # Until Talos 1.13, nodes refused what needs a reboot.
+        # Until Talos 1.13, nodes rejected changes that need a reboot.
         if mode == "no-reboot" and "needs-a-reboot" in config:
             raise TalosError(
                 f"talosctl apply-config on node: {config.splitlines()[-1]}",
@@ -433,7 +433,7 @@ class FakeCluster(KubernetesApi):
 
 
 def service_text(given_up: str | None = None, waits: str | None = None) -> str:
-    """What `talosctl service NAME` prints of a service that runs, or that Talos has given up for a reason, or starts again."""
+    """The output of `talosctl service NAME` for a running, failed or restarting service."""
     state, event = "Running", "Health check successful"
     if given_up or waits:
         state, event = ("Failed", given_up) if given_up else ("Waiting", waits)

@@ -1,4 +1,4 @@
-"""The rule of etcd about members of several versions, as etcd and Talos tell of it."""
+"""A fake of etcd's rules for mixed-version clusters, with the output of etcd and Talos."""
 
 from collections.abc import Callable, Iterable, Mapping
 
@@ -10,12 +10,12 @@ from .clock import Clock
 
 class FakeEtcd:
     """
-    What the members of one etcd agree on.
+    The version state that the members of an etcd cluster share.
 
     Args:
-        clock: Time, which its leader needs for every step.
+        clock: The clock, because each step of the leader takes time.
         versions: Talos version of each node.
-        members: Tells the names of the control planes that are up.
+        members: Returns the names of the control planes that are up.
     """
 
     def __init__(
@@ -25,12 +25,12 @@ class FakeEtcd:
         self._versions = versions
         self._members = members
         self.cluster = Minor(3, 6)
-        """Minor that the cluster has. An older member does not start."""
+        """The cluster's minor version. An older member does not start."""
         self.target: Minor | None = None
-        """Minor that it was asked to go back to."""
+        """The target minor version of an enabled downgrade."""
 
     def member(self, name: str) -> Minor:
-        """Minor of a control plane's own etcd."""
+        """The minor version of a control plane's etcd."""
         found = etcd_of(self._versions[name])
         assert found is not None
         return found
@@ -40,7 +40,7 @@ class FakeEtcd:
         return self.member(name) >= self.cluster
 
     def follow(self) -> None:
-        """Do what the leader does every few seconds."""
+        """Update the cluster version, as the leader does every few seconds."""
         members = [self.member(name) for name in self._members()]
         if not members:
             return

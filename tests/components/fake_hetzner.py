@@ -1,4 +1,4 @@
-"""A server at Hetzner, under a node of the fake cluster."""
+"""A fake Hetzner server for a node of the fake cluster."""
 
 from datetime import UTC, datetime
 from types import MappingProxyType, SimpleNamespace
@@ -11,7 +11,7 @@ from .fake_cluster import BOOT_SECONDS, FakeCluster
 
 
 class ServerTypes:
-    """What Hetzner offers: any type, as a test has it."""
+    """A fake catalog that offers every server type, with properties that the test sets."""
 
     def __init__(self) -> None:
         self.available = True
@@ -38,7 +38,7 @@ class ServerTypes:
 
 
 class FakeServer:
-    """One server; what is done to it stands in the cluster's `done`."""
+    """One server. Changes are logged in the cluster's `done`."""
 
     STATUS_OFF = "off"
     id = 11
@@ -64,7 +64,7 @@ class FakeServer:
 
     @property
     def servers(self) -> "FakeServer":
-        """The server is its own client, which knows no other."""
+        """Return itself as the client for servers."""
         return self
 
     @property
@@ -72,7 +72,7 @@ class FakeServer:
         return self.offers
 
     def get_all(self, label_selector: str | None = None) -> list["FakeServer"]:
-        """It has no labels, so it belongs to no cluster."""
+        """Return no servers: this one has no labels, so it belongs to no cluster."""
         return []
 
     def get_by_id(self, server_id: int) -> "FakeServer":
@@ -130,12 +130,12 @@ class FakeServer:
 
 
 def refused() -> APIException:
-    """What Hetzner answers where a type is sold out."""
+    """Hetzner's error for a sold-out server type."""
     return APIException("resource_unavailable", "server type not available in fsn1", details=None)
 
 
 def failed() -> ActionFailedException:
-    """What becomes of an action that Hetzner has begun and cannot finish."""
+    """The error of an action that Hetzner started and could not finish."""
     text = "server type not available in fsn1"
     error: Any = {"code": "resource_unavailable", "message": text, "details": {}}
     return ActionFailedException(Action(id=1, command="change_server_type", error=error))

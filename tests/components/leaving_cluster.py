@@ -1,4 +1,4 @@
-"""A cluster that nodes leave: the roster's view of it, and its inputs."""
+"""A fake cluster for node removal, and the inputs of its roster."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -29,18 +29,18 @@ from .fake_cluster import FakeCluster, address_of
 
 
 class LeavingCluster(FakeCluster):
-    """The cluster with what Hetzner knows of its servers."""
+    """The fake cluster, extended with Hetzner's view of its servers."""
 
     protected: frozenset[str] = frozenset()
-    """Names of servers that somebody has protected against deletion."""
+    """Names of the servers with deletion protection."""
     renamed: Mapping[str, str] = MappingProxyType({})
-    """Names that people have given to servers, by those of their nodes."""
+    """The new names of renamed servers, by node name."""
     hetzner_is_silent = False
-    """Whether lists of servers are not answered."""
+    """Whether listing the servers fails."""
     others: Mapping[str, list[Any]] = MappingProxyType({})
-    """What else the cluster has at Hetzner, by the name of the client's list, such as `primary_ips`."""
+    """The cluster's other Hetzner objects, keyed by client attribute, such as `primary_ips`."""
     strangers: Mapping[int, str] = MappingProxyType({})
-    """Names of servers of others by their ids."""
+    """Names of servers outside the cluster, by ID."""
 
     def hetzner(self, _account: Any, **_patience: Any) -> Any:
         """Hetzner's client."""
@@ -93,9 +93,9 @@ def _labels(node: str) -> dict[str, str]:
 def leaving_cluster(
     monkeypatch: pytest.MonkeyPatch, directory: Path, *, control_planes: int, workers: int
 ) -> LeavingCluster:
-    """A cluster that the roster reaches, without any waiting."""
+    """Connect the roster to a fake cluster, with all waits disabled."""
     cluster = LeavingCluster(control_planes=control_planes, workers=workers)
-    # The lock of another run of these tests is not meant.
+    # Use a private lock directory, so that concurrent test runs do not block each other.
     monkeypatch.setattr("tempfile.tempdir", str(directory))
     monkeypatch.setattr(removal, "DEAD_AFTER", 0.0)
     monkeypatch.setattr(etcd_membership, "ETCD_TIMEOUT", 0.0)
@@ -149,5 +149,5 @@ def roster_props(control_planes: int, workers: int) -> dict[str, Any]:
 
 
 def update_roster(olds: dict[str, Any], news: dict[str, Any]) -> dict[str, Any]:
-    """Change the roster as the engine does; what is recorded then."""
+    """Update the roster as the engine does, and return the resulting state."""
     return ByText(RosterLifeCycle()).update("demo", olds, news).outs or {}

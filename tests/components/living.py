@@ -1,4 +1,4 @@
-"""A living cluster for the providers that change its nodes: inputs, time, what was said and what the engine would record."""
+"""A running fake cluster for tests of node updates, with inputs, a clock, logs and saved state."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -27,7 +27,7 @@ NEEDS_REBOOT: dict[str, Any] = {"udev": {"rules": ["planted-value"]}}
 
 
 class Owner(ByText):
-    """A `Node`, after the `NodeConfig` that declares its `machine_configuration` in a program."""
+    """A `Node`, preceded by the `NodeConfig` that declares its `machine_configuration`."""
 
     def __init__(self) -> None:
         super().__init__(node.NodeLifeCycle())
@@ -64,7 +64,7 @@ class Living:
         self.said: list[str] = []
         self.progress: list[str] = []
         self.recorded: list[tuple[str, dict[str, Any], str]] = []
-        # The lock of another run of these tests is not meant.
+        # Use a private lock directory, so that concurrent test runs do not block each other.
         monkeypatch.setattr("tempfile.tempdir", str(directory))
         monkeypatch.setattr("time.sleep", self.cluster.clock.sleep)
         monkeypatch.setattr("time.monotonic", lambda: self.cluster.clock.now)
@@ -75,7 +75,7 @@ class Living:
         monkeypatch.setattr(progress, "_log", self._log)
         monkeypatch.setattr(node_update, "UnfinishedError", self._unfinished)
         self.server = FakeServer(self.cluster, "demo-worker-1")
-        """It answers for all nodes, unless a test has its own."""
+        """The fake server for all nodes, unless a test sets its own."""
         monkeypatch.setattr(hetzner_api, "client", lambda *_patience: self.server)
 
     def _talosctl(self, talosconfig: str) -> FakeCluster:
@@ -95,7 +95,7 @@ class Living:
 
     @property
     def endpoints(self) -> list[Endpoint]:
-        """Its control planes."""
+        """The endpoints of the control planes."""
         return [load(Endpoint, one) for one in self.props("demo-cp-1")["control_planes"]]
 
     def props(self, name: str, **changes: Any) -> dict[str, Any]:
@@ -119,7 +119,7 @@ class Living:
             ],
             "kubeconfig": "planted-kubeconfig",
             "talosconfig": "planted-talosconfig",
-            # As the engine hands numbers over.
+            # The engine passes numbers as floats.
             "drain_timeout": 60.0,
             "max_unavailable": 1.0,
             "node_timeout": 300.0,
@@ -137,11 +137,11 @@ class Living:
         }
 
     def preview(self, provider: LifeCycle, olds: dict[str, Any], news: dict[str, Any]) -> bool:
-        """Whether the preview shows a change; what it says is in `said`."""
+        """Whether the preview shows a change. Its messages are in `said`."""
         return bool(provider.diff("id", olds, news).changes)
 
     def texts(self) -> Iterator[str]:
-        """Everything that anybody may read."""
+        """All text that is shown to users."""
         yield from (*self.said, *self.progress, *(reason for _, _, reason in self.recorded))
 
 
@@ -162,12 +162,12 @@ def config_of(name: str, *, kubernetes: str = "v1.35.4", **machine: Any) -> str:
 
 
 def update(living: Living, name: str, **changes: Any) -> dict[str, Any]:
-    """Change the node's config as the engine does; what is recorded then."""
+    """Update the node as the engine does, and return the resulting state."""
     return Owner().update(name, living.props(name), living.props(name, **changes)).outs or {}
 
 
 def config(name: str, **machine: Any) -> dict[str, str]:
-    """Inputs with another config."""
+    """Inputs with a changed machine config."""
     return {"machine_configuration": config_of(name, **machine)}
 
 

@@ -1,4 +1,4 @@
-"""A cluster whose nodes differ: each has its own Talos image, its own view of etcd's leader, its own pods and Kubernetes version."""
+"""A fake cluster with per-node Talos images, etcd leader views, pods and Kubernetes versions."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -17,14 +17,14 @@ _COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
 
 class UnlikeNodes(FakeCluster):
-    """The fake cluster, where what holds for one node says nothing about another."""
+    """The fake cluster with nodes that all differ from each other."""
 
     def __init__(self, control_planes: int, workers: int, clock: Clock) -> None:
         super().__init__(control_planes, workers, clock)
         self.schematics = {name: f"made-for-{name}" for name in self.nodes}
         """Image Factory schematic that each node runs."""
         self.leaders: dict[str, str] = {}
-        """Whom a control plane takes for etcd's leader, where it is not the one of all others."""
+        """The etcd leader that a control plane reports, if it differs from the others' view."""
         self.unready_pods: set[str] = set()
         self.kubernetes = dict.fromkeys(self.nodes, "v1.35.4")
         """Version of each node's kubelet, and of a control plane's pods."""
@@ -112,7 +112,7 @@ class UnlikeNodes(FakeCluster):
 
 
 def unlike(living: Living) -> UnlikeNodes:
-    """Put such nodes into the place of those that are all the same."""
+    """Replace the fixture's uniform nodes with nodes that differ."""
     cluster = UnlikeNodes(control_planes=3, workers=3, clock=living.cluster.clock)
     cluster.keeps_cordons = True
     cluster.configs = {name: config_of(name) for name in cluster.nodes}

@@ -1,4 +1,4 @@
-"""Add-ons on the lab and what shows that they work: an application with a load balancer and a volume, approved certificates."""
+"""Enables add-ons in the lab, and checks them with a load balancer, a volume and approved CSRs."""
 
 import json
 from typing import Any
@@ -11,7 +11,7 @@ ALL: dict[str, Any] = {
     "csi": {"chart": "./lab/charts/hcloud-csi", "encryptedStorageClass": True},
     "metricsServer": {"chart": "./lab/charts/metrics-server"},
 }
-"""Settings of every add-on that differ from the official ones, because its chart cannot be had everywhere."""
+"""The lab's overrides for each add-on, because the official charts are not available everywhere."""
 
 _SERVICE = """
 apiVersion: v1
@@ -47,7 +47,7 @@ def objects(stack: Stack, kind: str) -> list[dict[str, Any]]:
 
 
 def deploy_web(stack: Stack, *, balancer: bool = True, volume: bool = True) -> None:
-    """An application with a load balancer and a volume, both of which exist when this returns."""
+    """Deploy an application, and wait until its load balancer and volume exist."""
     file = stack.project / "web.yaml"
     file.write_text("---".join([_SERVICE] * balancer + [_CLAIM] * volume))
     stack.kubectl("apply", "-f", str(file))
@@ -68,7 +68,7 @@ def deploy_web(stack: Stack, *, balancer: bool = True, volume: bool = True) -> N
 
 
 def switch_on(stack: Stack, *names: str) -> None:
-    """Set these add-ons."""
+    """Enable these add-ons."""
     for name in names:
         stack.set_all({f"addons.{name}.{key}": value for key, value in ALL[name].items()})
 
@@ -83,14 +83,14 @@ def signed_kubelets(stack: Stack) -> set[str]:
 
 
 def pod_routes(stack: Stack, network: str) -> dict[str, str]:
-    """Gateways of the routes in a network, by their ranges."""
+    """The gateways of a network's routes, by destination CIDR."""
     found = stack.cloud.networks.get_by_name(network)
     assert found is not None
     return {route.destination: route.gateway for route in found.routes or ()}
 
 
 def wanted_pod_routes(stack: Stack) -> dict[str, str]:
-    """Private address of each node by the range of its pods: what native routing needs."""
+    """Each node's private IP address by pod CIDR: the routes that native routing needs."""
     return {
         node["spec"]["podCIDR"]: address["address"]
         for node in stack.nodes().values()

@@ -1,4 +1,4 @@
-"""Where people find the API of a stack's cluster: contexts of the kubeconfig, and who is behind the load balancer."""
+"""Reads a cluster's API endpoints: the kubeconfig's contexts and the load balancer's targets."""
 
 import yaml
 
@@ -8,7 +8,9 @@ from .stacks import Stack
 
 
 def api_contexts(stack: Stack) -> dict[str, str]:
-    """Server of each context of the people's kubeconfig; the current one under ''."""
+    """
+    The server of each context in the `kubeconfig` output. The key '' has the current context's.
+    """
     parsed = yaml.safe_load(stack.outputs()["kubeconfig"])
     servers = {entry["name"]: entry["cluster"]["server"] for entry in parsed["clusters"]}
     found = {one["name"]: servers[one["context"]["cluster"]] for one in parsed["contexts"]}

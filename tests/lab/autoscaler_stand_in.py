@@ -1,13 +1,16 @@
 """
-A STAND-IN for the official cluster autoscaler, whose Go module cannot be had everywhere.
+A STAND-IN for the official cluster autoscaler, whose Go module is not available everywhere.
 
-It follows the pod that Oxide has made: command, environment, mounted Secret, service account. At Hetzner it does what
-cluster-autoscaler/cloudprovider/hetzner of release 1.36 does, call by call: `_create` is its createServer, `_delete` its DeleteNodes.
-Which pods a pool would take, `autoscaler_template` judges as the official one does. When to make and delete a node is decided here in the
-simplest way that fits: one more while such pods wait, one less when a node has had nothing but system pods for a moment. So the tests prove
-what Oxide gives the autoscaler and does around it, and not the autoscaler's own patience, options or start.
+It uses the command, environment, mounted Secret and service account of the pod that Oxide created.
+It makes the same Hetzner calls as cluster-autoscaler/cloudprovider/hetzner of release 1.36:
+`_create` is createServer, and `_delete` is DeleteNodes. `autoscaler_template` decides which pods
+fit a pool, as the official program does.
 
-OXIDE_AUTOSCALER names the official program where there is one, and it runs in the stand-in's place.
+The scaling policy is simplified: add a node while matching pods are pending, and remove one that
+has run only system pods for a moment. The tests therefore cover Oxide's integration, but not the
+autoscaler's own delays, options or startup.
+
+If OXIDE_AUTOSCALER names the official program, it runs instead of the stand-in.
 """
 
 import base64
@@ -38,7 +41,7 @@ from .autoscaler_template import GROUP, LEAVES, Template, is_example, of_config,
 from .stacks import Stack
 
 IDLE = 3.0
-"""Seconds that a node has to be idle before it goes; ten minutes in the official one."""
+"""Seconds that a node must be idle before it is deleted. The official default is ten minutes."""
 
 BACKOFF = 300.0
 """Seconds for which a group is skipped after Hetzner had no stock, as in the official one."""
@@ -46,22 +49,22 @@ BACKOFF = 300.0
 
 @dataclass
 class Program:
-    """One run of the autoscaler, with what its pod has given it at its start."""
+    """One autoscaler process, with the configuration that its pod had at startup."""
 
     pod: str
     host: str
-    """Server on which the pod runs: with it the program ends."""
+    """The server that runs the pod. The program stops when it is deleted."""
     groups: dict[str, tuple[int, int, str, str]]
-    """Least, most, server type and location by name."""
+    """Minimum, maximum, server type and location of each node group."""
     environment: Mapping[str, str]
     config: Mapping[str, Any]
     server: str
-    """Address of the Kubernetes API."""
+    """URL of the Kubernetes API."""
     api: requests.Session
-    """Has the rights of the pod's service account."""
+    """A session with the permissions of the pod's service account."""
     startup_taints: Sequence[str]
     examples: dict[str, Template] = field(default_factory=dict)
-    """What the nodes of each group were like."""
+    """The cached node template of each group."""
     empty_since: dict[str, float] = field(default_factory=dict)
     has_priorities: bool = False
     """Whether it runs with the priority expander."""
@@ -70,7 +73,7 @@ class Program:
 
     @property
     def hetzner(self) -> Client:
-        """Hetzner, as the pod reaches it."""
+        """A Hetzner client with the pod's token and endpoint."""
         return Client(
             self.environment["HCLOUD_TOKEN"], api_endpoint=self.environment["HCLOUD_ENDPOINT"]
         )
@@ -78,7 +81,7 @@ class Program:
 
 @contextmanager
 def autoscaler(stack: Stack) -> Iterator[list[str]]:
-    """Play the autoscaler of a stack's cluster while its pod runs; gives what failed unexpectedly."""
+    """Emulate a stack's autoscaler while its pod runs, and yield a list of unexpected failures."""
     ended, failures = threading.Event(), list[str]()
     run = _run_official if os.environ.get("OXIDE_AUTOSCALER") else _run
     thread = threading.Thread(target=run, args=(stack, ended, failures), daemon=True)
@@ -91,7 +94,7 @@ def autoscaler(stack: Stack) -> Iterator[list[str]]:
 
 
 def _run_official(stack: Stack, ended: threading.Event, _: list[str]) -> None:
-    """Run the official program as its pod is told to, but with less patience."""
+    """Run the official program with its pod's configuration, but with shorter delays."""
     process, of = None, ""
     while not ended.wait(0.5):
         try:
@@ -148,7 +151,7 @@ def _run(stack: Stack, ended: threading.Event, failures: list[str]) -> None:
                 program = _started(stack, pod)
             _scale(program, stack)
         except (requests.ConnectionError, AssertionError):
-            # No cluster yet, or no longer: then its pod is gone, too.
+            # The cluster does not exist yet or was deleted, so there is no pod.
             program = None
         except (APIException, ActionException, PermissionError, LookupError) as error:
             # The real one logs it and tries again.
@@ -224,7 +227,7 @@ def _items(program: Program, path: str) -> list[dict[str, Any]]:
 
 
 def _asked(program: Program, method: str, path: str, body: Any = None) -> requests.Response:
-    """An answer of the Kubernetes API, which may be a refusal but for lack of rights."""
+    """Send a Kubernetes API request. Only a 403 raises an error; other responses are returned."""
     answer = program.api.request(method, f"{program.server}{path}", json=body, timeout=10)
     if answer.status_code == requests.codes.forbidden:
         raise PermissionError(answer.text)
@@ -299,7 +302,7 @@ def _in_order(program: Program) -> list[str]:
 
 
 def _template(program: Program, group: str, nodes: Sequence[Mapping[str, Any]]) -> Template:
-    """What the next node of a group is expected to be."""
+    """The expected labels and taints of a group's next node."""
     if example := next(filter(is_example, nodes), None):
         program.examples[group] = of_node(example, program.startup_taints)
     if group not in program.examples:
@@ -330,18 +333,18 @@ def _is_ready(node: Mapping[str, Any] | None) -> bool:
 
 
 def _on(server: BoundServer, pod: Mapping[str, Any]) -> bool:
-    """Whether a pod keeps its server: those of DaemonSets and static ones do not."""
+    """Whether a pod prevents this server's removal. DaemonSet pods and static pods do not."""
     owners = [one["kind"] for one in pod["metadata"].get("ownerReferences", [])]
     return pod["spec"].get("nodeName") == server.name and not {"DaemonSet", "Node"} & set(owners)
 
 
 def _waits(pod: Mapping[str, Any]) -> bool:
-    """Whether a pod waits for a place."""
+    """Whether a pod is unschedulable."""
     return any(c.get("reason") == "Unschedulable" for c in pod["status"].get("conditions", []))
 
 
 def _create(program: Program, stack: Stack, group: str) -> None:
-    """createServer in hetzner_node_group.go, with the subnet set: off, into the subnet, on."""
+    """createServer in hetzner_node_group.go with a subnet: create powered off, attach, power on."""
     _, _, server_type, location = program.groups[group]
     config, environment, hetzner = (
         program.config["nodeConfigs"][group],
@@ -378,7 +381,11 @@ def _create(program: Program, stack: Stack, group: str) -> None:
 
 
 def _image(hetzner: Client, wanted: str, architecture: str) -> Image:
-    """findImage in the same file: an id, or a label selector of snapshots, whose newest counts. Names are not needed here."""
+    """
+    findImage in the same file: an ID, or the newest snapshot that matches a label selector.
+
+    Image names are not needed here.
+    """
     if wanted.isdigit():
         return Image(id=int(wanted))
     found = hetzner.images.get_all(

@@ -1,9 +1,10 @@
 """
-The node that the official cluster autoscaler expects of a pool, and whether a pod would fit there.
+The node template that the official cluster autoscaler builds for a pool, and which pods fit it.
 
-It knows what it has from Oxide's file and adds what `TemplateNodeInfo` does in cluster-autoscaler/cloudprovider/hetzner of release 1.36, nothing
-else: a label that is missing there is missing here. A node that has been in service for a minute counts more than that, and is remembered
-when it is gone (processors/nodeinfosprovider/mixed_nodeinfos_processor.go). Resources are not compared.
+The template combines Oxide's config file with exactly what `TemplateNodeInfo` adds in
+cluster-autoscaler/cloudprovider/hetzner of release 1.36. A node that has been in service for a
+minute takes precedence, and is cached after its deletion
+(processors/nodeinfosprovider/mixed_nodeinfos_processor.go). Resources are not compared.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -25,7 +26,7 @@ _OLD_NAMES = {
 
 @dataclass(frozen=True)
 class Template:
-    """What counts of a node."""
+    """The parts of a node that affect scheduling."""
 
     labels: Mapping[str, str]
     taints: Sequence[Mapping[str, str]]
@@ -55,7 +56,7 @@ class Template:
 def of_config(
     config: Mapping[str, Any], group: str, server_type: str, location: str, architecture: str
 ) -> Template:
-    """What is expected of a pool that has had no node yet."""
+    """The template of a pool that has had no node yet."""
     labels = {
         "node.kubernetes.io/instance-type": server_type,
         "topology.kubernetes.io/region": location,
@@ -70,7 +71,7 @@ def of_config(
 
 
 def of_node(node: Mapping[str, Any], startup_taints: Iterable[str]) -> Template:
-    """What another node like this one is expected to be."""
+    """The template derived from an existing node."""
     passing = (*_PASSING, *startup_taints)
     taints = node["spec"].get("taints", [])
     return Template(
@@ -79,7 +80,7 @@ def of_node(node: Mapping[str, Any], startup_taints: Iterable[str]) -> Template:
 
 
 def is_example(node: Mapping[str, Any]) -> bool:
-    """Whether others are expected to be like this one: Ready for a minute, and taking pods."""
+    """Whether the node can serve as a template: Ready for a minute, and schedulable."""
     (ready,) = (one for one in node["status"]["conditions"] if one["type"] == "Ready")
     since = datetime.fromisoformat(ready["lastTransitionTime"])
     return (

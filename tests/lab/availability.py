@@ -1,4 +1,4 @@
-"""An application with a budget for disruptions, and how much of it is available while a cluster changes under it."""
+"""Runs an application with a PDB, and monitors its availability while the cluster changes."""
 
 import time
 from collections.abc import Iterator, Mapping
@@ -20,10 +20,12 @@ SPARE_POOL = {
 """Settings of a pool of one worker that never runs the application."""
 
 PAUSE = 0.5
-"""Seconds between two questions, so that asking does not keep the machine from answering."""
+"""Seconds between polls, so that polling does not overload the machine."""
 
 SILENCE = 30.0
-"""Seconds without an answer that are an outage: an election of etcd's leader on a busy machine is shorter."""
+"""
+Seconds without a response that count as an outage. An etcd election on a busy machine is shorter.
+"""
 
 
 @dataclass
@@ -31,17 +33,17 @@ class Availability:
     """What a client has seen of the application."""
 
     answers: int = 0
-    """Number of times that the API has told."""
+    """Number of successful polls."""
     shortages: list[str] = field(default_factory=list)
-    """Each moment with fewer replicas than the budget leaves, and each outage of the API: time of day, and what was seen."""
+    """The time and details of each API outage and each drop below the PDB's minimum."""
 
 
 @contextmanager
 def watched(stack: Stack, budget: int, *, silence: float = SILENCE) -> Iterator[Availability]:
     """
-    The application's available replicas, asked again and again of whichever control plane answers.
+    Poll the application's available replicas through any control plane that responds.
 
-    An API that no control plane serves for more seconds than `silence` is an outage.
+    If none responds for more than `silence` seconds, that counts as an outage.
     """
     api = KubernetesApi(stack.outputs()["kubeconfig"], timeout=5)
     seen = Availability()
@@ -107,7 +109,7 @@ def deployment(replicas: int) -> Mapping[str, object]:
 
 
 def disruption_budget(available: int) -> Mapping[str, object]:
-    """The number of replicas that evictions have to leave."""
+    """A PDB that keeps this many replicas available."""
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",

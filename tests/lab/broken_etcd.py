@@ -6,7 +6,7 @@ _PATCHES = "talos.patches.controlPlanes"
 
 
 def break_and_revert(stack: Stack, *, node_timeout: int) -> None:
-    """`node_timeout` applies to the runs that fail."""
+    """Break etcd with a patch, then revert it. `node_timeout` applies to the runs that fail."""
     nodes = stack.agreed()
     stack.kubectl("create", "configmap", "survivor")
     stack.set("rollout.nodeTimeout", node_timeout)

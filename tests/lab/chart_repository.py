@@ -17,7 +17,7 @@ _CHART = paths.ROOT / "lab" / "charts" / "cilium"
 
 @contextmanager
 def chart_repository(folder: Path, *versions: str) -> Iterator[str]:
-    """Address of the repository, which serves out of `folder` as long as the block lasts."""
+    """Serve a repository from `folder` while the block runs, and yield its URL."""
     for version in versions:
         chart = copytree(_CHART, folder / version / "cilium")
         for file in (chart / "Chart.yaml", chart / "values.yaml"):

@@ -1,4 +1,4 @@
-"""What Cilium's agents on a lab are told, and definitions of the Gateway API for them."""
+"""Reads the Cilium agents' configuration, and provides stand-in Gateway API CRDs."""
 
 import json
 from pathlib import Path
@@ -19,7 +19,7 @@ _GATEWAY_KINDS = {
 GATEWAY_DEFINITIONS = sorted(
     f"{plural}.gateway.networking.k8s.io" for plural in _GATEWAY_KINDS.values()
 )
-"""Names of what `gateway_manifest` defines."""
+"""Names of the CRDs in `gateway_manifest`."""
 
 
 def agent_config(stack: Stack) -> dict[str, str]:
@@ -29,7 +29,7 @@ def agent_config(stack: Stack) -> dict[str, str]:
 
 
 def gateway_manifest(folder: Path) -> Path:
-    """A file with the kinds of the Gateway API, whose objects may hold anything: the official ones cannot be had everywhere."""
+    """Write schemaless Gateway API CRDs, because the official ones are not available everywhere."""
     file = folder / "gateway-api.yaml"
     file.write_text(yaml.safe_dump_all(map(_definition, _GATEWAY_KINDS)))
     return file
@@ -43,7 +43,7 @@ def _definition(kind: str) -> dict[str, object]:
         "kind": "CustomResourceDefinition",
         "metadata": {
             "name": f"{plural}.gateway.networking.k8s.io",
-            # Kubernetes asks for it in groups of its own.
+            # Kubernetes requires this annotation for CRDs in its own API groups.
             "annotations": {"api-approved.kubernetes.io": "unapproved, for tests"},
         },
         "spec": {

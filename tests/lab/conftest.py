@@ -1,4 +1,6 @@
-"""A lab for the tests: the real engine and Kubernetes against the emulated cloud, apart from the user's own lab."""
+"""
+Fixtures for a lab, separate from the user's, with real Pulumi and Kubernetes and a fake cloud.
+"""
 
 import os
 import shutil
@@ -18,7 +20,7 @@ from .talos_support import eventually
 
 @pytest.fixture(scope="session")
 def shared_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """A running lab of its own. LAB_KEEP=1 leaves its directory for a look at the logs."""
+    """A separate running lab. LAB_KEEP=1 keeps its directory and logs."""
     directory = tmp_path_factory.mktemp("lab")
     try:
         with vault() as variables, running(directory / "state") as lab:
@@ -31,7 +33,7 @@ def shared_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 @pytest.fixture(scope="module")
 def lab(shared_lab: Lab) -> Iterator[Lab]:
-    """The lab with an empty Hetzner project, whichever files used it before: that is decided anew in every run."""
+    """The lab with an empty Hetzner project. The files that used it before vary from run to run."""
     yield shared_lab
     api.clear_faults(shared_lab)
     cloud = Client(token=shared_lab.token, api_endpoint=shared_lab.endpoint, poll_interval=0.1)
@@ -40,11 +42,11 @@ def lab(shared_lab: Lab) -> Iterator[Lab]:
 
 @pytest.fixture(scope="module")
 def new_stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Callable[..., Stack]:
-    """Makes stacks of the Oxide program, each in a project directory of its own."""
+    """A factory for stacks of the Oxide program, each in its own project directory."""
 
     def make(name: str, **settings: object) -> Stack:
         _claim(name, tmp_path_factory)
-        # Twelve clusters in a row use up the requests that Hetzner allows in an hour.
+        # Reset the rate limit: twelve clusters in a row would exceed Hetzner's hourly requests.
         api.forget_requests(lab)
         return make_stack(lab, tmp_path_factory.mktemp(f"project-{name}"), name, **settings)
 
@@ -53,10 +55,10 @@ def new_stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Callable[..
 
 def _claim(name: str, tmp_path_factory: pytest.TempPathFactory) -> None:
     """
-    Fail where two test files use one name for a stack.
+    Fail if two test files use the same stack name.
 
-    Which files meet on a lab is decided anew in every run, so the clash would come and go. The names are kept for the whole run, over
-    all of its processes.
+    The files that share a lab vary from run to run, so a clash would be flaky. Names are therefore
+    tracked across all processes of a run.
     """
     names = tmp_path_factory.getbasetemp()
     if "PYTEST_XDIST_WORKER" in os.environ:

@@ -1,4 +1,4 @@
-"""The command lines of README.md and docs/*.md: which of them the life of a cluster runs, and why it does not run the others."""
+"""Classifies the commands in README.md and docs/*.md as run by test_life.py, or skipped and why."""
 
 import re
 from collections.abc import Iterator
@@ -17,10 +17,10 @@ RUN = re.compile(
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
     r"|pulumi (config|preview|stack)\b"
 )
-"""What a living cluster bears."""
+"""Commands that are safe to run on a running cluster."""
 
 SETTING = re.compile(r"pulumi config (set|rm) [^&]+")
-"""What only the next preview judges."""
+"""Commands that change a setting, which only the next preview validates."""
 
 NOT_RUN = {
     r"pulumi (stack init|up( --suppress-outputs)?$|config set --secret hcloud:token)": "the fixture `life` types it",
@@ -72,16 +72,21 @@ NOT_RUN = {
     r"bin/oxide move-in": "test_move_in.py::test_a_cluster_moves_in_with_all_its_objects",
     r"bin/oxide recover": "test_killed_engine.py::test_growing_and_shrinking_that_were_killed_are_finished",
 }
-"""Why the others are not run, or the test that runs the same; these patterns come first."""
+"""
+Skipped commands, with the reason or the test that covers them. These patterns take precedence.
+"""
 
 
 def documented() -> dict[str, str]:
-    """Every command without its comment, and the file and line where it stands first. Recipes need services of others."""
+    """
+    Every command without its comment, and its first location. Recipes need external services and
+    are excluded.
+    """
     found: dict[str, str] = {}
     documents = sorted(set((ROOT / "docs").glob("*.md")) - set(RECIPES))
     for file in (ROOT / "README.md", *documents):
         for number, command in _commands(file.read_text()):
-            # What follows most settings is a command of its own.
+            # Drop the `pulumi up` that follows most settings; it counts as a separate command.
             first = re.sub(r" && pulumi up( --suppress-outputs)?$", "", command)
             found.setdefault(first, f"{file.relative_to(ROOT)}:{number}")
     return found

@@ -1,4 +1,4 @@
-"""The commands of docs/backups.md, as they stand there."""
+"""Extracts and runs the commands of docs/backups.md as printed."""
 
 import shlex
 from pathlib import Path
@@ -20,7 +20,7 @@ def documented(heading: str) -> list[list[str]]:
 
 
 def restoring(heading: str) -> list[list[str]]:
-    """The commands of one way to restore; what comes before the last one restores, the last one cleans up."""
+    """The commands of one restore procedure. The last one cleans up."""
     commands = documented(heading)
     assert commands[0] == ["pulumi", "config", "set", "--path", "backup.restoreFrom", SNAPSHOT]
     assert commands[-2:] == [
@@ -31,7 +31,7 @@ def restoring(heading: str) -> list[list[str]]:
 
 
 def perform(stack: Stack, command: list[str]) -> str:
-    """Run a documented command as an operator does who answers yes."""
+    """Run a documented command and confirm its prompts."""
     tool, *arguments = command
     if tool != "pulumi":
         return str(getattr(stack, tool)(*arguments))

@@ -1,4 +1,4 @@
-"""Runs of `pulumi up` that end before they are done: at a chosen step, by a signal."""
+"""Interrupts `pulumi up` with a signal at a chosen step."""
 
 import json
 import os
@@ -13,21 +13,26 @@ from .stacks import TRACEBACK, Stack
 UP = ["pulumi", "--non-interactive", "--color=never", "up", "--yes", "--skip-preview"]
 
 _CERTAIN = frozenset({"create", "delete"})
-"""Steps that a preview announces and the run makes. Of the updates in a preview some turn out to be none."""
+"""
+Operations that always run if the preview shows them. A previewed update may turn out to be a no-op.
+"""
 _ROSTER = "oxide:index:Roster"
 _HAS_LEFT_STEP = re.compile(r"(wiping the disk of|removed) \S+$")
-"""What the roster says of each removed: its update is one step for the engine and many for the cluster."""
+"""
+The roster's messages for each removed node. They count as steps, because the engine sees only one
+update.
+"""
 
 
 class Events:
-    """What an engine tells of its run, from a file that grows."""
+    """Follows the engine's events in a growing file."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
         self._read = 0
         self._rest = b""
         self.progress = 0
-        """Begun and finished steps so far."""
+        """Number of step starts and step ends so far."""
         self.begun: set[str] = set()
         """Types of the resources whose steps have begun."""
         self.said: list[str] = []
@@ -55,7 +60,9 @@ class Events:
         return self.progress
 
     def reached(self, moment: int | str) -> bool:
-        """Read what is new; whether the run has made so many steps or begun one of this type."""
+        """
+        Read new events, and return whether the run has reached this step count or resource type.
+        """
         self.follow()
         return moment in self.begun if isinstance(moment, str) else self.progress >= moment
 
@@ -79,13 +86,13 @@ def interrupt(
     stack: Stack, end: Callable[[int], None], moment: int | str, delay: float = 0, last: int = 1000
 ) -> int:
     """
-    Run `up` and end it; its exit code.
+    Run `up`, interrupt it, and return its exit code.
 
     Args:
-        end: Called with the process id when it is time.
-        moment: Number of steps to wait for, or type of a resource whose step has to begin.
+        end: Called with the process ID to interrupt the run.
+        moment: Number of steps to wait for, or the resource type whose step must start.
         delay: Seconds to wait after that.
-        last: Steps at which the delay is over in any case.
+        last: The step count that cuts the delay short.
     """
     file = stack.project / "events.json"
     with file.open("w") as output:
@@ -107,13 +114,14 @@ def interrupt(
 
 
 def killed(stack: Stack, command: list[str], made: Callable[[Stack], bool]) -> str:
-    """Run a command, kill it with all that it has started once it has made something, and return what it has said."""
+    """Run a command, kill it and its children once `made` is true, and return its output."""
     process = stack.spawn(command)
     deadline = time.monotonic() + 300
     while not made(stack):
         assert process.poll() is None, process.communicate()[0]
         assert time.monotonic() < deadline
-        # Fast enough to see the part before the engine knows of it, and slow enough for Hetzner's request budget.
+        # Poll often enough to see the object before the engine does, but stay within Hetzner's rate
+        # limit.
         time.sleep(0.05)
     os.killpg(process.pid, signal.SIGKILL)
     said, _ = process.communicate()

@@ -27,6 +27,8 @@ def cloud(root: str) -> Client:
 
 @pytest.fixture
 def slow_cloud() -> Iterator[Client]:
-    """The same on one whose actions last long enough to be met, on a busy machine too."""
+    """
+    The client on an emulator whose actions last long enough to observe, even on a busy machine.
+    """
     with running(Settings(token=TOKEN, action_seconds=1)) as url:
         yield client(url)

@@ -1,4 +1,4 @@
-"""All that a Hetzner project may have, whoever made it."""
+"""Lists and deletes all objects in a Hetzner project, regardless of their owner."""
 
 from contextlib import suppress
 from typing import Any
@@ -8,7 +8,7 @@ from hcloud.servers import BoundServer
 
 
 def kinds(cloud: Client) -> dict[str, Any]:
-    """What lists the objects of each kind."""
+    """The API client for each kind of object."""
     return {
         "server": cloud.servers,
         "network": cloud.networks,
@@ -24,7 +24,7 @@ def kinds(cloud: Client) -> dict[str, Any]:
 
 
 def emptied(cloud: Client) -> bool:
-    """Delete what can be deleted at the moment; whether there was nothing left."""
+    """Delete everything that can be deleted now. Return whether the project was already empty."""
     found = [one for kind in kinds(cloud).values() for one in kind.get_all()]
     for one in found:
         with suppress(APIException):

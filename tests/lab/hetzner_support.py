@@ -19,7 +19,7 @@ LABELS = {"cluster": "lab", "role": "worker"}
 
 
 def client(root: str) -> Client:
-    """The official client on an emulator. It waits for a minute at least, as a busy machine needs."""
+    """The official client on an emulator. It polls for at least a minute, for busy machines."""
     return Client(TOKEN, api_endpoint=f"{root}/v1", poll_interval=0.01, poll_max_retries=6000)
 
 

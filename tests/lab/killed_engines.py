@@ -1,4 +1,4 @@
-"""An engine killed at a chosen point of `pulumi up`, what `recover` makes of it, and what a cluster has to look like then."""
+"""Kills the engine at a chosen point of `pulumi up`, runs `recover`, and checks the cluster."""
 
 import json
 import os
@@ -11,30 +11,34 @@ from .ended_runs import counts, interrupt
 from .stacks import TRACEBACK, Stack
 
 GONE_WITHIN = 10.0
-"""Seconds in which our own helpers notice that their engine is gone: they look every second."""
+"""
+Seconds within which Oxide's helper processes notice that the engine died. They poll every second.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Point:
-    """When an engine is killed."""
+    """The point at which an engine is killed."""
 
     moment: float | str
-    """Number of steps, type of a resource that is begun, or, between 0 and 1, a part of all steps."""
+    """A step count, a resource type whose step has started, or a fraction (0 to 1) of all steps."""
     delay: float
     """Seconds after that."""
 
 
 def _progress_of(stack: Stack, removed: int) -> int:
-    """Progress of a whole run: each step begins and ends, each removed is wiped and has left."""
+    """
+    Total progress of a run: two for each step (start, end) and each removed node (wiped, removed).
+    """
     steps = sum(number for step, number in stack.planned().items() if counts(*step))
     return 2 * steps + 2 * removed
 
 
 def kill_and_recover(stack: Stack, point: Point, removed: int = 0) -> str:
-    """Kill an `up` at this point, recover, and say how that went."""
+    """Kill an `up` at this point, recover, and return a summary."""
     moment, last = point.moment, 1000
     if isinstance(moment, float):
-        # With its last steps the run itself is over.
+        # Exclude the last steps, after which the run has already finished.
         last = _progress_of(stack, removed) - 2
         moment = 1 + int(moment * last)
     where = f"{moment} + {point.delay:.2f} s"
@@ -54,7 +58,9 @@ def kill_and_recover(stack: Stack, point: Point, removed: int = 0) -> str:
 
 
 def grow_and_shrink(stack: Stack, grow: Point, shrink: Point) -> None:
-    """Make three control planes and two workers of one each, and one of each again; each run is killed and recovered."""
+    """
+    Scale from 1 control plane and 1 worker to 3 and 2, and back. Each run is killed and recovered.
+    """
     born = server_ids(stack)
     stack.kubectl("create", "configmap", "kept")
     run_application(stack, replicas=3, budget=2)
@@ -74,7 +80,7 @@ def grow_and_shrink(stack: Stack, grow: Point, shrink: Point) -> None:
 
 
 def assert_whole(stack: Stack, control_planes: int, workers: int) -> dict[str, int]:
-    """The cluster agrees with itself and a second `up` finds nothing to do; ids of its servers."""
+    """Check that the cluster is consistent and that `up` changes nothing. Return the server IDs."""
     assert stack.agreed() == [
         *(f"{stack.name}-cp-{index}" for index in range(1, control_planes + 1)),
         *(f"{stack.name}-worker-{index}" for index in range(1, workers + 1)),

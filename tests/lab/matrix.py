@@ -1,8 +1,9 @@
 """
-The matrix: stacks that together combine what a cluster can be.
+A matrix of stacks that together cover every allowed pair of setting values.
 
-The table was found by simulated annealing over random rows that the configuration allows, with as few large control
-planes as four kinds of add-ons permit: a covering array of strength two. tests/unit/test_lab_matrix.py counts its pairs.
+The table is a covering array of strength two. It was found by simulated annealing over valid random
+rows, with as few large control planes as the four kinds of add-ons permit.
+tests/unit/test_lab_matrix.py counts its pairs.
 """
 
 from collections.abc import Mapping
@@ -59,7 +60,8 @@ AXES: Mapping[str, tuple[str, ...]] = {
     "deleteVolumes": ("-", "yes"),
 }
 """
-Values of each axis. `access` says which nodes are private, `workers` only these; `network` whether it was there before.
+Values of each axis. `access` selects the private nodes (`workers`: only the workers). `network`
+says whether the network already existed.
 """
 
 ADDONS: Mapping[str, tuple[str, ...]] = {
@@ -70,30 +72,32 @@ ADDONS: Mapping[str, tuple[str, ...]] = {
 }
 
 IMPOSSIBLE = (
-    # The configuration refuses these: nobody would make the routes, or know the nodes' public addresses.
+    # Validation rejects these: no controller would create the routes or know the nodes' public IPs.
     ("routing", "native", "addons", ("none", "storage")),
     ("nodeIpam", "yes", "addons", ("none", "storage")),
     ("nodeIpam", "yes", "access", ("workers", "private")),
-    # It refuses this one too; the other says nothing.
+    # Validation rejects the first pair too. The others would have no effect.
     ("access", "private", "rdns", ("yes",)),
     ("access", "private", "ipv6", ("yes",)),
     ("access", "workers", "workers", ("0",)),
     ("deleteVolumes", "yes", "addons", ("none", "cloud")),
 )
-"""Pairs that do not exist: an axis with its value, and values of another that do not go with it."""
+"""Excluded pairs: an axis and its value, then another axis and its incompatible values."""
 
 FIRST_ROWS = ("m03", "m06")
 """
-Small ones that differ in most axes, with what no other test of the lab has: native routing, IPv6 and reverse names; private
-workers in a network that was there before, the Gateway API.
+Small rows that differ in most axes and cover what no other lab test does.
+
+They have native routing, IPv6 and reverse DNS; and private workers in an existing network with the
+Gateway API.
 """
 
 NAT = {"own": "10.0.2.2", "given": "10.0.4.2"}
-"""Address of the gateway to the internet; in the given network it is in the company's own subnet."""
+"""IP address of the NAT gateway. In an existing network, it is in the owner's own subnet."""
 
 
 def pairs(row: Row) -> set[tuple[str, str, str, str]]:
-    """Every two axes with their values."""
+    """Every pair of axes with their values."""
     return {(one, row[one], other, row[other]) for one, other in combinations(AXES, 2)}
 
 
@@ -122,7 +126,7 @@ def network_name(row: Row) -> str:
 
 
 def hostname(row: Row) -> str:
-    """Name of the API for people. Nobody resolves it, as long as its DNS entry has not been made."""
+    """The API's hostname for users. It has no DNS record, so it does not resolve."""
     return f"api.{row['id']}.example.com"
 
 
@@ -131,8 +135,8 @@ def settings(row: Row, network_id: int | None, gateway_manifest: Path) -> dict[s
     Settings of the stack.
 
     Args:
-        network_id: Network that it lives in, where that was there before.
-        gateway_manifest: File with the definitions of the Gateway API.
+        network_id: ID of the existing network, if the row uses one.
+        gateway_manifest: File with the Gateway API CRDs.
     """
     found: dict[str, Any] = {
         "controlPlanes": row["controlPlanes"],
@@ -171,12 +175,12 @@ def settings(row: Row, network_id: int | None, gateway_manifest: Path) -> dict[s
 
 
 def network_range(row: Row) -> str:
-    """Range of the network: with native routing, pods are in it."""
+    """The network's CIDR. With native routing, it includes the pod CIDR."""
     return "10.0.0.0/16" if row["routing"] == "native" else "10.0.0.0/21"
 
 
 def route_was_there(row: Row) -> bool:
-    """Whether the network has a default route before the cluster comes."""
+    """Whether the network has a default route before the cluster is created."""
     return row["access"] == "private" and row["network"] == "given"
 
 

@@ -1,4 +1,4 @@
-"""What a row of the matrix promises, looked up at Hetzner and in the cluster."""
+"""Checks the expected results of a matrix row at Hetzner and in the cluster."""
 
 from collections.abc import Callable
 from ipaddress import ip_address, ip_network
@@ -29,7 +29,9 @@ AGENT_SWITCHES = {
 
 
 def nodes_have_the_addresses_that_they_may_have(row: Row, stack: Stack) -> None:
-    """A private node has no public address; a public one has a firewall, and IPv6 and reverse names as asked for."""
+    """
+    A private node has no public IP. A public node has a firewall, and IPv6 and rDNS as configured.
+    """
     shown = {one["name"]: one["publicAddress"] for one in stack.outputs()["nodes"]}
     network = stack.cloud.networks.get_by_name(matrix.network_name(row))
     assert network is not None
@@ -52,7 +54,9 @@ def nodes_have_the_addresses_that_they_may_have(row: Row, stack: Stack) -> None:
 
 
 def the_api_is_served_at_every_address(row: Row, stack: Stack) -> None:
-    """The kubeconfig names them, all answer, and their certificates have the name for people."""
+    """
+    Every endpoint is in the kubeconfig, responds, and has the API hostname in its certificate.
+    """
     contexts = api_contexts(stack)
     planes = [name for name in matrix.nodes(row) if "-cp-" in name]
     balancer = f"admin@{api_load_balancer_name(stack.name)}"
@@ -89,7 +93,7 @@ def the_api_is_served_at_every_address(row: Row, stack: Stack) -> None:
 
 
 def agents_run_everywhere_as_they_were_told(row: Row, stack: Stack) -> None:
-    """Cilium's rendered configuration has the modes, and what belongs to them runs."""
+    """Cilium's rendered configuration has the configured modes, and their workloads run."""
     config = agent_config(stack)
     assert config["routing-mode"] == row["routing"]
     assert config["ipv4-native-routing-cidr"] == (
@@ -119,7 +123,7 @@ def agents_run_everywhere_as_they_were_told(row: Row, stack: Stack) -> None:
 
 
 def addons_are_there_and_work(row: Row, stack: Stack) -> None:
-    """Each has its release, and the nodes have what it gives them."""
+    """Each add-on has its Helm release and has taken effect on the nodes."""
     charts = {
         "cloudController": "hcloud-cloud-controller-manager",
         "csi": "hcloud-csi",
@@ -149,7 +153,10 @@ def addons_are_there_and_work(row: Row, stack: Stack) -> None:
 
 
 def the_application_has_what_it_asked_for(row: Row, stack: Stack) -> None:
-    """A load balancer that reaches the nodes that take pods through the network, and a volume of this cluster."""
+    """
+    The load balancer reaches the schedulable nodes privately, and the volume belongs to the
+    cluster.
+    """
     names = matrix.ADDONS[row["addons"]]
     if "cloudController" in names:
         (balancer,) = stack.cloud.load_balancers.get_all(label_selector="hcloud-ccm/service-uid")

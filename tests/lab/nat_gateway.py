@@ -1,4 +1,4 @@
-"""A NAT gateway as users have one: a server in the network, with a public address, that the default route goes to."""
+"""A typical NAT gateway: a server with a public IP that is the target of the default route."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .talos_support import eventually
 
 
 def own_network(stack: Stack, subnets: int) -> BoundNetwork:
-    """The network that a stack makes itself, once it has this many subnets."""
+    """Wait until the stack's own network has this many subnets, and return it."""
 
     def found() -> BoundNetwork | None:
         network = stack.cloud.networks.get_by_name(stack.name)
@@ -28,7 +28,10 @@ def own_network(stack: Stack, subnets: int) -> BoundNetwork:
 
 
 def up_with_gateway(stack: Stack, address: str) -> BoundServer:
-    """`up` of a private cluster in a network of its own: its nodes go on as soon as the gateway is there."""
+    """
+    Run `up` for a private cluster, and add the gateway that its nodes wait for once the network
+    exists.
+    """
     with ThreadPoolExecutor() as beside:
         gateway = beside.submit(lambda: nat_gateway(stack.cloud, own_network(stack, 2), address))
         stack.up()
@@ -37,10 +40,10 @@ def up_with_gateway(stack: Stack, address: str) -> BoundServer:
 
 def nat_gateway(cloud: Client, network: BoundNetwork, address: str) -> BoundServer:
     """
-    Put a NAT gateway into a network.
+    Create a NAT gateway in a network.
 
     Args:
-        address: Its address; a subnet for it is made unless there is one.
+        address: Its private IP address. A subnet for it is created if needed.
     """
     subnet = IPv4Network(f"{address}/24", strict=False)
     if str(subnet) not in {found.ip_range for found in network.subnets or ()}:

@@ -1,4 +1,4 @@
-"""What happened to the nodes of a stack, in the order in which it happened: `lab.node_events` says which kinds there are."""
+"""The ordered events of a stack's nodes. `lab.node_events` lists the kinds."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ def of_stack(stack: Stack, *kinds: str, after: int = 0) -> list[Event]:
     Events of the nodes of a stack, oldest first.
 
     Args:
-        stack: Its cluster has the stack's name, so its servers' names begin with that.
-        kinds: Only these kinds; all without any.
-        after: Leave out events up to this order, for example those of the creation.
+        stack: The stack. Its name is the prefix of its servers' names.
+        kinds: The kinds to return. Default: all.
+        after: Skip events up to this sequence number, for example those of the creation.
     """
     return [
         event

@@ -37,7 +37,7 @@ def test_they_are_installed_and_stay_and_go_with_the_cluster(
     with (stack.project / "up.log").open("w+") as log:
         run = stack.start("up", "--yes", "--skip-preview", output=log)
         while run.poll() is None:
-            # Nothing answers for cert-manager, because kwok runs no programs.
+            # Delete cert-manager's webhooks: kwok runs no containers, so they would never respond.
             stack.kubectl("delete", _WEBHOOKS, "--all")
             time.sleep(0.2)
         log.seek(0)
@@ -63,7 +63,7 @@ def _recipes() -> str:
 
 
 def _volume(number: int) -> dict[str, Any]:
-    """A volume for Prometheus, which the CSI driver makes elsewhere."""
+    """A volume for Prometheus. In a real cluster, the CSI driver creates it."""
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",

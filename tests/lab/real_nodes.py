@@ -61,13 +61,13 @@ APPLICATION = (
 
 @pytest.fixture(scope="module")
 def real_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """A lab whose servers run the real Talos. LAB_KEEP=1 leaves its directory for a look at the logs."""
+    """A lab whose servers run the real Talos. LAB_KEEP=1 keeps its directory and logs."""
     directory = tmp_path_factory.mktemp("real")
     try:
         with vault() as variables, running(directory / "state", real_nodes=True) as lab:
             os.environ.update(variables)
             yield lab
-        # A cgroup goes only when its last process has gone.
+        # A cgroup can only be removed after its last process has exited.
         assert cgroups(lab.state_dir) == []
     finally:
         if not os.environ.get("LAB_KEEP"):
@@ -75,7 +75,7 @@ def real_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 
 def cgroups(state: Path) -> list[Path]:
-    """Those of the lab with this directory."""
+    """The cgroups of the lab with this state directory."""
     name = sha256(str(state / "nodes").encode()).hexdigest()[:8]
     return list(Path("/sys/fs/cgroup").rglob(f"oxide-lab-{name}"))
 
@@ -93,20 +93,20 @@ def make_real_stack(lab: Lab, project: Path, **settings: object) -> Stack:
 
 
 def serves(stack: Stack) -> bool:
-    """Whether the client reaches the service by its name, at last."""
-    # On a node that has started, Cilium first compiles its programs: for a minute, and for several on a busy machine.
+    """Whether the client eventually reaches the Service by its DNS name."""
+    # After a boot, Cilium compiles its programs for a minute, or several on a busy machine.
     stack.kubectl("rollout", "status", "deploy/client", "--timeout=9m")
-    # After a restore, the status is that of the snapshot: it says nothing about the pods.
+    # Retry: after a restore, the status comes from the snapshot and does not reflect the pods.
     return eventually("an answer", lambda: get(stack, "http://hello/"), 9 * 60) == "here"
 
 
 def get(stack: Stack, url: str) -> str:
-    """What a pod on a control plane gets from an address."""
+    """Fetch a URL from the client pod on a control plane."""
     return stack.kubectl("exec", "deploy/client", "--", "/bin/get", url).strip()
 
 
 def mock(lab: Lab) -> AbstractContextManager[None]:
-    """Answers at the routers of all networks."""
+    """Run a mock HTTP server on the router of every network."""
     serve = ["bash", "-c", 'exec -a serve "$0" "$@"', str(paths.REAL_NODES / "lab-box")]
     return at_routers(lab, *serve, str(MOCK_PORT), "mock")
 
@@ -136,7 +136,7 @@ def _is_network(fd: Path) -> bool:
 
 
 def answers(stack: Stack, url: str) -> bool:
-    """Whether the same pod gets anything."""
+    """Whether the client pod gets a response from the URL."""
     try:
         return bool(get(stack, url))
     except AssertionError:

@@ -1,7 +1,8 @@
 """
-Clusters that a release has made with its own wheel, with a resource of every type.
+Creates clusters with a released wheel and a resource of every type.
 
-The command writes down what the state of one has; `tests/released.py` runs it.
+As a command, it writes the golden file of such a cluster's state. `scripts/release_golden.py` runs
+it.
 """
 
 import json
@@ -40,7 +41,7 @@ _RENAMED = " and ".join(
     f"cluster.controllerManager.extraArgs.{flag}"
     for flag in ("node-cidr-mask-size", "node-cidr-mask-size-ipv4")
 )
-"""What control planes get: with the flag of these releases, no controller manager starts on Talos 1.14."""
+"""The flag change for control planes: on Talos 1.14, the old flag stops the controller manager."""
 
 _PROGRAM = """
 import json
@@ -54,17 +55,19 @@ for name, value in cluster.outputs.items():
 
 
 def use_release(project: Path, version: str = LAST) -> None:
-    """Put the package of a release in the place of this checkout's, in a project with its program."""
+    """
+    Put the package of a release in the place of this checkout's, in a project with its program.
+    """
     (project / "oxide_components").unlink()
     zipfile.ZipFile(WHEELS[version]).extractall(project)
-    # The program of the checkout may use what is newer.
+    # Use the template's program, because the checkout's may need newer features.
     shutil.copy(_ROOT / "template" / "__main__.py", project)
     file = project / "Pulumi.yaml"
     described = yaml.safe_load(file.read_text())
     # Its defaults include settings that the release rejects as unknown.
     del described["config"]
     file.write_text(yaml.safe_dump(described))
-    # The plugin beside the checkout's program would run the checkout's code.
+    # Copy `bin`: through the symlink, the plugin would run the checkout's code.
     (project / "bin").unlink()
     shutil.copytree(_ROOT / "bin", project / "bin")
 
@@ -105,7 +108,8 @@ def untouched_nodes(stack: Stack, version: str = LAST) -> Iterator[None]:
     has_old_flag = version in WITH_OLD_FLAG
     changes = set(re.findall(r"((?:cluster|machine)\..*) \(changed in service\)", stack.log))
     assert changes == ({_RENAMED} if has_old_flag else set())
-    # On a busy machine, an API server misses a probe now and then. The autoscaler starts anew where it is told more.
+    # Ignore harmless events: an API server can miss a probe on a busy machine, and the autoscaler
+    # restarts if its config has grown.
     new_flag = "|^kube-controller-manager |^no-reboot: Applied" if has_old_flag else ""
     harmless = re.compile(f"ready$|/{CLUSTER_AUTOSCALER}-{new_flag}")
     events = [one for one in of_stack(stack, after=before) if not harmless.search(one.detail)]
@@ -115,7 +119,7 @@ def untouched_nodes(stack: Stack, version: str = LAST) -> Iterator[None]:
 
 
 def main(version: str) -> None:
-    """Make a cluster, write down what its state has, and destroy it."""
+    """Create a cluster, write the golden file of its state, and destroy it."""
     with tempfile.TemporaryDirectory(prefix="oxide-released-") as folder, vault() as variables:
         os.environ.update(variables)
         project = Path(folder, "project")

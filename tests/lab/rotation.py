@@ -17,7 +17,7 @@ _FILES = ("kubeconfig", "talosconfig")
 
 
 def access(stack: Stack) -> None:
-    """Have the stack's kubectl and talosctl use what `oxide access` gives."""
+    """Make the stack's kubectl and talosctl use the credentials from `oxide access`."""
     copies = (f"cp ${name.upper()} {name}.secret" for name in _FILES)
     done = typed(stack.lab, stack.project, "; ".join(['eval "$(bin/oxide access)"', *copies]))
     assert done.returncode == 0, done.stdout

@@ -10,7 +10,7 @@ from .real_nodes import needs_real_nodes
 from .talos_support import NETWORK_PLUGIN, Cluster, NodeLab, eventually
 
 KINDS = ["emulated", pytest.param("real", marks=needs_real_nodes)] if SOAK else ["emulated"]
-"""Kinds of nodes that get the same questions."""
+"""The kinds of nodes that run the same tests."""
 
 CP, WORKER = "10.0.0.11", "10.0.1.1"
 NAMES = {CP: "demo-cp-1", WORKER: "demo-worker-1"}
@@ -30,19 +30,19 @@ def running(tmp_path_factory: pytest.TempPathFactory, kind: str) -> Iterator[Nod
 def lab(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[NodeLab]:
-    """One daemon after the other, for test files that ask both kinds of nodes."""
+    """A daemon for each kind of node in turn, for test files that cover both."""
     yield from running(tmp_path_factory, request.param)
 
 
 def put(lab: NodeLab, cluster: Cluster) -> None:
-    """Both servers."""
+    """Create both servers and wait for their Talos API."""
     for node, role in ((CP, "controlplane"), (WORKER, "worker")):
         lab.put(IDS[node], NAMES[node], node, cluster.config(role, NAMES[node]))
         eventually("Talos API", lambda n=node: cluster.talosctl(n, "version"))
 
 
 def bootstrap(cluster: Cluster) -> None:
-    """Kubernetes, with both nodes."""
+    """Bootstrap Kubernetes and wait until both nodes have registered."""
     eventually("bootstrap", lambda: cluster.talosctl(CP, "bootstrap") is not None)
     cluster.fetch_kubeconfig()
     eventually("both nodes", lambda: set(cluster.nodes()) == set(NAMES.values()))
@@ -54,7 +54,7 @@ def ready(cluster: Cluster) -> None:
 
 
 def make_cluster(lab: NodeLab, tmp_path_factory: pytest.TempPathFactory) -> Cluster:
-    """Both nodes are Ready."""
+    """Create a cluster in which both nodes are Ready."""
     cluster = Cluster(tmp_path_factory.mktemp("cluster"), lab.public(IDS[CP]))
     put(lab, cluster)
     bootstrap(cluster)
@@ -64,7 +64,10 @@ def make_cluster(lab: NodeLab, tmp_path_factory: pytest.TempPathFactory) -> Clus
 
 
 def complains(lab: NodeLab, cluster: Cluster, server: int, node: str, reason: str) -> None:
-    """Wait until Talos gives a reason. It does so among the kernel's messages, to which a container cannot write."""
+    """
+    Wait until Talos logs this reason. It uses dmesg, except in a container, which cannot write
+    there.
+    """
     log = ("logs", "controller-runtime") if lab.is_real else ("dmesg",)
     eventually("reason", lambda: reason in cluster.talosctl(node, *log))
     if not lab.is_real:

@@ -1,4 +1,4 @@
-"""A Pulumi stack on a lab, driven as a user drives it: with the command line."""
+"""Drives a Pulumi stack in a lab through the command line, as a user does."""
 
 import json
 import os
@@ -23,19 +23,22 @@ _SUMMARY = re.compile(
 )
 
 HEALTHY = "No problems found."
-"""What `oxide diagnose` says."""
+"""The output of `oxide diagnose` for a healthy cluster."""
 
 TRACEBACK = "Traceback (most recent call last)"
 
 DESTROYED_WITHIN = 180.0
-"""Seconds. Asking one silent node costs more than a whole destroy; a busy machine takes several times its usual 10."""
+"""
+Time limit of a destroy, in seconds. It usually takes 10, or several times that on a busy machine.
+Waiting for one unreachable node takes longer than a whole destroy.
+"""
 
 SERVER = "hcloud:index/server:Server"
 NODE = "oxide:index:Node"
 
 
 class Run:
-    """What one pulumi command said and did."""
+    """The exit code and output of one pulumi command."""
 
     def __init__(self, code: int, text: str) -> None:
         self.code = code
@@ -54,7 +57,7 @@ class Stack:
     One stack.
 
     Args:
-        lab: Lab that it lives on.
+        lab: The lab that it runs in.
         project: Directory of the project.
         name: Name of the stack.
     """
@@ -67,13 +70,13 @@ class Stack:
         """Everything that all commands of this stack have printed."""
 
     def create(self, settings: Mapping[str, object]) -> None:
-        """Make the stack with these settings and the lab's cloud."""
-        # With a passphrase, every command would compute for a second to get the key.
+        """Create the stack with these settings and the lab's Hetzner API."""
+        # Use Vault: with a passphrase, every command would spend a second deriving the key.
         self.ok("stack", "init", "--secrets-provider", vault.KEY, self.name)
         self.configure(settings)
 
     def configure(self, settings: Mapping[str, object]) -> None:
-        """The same for a stack that exists."""
+        """Configure an existing stack with these settings and the lab's Hetzner API."""
         token = ("--secret", f"hcloud:token={self.lab.token}")
         self.set_all({"hcloud:endpoint": self.lab.endpoint, **settings}, *token)
 
@@ -81,7 +84,7 @@ class Stack:
         """One command for many settings: each run of Pulumi costs half a second."""
         self.ok(
             *("config", "set-all", "--path", *options),
-            # A path has dots, and the name of an argument has none.
+            # Keyword arguments cannot contain dots, so `__` stands for one.
             *(f"--plaintext={k.replace('__', '.')}={_text(v)}" for k, v in settings.items()),
         )
 
@@ -94,7 +97,7 @@ class Stack:
         self.ok("config", "rm", *_path(key), key)
 
     def run(self, *arguments: str, timeout: float | None = None) -> Run:
-        """Run a command and keep what it says."""
+        """Run a pulumi command and capture its output."""
         return self._ended(["pulumi", "--non-interactive", "--color=never", *arguments], timeout)
 
     def _ended(self, command: Sequence[str], timeout: float | None = None) -> Run:
@@ -140,14 +143,16 @@ class Stack:
     def start(
         self, *arguments: str, output: int | IO[str] = subprocess.PIPE
     ) -> subprocess.Popen[str]:
-        """Start a command in a process group of its own, to be interrupted; it writes to `output`."""
+        """
+        Start a command in a process group of its own, to be interrupted; it writes to `output`.
+        """
         command = ["pulumi", "--non-interactive", "--color=never", *arguments]
         return self.spawn(command, output)
 
     def spawn(
         self, command: Sequence[str], output: int | IO[str] = subprocess.PIPE
     ) -> subprocess.Popen[str]:
-        """The same for any command."""
+        """Like `start`, for any command."""
         return subprocess.Popen(
             command,
             cwd=self.project,
@@ -170,7 +175,7 @@ class Stack:
         return self._quiet("stack", "export", *(["--show-secrets"] if plain else []))
 
     def resources(self) -> list[dict[str, Any]]:
-        """Resources in the state, out of its file: an export costs half a second, and tests look often."""
+        """Resources in the state, read from its file because an export takes half a second."""
         file = self.lab.state_of(self.project, self.name)
         latest = json.loads(file.read_text())["checkpoint"].get("latest") or {}
         found: list[dict[str, Any]] = latest.get("resources", [])
@@ -221,14 +226,16 @@ class Stack:
         Names of etcd's voting members, sorted.
 
         Args:
-            via: Private address of the control plane that is asked.
+            via: Private IP address of the control plane to query.
         """
         head, *rows = self.talosctl("-n", via, "etcd", "members").splitlines()
         name = slice(head.index("HOSTNAME"), head.index("PEER URLS"))
         return sorted(row[name].strip() for row in rows if row.split()[-1] == "false")
 
     def agreed(self) -> list[str]:
-        """Names of the nodes on which Hetzner, etcd, Kubernetes and the state agree; fails where they do not."""
+        """
+        Assert that Hetzner, etcd, Kubernetes and the state list the same nodes. Return their names.
+        """
         labelled = self.cloud.servers.get_all(label_selector=f"cluster={self.name}")
         servers = sorted(server.name for server in labelled)
         control_planes = [s.name for s in labelled if s.labels["role"] == "control-plane"]
@@ -257,7 +264,7 @@ class Stack:
         return self.oxide("diagnose", *arguments)
 
     def oxide(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """The command `oxide`, whose answer is not kept in the log."""
+        """Run `oxide`. Its output is not kept in the log."""
         return subprocess.run(
             ["bin/oxide", *arguments],
             cwd=self.project,
@@ -268,14 +275,20 @@ class Stack:
         )
 
     def helpers_left(self, within: float) -> list[str]:
-        """What still runs of an engine that is gone after some seconds; returns early once nothing does."""
+        """
+        The orphaned helper processes that remain after `within` seconds. Returns early if there are
+        none.
+        """
         deadline = time.monotonic() + within
         while (left := orphans.find(self.lab.home)) and time.monotonic() < deadline:
             time.sleep(0.2)
         return [" ".join(process.command) for process in left]
 
     def own_helpers_left(self, within: float) -> list[str]:
-        """The same without the official plugins, which may wait for minutes for their engine; recover ends them."""
+        """
+        Like `helpers_left`, without the official plugins. They may linger for minutes until
+        `recover`.
+        """
         deadline = time.monotonic() + within
         while left := [one for one in self.helpers_left(0) if "/pulumi-resource-" not in one]:
             if time.monotonic() >= deadline:
@@ -306,7 +319,7 @@ class Stack:
         return {kind: names for kind, names in found.items() if names}
 
     def discard(self) -> None:
-        """Give the machine its processor back; what is left goes with the test file."""
+        """Delete the servers to free the CPU. The rest is cleaned up after the test file."""
         for server in self.cloud.servers.get_all(label_selector=f"cluster={self.name}"):
             server.delete()
 
@@ -348,7 +361,7 @@ def _text(value: object) -> str:
 
 
 def _path(key: str) -> list[str]:
-    """What Pulumi has to be told where a key is a path."""
+    """The `--path` flag, if the key is a path."""
     return ["--path"] if "[" in key or "." in key else []
 
 
@@ -357,14 +370,16 @@ def _named(resources: list[dict[str, Any]], kind: str, key: str) -> list[str]:
 
 
 def ready_rows(text: str) -> int:
-    """How many nodes `kubectl get nodes` shows as Ready in a terminal that has the progress of Pulumi, too."""
+    """Count the Ready rows of `kubectl get nodes` in text that also has Pulumi's progress."""
     return len(re.findall(r"^\S+ +Ready ", text, re.MULTILINE))
 
 
 def typed(
     lab: Lab, project: Path, script: str, answer: str = ""
 ) -> subprocess.CompletedProcess[str]:
-    """What a shell in the project's directory makes of a script, with the credentials that an earlier one has saved."""
+    """
+    Run a shell script in the project directory, with the credentials that earlier scripts saved.
+    """
     home = project.parent
     saved = {file.name.upper(): str(file) for file in (home / ".oxide").rglob("*config")}
     return subprocess.run(
@@ -381,13 +396,13 @@ def typed(
 
 def make_stack(lab: Lab, project: Path, name: str, **settings: object) -> Stack:
     """
-    A stack of the Oxide program in a project directory of its own; nothing is deployed yet.
+    Create a stack of the Oxide program in its own project directory, without deploying it.
 
     Args:
-        lab: Lab that it lives on.
-        project: Empty directory.
+        lab: The lab that it runs in.
+        project: An empty directory.
         name: Name of stack and cluster.
-        settings: What differs from the smallest stack that lives on a lab.
+        settings: Overrides for the minimal lab stack.
     """
     copy_program(project)
     stack = Stack(lab, project, name)
@@ -397,7 +412,7 @@ def make_stack(lab: Lab, project: Path, name: str, **settings: object) -> Stack:
             "adminCidrs[0]": "127.0.0.0/8",
             "deletionProtection": "false",
             "cilium.chart": "./lab/charts/cilium",
-            # The lab has such snapshots; test_images.py has Oxide make its own.
+            # Use the lab's prebuilt snapshots. test_images.py tests the ones that Oxide builds.
             "talos.image": "os=talos",
             **settings,
         }

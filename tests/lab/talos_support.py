@@ -1,4 +1,4 @@
-"""A lab-node daemon of its own and a cluster on it, driven with the real talosctl and kubectl."""
+"""A separate lab-node daemon and a cluster on it, driven with the real talosctl and kubectl."""
 
 from __future__ import annotations
 
@@ -31,11 +31,14 @@ T = TypeVar("T")
 
 
 PATIENCE = 180.0
-"""Seconds that any step may take. A busy machine needs far longer than an idle one, so only Cilium's start on real nodes has a limit of its own."""
+"""
+Timeout of any step in seconds, sized for a busy machine. Only Cilium's startup on real nodes has
+its own.
+"""
 
 
 def eventually(what: str, probe: Callable[[], T | None], seconds: float = PATIENCE) -> T:
-    """Wait until probe returns something true; a probe that raises is asked again."""
+    """Wait until `probe` returns a true value. It is retried if it raises."""
     deadline = time.monotonic() + seconds
     last: object = None
     while time.monotonic() < deadline:
@@ -50,14 +53,14 @@ def eventually(what: str, probe: Callable[[], T | None], seconds: float = PATIEN
 
 
 class CommandFailed(Exception):
-    """A command ended with an error; the text is what it wrote."""
+    """A command failed. The message is its output."""
 
 
 def run(*command: str, stdin: str | None = None) -> str:
     done = subprocess.run(command, capture_output=True, text=True, input=stdin, timeout=300)
     if done.returncode:
         raise CommandFailed(done.stderr)
-    # talosctl writes what it did to stderr and what it was asked for to stdout.
+    # talosctl writes query results to stdout and status messages to stderr.
     return done.stdout or done.stderr
 
 
@@ -258,7 +261,7 @@ class Cluster:
         return found
 
     def apply(self, node: str, text: str, *options: str) -> str:
-        """`talosctl apply-config` of this text; what it said."""
+        """Run `talosctl apply-config` with this text, and return its output."""
         file = self.directory / f"apply-{node}.yaml"
         file.write_text(text)
         return self.talosctl(node, "apply-config", "-f", str(file), *options)

@@ -1,4 +1,4 @@
-"""What upgrades have done to the nodes of a stack, from three sides: the events, the cluster, the state."""
+"""Inspects the results of upgrades in the node events, the cluster and the state."""
 
 import re
 from collections.abc import Collection
@@ -37,17 +37,19 @@ def recorded(stack: Stack) -> dict[str, str]:
 
 
 def unfinished(stack: Stack) -> list[str]:
-    """Names of the nodes that the state holds for unfinished, sorted."""
+    """Names of the nodes whose update is marked as pending in the state, sorted."""
     return sorted(node["node_name"] for node in _nodes(stack) if node["pending"])
 
 
 def cordoned(stack: Stack) -> list[str]:
-    """Names of the nodes that take no pods, sorted."""
+    """Names of the cordoned nodes, sorted."""
     return sorted(n for n, node in stack.nodes().items() if node["spec"].get("unschedulable"))
 
 
 def said(text: str, kind: str, name: str) -> str:
-    """What a command's closing list of messages says under one of Oxide's resources, in one line; empty for nothing."""
+    """
+    The text under one Oxide resource in a command's `Diagnostics`, on one line. Empty if none.
+    """
     _, _, messages = text.partition("Diagnostics:")
     found = re.search(
         rf"oxide:index:{kind} \({re.escape(name)}\):\n(.+?)(\n\n|\Z)", messages, re.DOTALL
@@ -56,9 +58,13 @@ def said(text: str, kind: str, name: str) -> str:
 
 
 def assert_one_at_a_time(stack: Stack, names: Collection[str], after: int) -> None:
-    """These nodes have restarted in this order, once each, and each was back before the next one was touched."""
+    """
+    These nodes have restarted in this order, once each, and each was back before the next one was
+    touched.
+    """
     events = node_events.of_stack(stack, after=after)
-    # Where an earlier run has failed, the running system is installed first, so that it keeps its boot slot.
+    # After a failed run, the running version is installed first to keep its boot slot, so a node
+    # can have two consecutive installs.
     installed = groupby(e.node for e in events if e.kind == "upgrade-begin")
     assert [name for name, _ in installed] == list(names)
     assert [e.node for e in events if e.kind == "reboot-begin"] == list(names)

@@ -1,4 +1,4 @@
-"""Raw stack values as the engine hands them to a program: texts as they are, everything else as JSON."""
+"""Raw stack values as the engine passes them: strings unchanged, everything else as JSON."""
 
 import json
 from collections.abc import Mapping
@@ -25,7 +25,7 @@ def raw(settings: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _as_pulumi_reads(value: Any) -> Any:
-    """`pulumi config set --path` takes numbers, true and false for what they look like."""
+    """Convert numbers, true and false, as `pulumi config set --path` does."""
     if value in ("true", "false"):
         return value == "true"
     return int(value) if isinstance(value, str) and value.isdecimal() else value

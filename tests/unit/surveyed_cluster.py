@@ -81,7 +81,7 @@ class SurveyedCluster:
         self.cloud, self.kubernetes = client(root), StoredObjects(monkeypatch)
         self._image = talos(self.cloud)
         self.own_address: str | None = None
-        """The IP address of this machine, if the firewall does not admit it."""
+        """The IP address of this machine, if the firewall does not allow it."""
         self.resources: list[dict[str, Any]] = []
         self.pending: list[dict[str, Any]] = []
         self.talos: dict[str, dict[str, Any]] = {}
@@ -152,7 +152,7 @@ class SurveyedCluster:
         return next(one for one in self.resources if one["urn"].endswith(f":{kind}::{name}"))
 
     def machine(self, name: str) -> dict[str, Any]:
-        """What the node's Talos API answers."""
+        """The responses of the node's Talos API."""
         return next(one for one in self.talos.values() if one["name"] == name)
 
     def node(self, name: str) -> dict[str, Any]:
@@ -182,14 +182,14 @@ class SurveyedCluster:
         return code, printed.out
 
     def status(self) -> dict[str, Any]:
-        """The timeout is that of a busy test machine."""
+        """Run `oxide status --json`, with a timeout that suits a busy test machine."""
         code, text = self.run("status", "--json", "--timeout=20")
         data: dict[str, Any] = json.loads(text)
         assert code == (data["health"] != "healthy")
         return data
 
     def findings(self, *options: str) -> dict[str, str]:
-        """What `diagnose` says about each subject, with the severity and the next step."""
+        """The findings of `diagnose` by subject, with the severity and the next step."""
         code, text = self.run("diagnose", "--json", *options)
         found = json.loads(text)
         assert code == any(one["severity"] != "warning" for one in found)
