@@ -228,7 +228,7 @@ def test_credentials_leave_the_stack_as_secrets_only(monkeypatch: pytest.MonkeyP
 
 
 def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
-    text = (ROOT / "docs" / "components.md").read_text().partition("## A pool for a cluster")[2]
+    text = (ROOT / "docs" / "components.md").read_text().partition("## Add a worker pool")[2]
     example = text.partition("```python\n")[2].partition("```")[0]
 
     recorder = record(lambda: exec(compile(example, "components.md", "exec"), {}))  # noqa: S102
