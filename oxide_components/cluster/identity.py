@@ -241,9 +241,9 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     admin_cidrs: pulumi.Output[list[str]]
     """The operator's detected CIDRs. Empty without `detect_admin_cidrs`."""
     first_generation: pulumi.Output[float | None]
-    """Random ID of the cluster, and a label of all its objects at Hetzner."""
+    """The `credentials.generation` that the cluster was created with, if it is above 1."""
     uid: pulumi.Output[str]
-    """Text that no other cluster has. All of the cluster's objects at Hetzner carry it."""
+    """Random ID of the cluster, and a label of all its objects at Hetzner."""
 
     def __init__(
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
