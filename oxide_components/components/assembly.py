@@ -6,7 +6,7 @@ order. Cilium is declared between its two halves: `__init__` and `finish`.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pulumi
@@ -31,7 +31,6 @@ from . import arguments
 from .autoscaling import autoscaled_pools
 from .control_plane import ControlPlane
 from .foundation import Foundation, FoundationParts
-from .rotation import guard_providers
 from .standalone import ends_of_pools
 from .summary import print_summary, what_next
 from .worker_pool import WorkerPool
@@ -70,6 +69,7 @@ class Assembly:
         """Declare everything that Cilium needs."""
         self.config, self.identity, self.scope = config, identity, scope
         self.plane, self._pools = parts.control_plane, parts.pools
+        self.is_composed = parts.image is not None
         for part in (self.plane, *(pool for pool, _ in parts.pools)):
             part.attach(identity)
         self.base = Foundation(config, identity, parts, scope)
@@ -145,11 +145,10 @@ class Assembly:
         workers, earlier = [], self.plane.nodes
         for pool, settings in self._pools:
             servers = [node["server"] for node in earlier]
-            pool.declare(
-                arguments.worker_pool(
-                    self.config, settings, self._join_now, self.plane.roster, servers
-                )
+            plan = arguments.worker_pool(
+                self.config, settings, self._join_now, self.plane.roster, servers
             )
+            pool.declare(replace(plan, is_composed=self.is_composed))
             workers += pool.nodes
             earlier = pool.nodes if one_by_one and pool.nodes else earlier
         return workers
@@ -195,7 +194,7 @@ class Assembly:
     def _finish_rotation(self, last: Sequence[pulumi.Resource]) -> list[pulumi.Resource]:
         if not (rotation := self.base.rotation):
             return []
-        guard_providers(self.plane.kubeconfig)
+        self.plane.provider_guard.enforce(self.plane.gate)
         pools = ends_of_pools(self.config.cluster_name)
         return [rotation.finish(self.plane.provider_kubeconfig, last, pools)]
 

@@ -83,54 +83,71 @@ class CiliumRelease(pulumi.ComponentResource):
             cluster = args if isinstance(args, Assembly) else compose(name, args)
             opts = _options(cluster, opts)
             super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
-            self._declare(_arguments(cluster), opts)
+            # Under a new URN, the release would be adopted, and then uninstalled under the old one.
+            # So its name does not follow the component's, and only a destroy removes it.
+            prefix = f"{cluster.config.cluster_name}-cilium" if cluster.is_composed else name
+            self._declare(prefix, _arguments(cluster), opts, retain=cluster.is_composed or None)
             cluster.finish(self)
             return
         spec = "pass a ControlPlane as control_plane"
         with_run_error(refuse)(f"CiliumRelease {name}", key_problems(args, CiliumReleaseArgs, spec))
         super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
-        self._declare(args, opts)
+        self._declare(name, args, opts)
 
-    def _declare(self, args: CiliumReleaseArgs, opts: pulumi.ResourceOptions | None) -> None:
+    def _declare(
+        self,
+        prefix: str,
+        args: CiliumReleaseArgs,
+        opts: pulumi.ResourceOptions | None,
+        *,
+        retain: bool | None = None,
+    ) -> None:
         release = helm_release(
-            self.pulumi_resource_name,
+            prefix,
             name="cilium",
             version=args["version"],
             chart=args.get("chart", "cilium"),
             repository=args.get("repository"),
             values=args["values"],
             kubeconfig=args.get("kubeconfig"),
-            opts=child_options(self, opts),
+            opts=child_options(self, opts, retain_on_delete=retain),
             timeout=args.get("timeout", RELEASE_TIMEOUT),
             # Helm's own default. The provider would keep all revisions.
             max_history=10,
             shared_secrets=HUBBLE_SECRETS,
             take_ownership=args.get("take_ownership", False),
         )
-        self._declare_metadata_policies(args, child_options(self, opts, depends_on=[release]))
+        after = child_options(self, opts, depends_on=[release])
+        self._declare_metadata_policies(prefix, args, after, retain)
         self.status = release.status.apply(lambda status: status.status if status else "unknown")
         self.values = pulumi.Output.from_input(args["values"])
         self.register_outputs({"status": self.status, "values": self.values})
 
     def _declare_metadata_policies(
-        self, args: CiliumReleaseArgs, opts: pulumi.ResourceOptions
+        self,
+        prefix: str,
+        args: CiliumReleaseArgs,
+        opts: pulumi.ResourceOptions,
+        retain: bool | None,
     ) -> None:
         """Protect the servers' user_data, which contains the machine config with all keys."""
         kubeconfig, timeout = args.get("kubeconfig"), args.get("timeout", RELEASE_TIMEOUT)
         for number, rule in enumerate(metadata_rules(args.get("metadata_access", ())), start=1):
             suffix = "" if number == 1 else f"-{number}"
-            policy = f"{self.pulumi_resource_name}-metadata-policy{suffix}"
+            policy = f"{prefix}-metadata-policy{suffix}"
             hooks = None
             if kubeconfig:
                 # The operator creates the CRD once it is the leader. Helm does not wait for that.
                 hooks = once_defined(policy, _POLICIES, "Cilium's operator", kubeconfig, timeout)
+            # The other policies are deleted when `metadata_access` no longer needs them.
+            own = pulumi.ResourceOptions(hooks=hooks, retain_on_delete=None if suffix else retain)
             kubernetes.apiextensions.CustomResource(
                 policy,
                 api_version="cilium.io/v2",
                 kind="CiliumClusterwideNetworkPolicy",
                 metadata={"name": f"oxide-metadata-access{suffix}"},
                 spec=rule,
-                opts=opts.merge(pulumi.ResourceOptions(hooks=hooks)),
+                opts=opts.merge(own),
             )
 
 

@@ -1,6 +1,7 @@
 """Turns the specs of a composed cluster into settings, validates them, and starts its assembly."""
 
 import re
+import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
@@ -11,7 +12,7 @@ import pulumi
 from oxide_components.clients.account import Account, account_of
 from oxide_components.engine.argument_keys import unknown_arguments
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.program_end import running_program
+from oxide_components.engine.program_end import at_program_end, running_program
 from oxide_components.errors import ConfigError, Problem
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.hetzner.api import SERVER
@@ -41,6 +42,9 @@ _LINKS: Final[Mapping[str, type[Part]]] = {
 
 _EXPLICIT_KEYS: Final = "cluster_name, network_zone or config_contract"
 
+_PROGRAM_TIMEOUT: Final = 10.0
+"""Seconds to wait for the rest of the program, in which a blocking call may need the cluster."""
+
 _names: WeakKeyDictionary[Any, dict[str, str]] = WeakKeyDictionary()
 """For each program, the titles of its control planes by the names of their clusters."""
 
@@ -53,7 +57,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     config = with_run_error(specs.validated)(account)
     _claim_name(config.cluster_name, plane)
     scope = Operations(plane, labelled(lambda: identity.uid)).scope
-    identity = declare_identity(config, scope, pulumi.Output.from_input(_unless_misordered(plane)))
+    identity = declare_identity(config, scope, _unless_misordered(plane))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
     # The first pool of the settings is the default pool, which is empty here.
     pools: Any = list(zip(plane.pools, config.pools[1:], strict=True))
@@ -72,11 +76,16 @@ def _claim_name(name: str, plane: ControlPlane) -> None:
         )
 
 
-async def _unless_misordered(plane: ControlPlane) -> list[pulumi.Resource]:
-    """Stop the update if a pool came too late. Pulumi continues after a program has failed."""
-    if plane.order_error:
-        raise plane.order_error
-    return []
+def _unless_misordered(plane: ControlPlane) -> pulumi.Output[list[pulumi.Resource]]:
+    """Stop the update if a pool comes too late. Pulumi continues after a program has failed."""
+    deadline = time.monotonic() + _PROGRAM_TIMEOUT
+
+    def check() -> list[pulumi.Resource]:
+        if plane.order_error:
+            raise plane.order_error
+        return []
+
+    return at_program_end(check, or_when=lambda: time.monotonic() > deadline)
 
 
 class _Specs:

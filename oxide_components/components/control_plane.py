@@ -40,6 +40,7 @@ from .image import Image
 from .network import Network
 from .operations import Operations
 from .part import Part
+from .provider_guard import ProviderGuard
 from .spec_types import ControlPlaneSettings
 from .talos_secrets import TalosSecrets
 
@@ -117,7 +118,11 @@ class ControlPlane(Part):
         self._is_protected, self._after = protect, list(after)
         self.pools: list[Part] = []
         self.order_error: pulumi.RunError | None = None
+        self.provider_guard = ProviderGuard()
         if not is_explicit(args):
+            if args.get("credentials"):
+                # A provider can use the kubeconfig before the settings have been parsed.
+                self.provider_guard.watch()
             is_protected = args.get("deletion_protection") is not False
             opts = with_own_provider(name, opts, protected=is_protected)
             super().__init__(naming.TYPE_CONTROL_PLANE, name, opts, args)

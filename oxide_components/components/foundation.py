@@ -130,10 +130,10 @@ class Foundation:
         return images
 
     def _snapshot(self, architecture: str, image: Image | None) -> TalosImage:
-        config, name = (
-            self.config,
-            image.pulumi_resource_name if image else self.scope.name("image"),
-        )
+        config = self.config
+        # Not the component's name: after a rename, the old resource would delete the snapshot that
+        # the new one has adopted.
+        name = f"{config.cluster_name}-image" if image else self.scope.name("image")
         props = TalosImageProps(
             cluster_name=config.cluster_name,
             uid=as_resolved(self.identity.uid),

@@ -35,7 +35,8 @@ class Part(pulumi.ComponentResource):
     ) -> None:
         # Private, because `pulumi.export` of a component shows its public attributes, and a spec
         # can contain credentials.
-        self._spec, self._options = spec, opts
+        self._spec: Mapping[str, Any] | None = _copied(spec)
+        self._options = opts
         self._identity: ClusterIdentity | None = None
         if spec is not None:
             opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid))
@@ -106,3 +107,15 @@ class Part(pulumi.ComponentResource):
                     "read it after you declare the CiliumRelease"
                 )
             return self._attached.apply(lambda _: getattr(self, name))
+
+
+def _copied(value: Any, above: tuple[int, ...] = ()) -> Any:
+    """Copy the containers of a spec: the program may change them before the spec is read."""
+    # Validation reports a circular reference.
+    if id(value) in above:
+        return value
+    if isinstance(value, Mapping):
+        return {key: _copied(one, (*above, id(value))) for key, one in value.items()}
+    if isinstance(value, list | tuple):
+        return [_copied(one, (*above, id(value))) for one in value]
+    return set(value) if isinstance(value, set) else value

@@ -1,18 +1,17 @@
 """The resources of a cluster with `credentials.generation` above 1. Other clusters have none."""
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import pulumi
-from pulumi.runtime import get_root_resource
 
 from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.engine.component import apply_all, unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
-from oxide_components.facts.rotation import PAGE, Stage
+from oxide_components.facts.rotation import Stage
 from oxide_components.rotation.authorities import Authorities, AuthoritiesProps, first_keyring
 from oxide_components.rotation.rotation_pass import RotationPass, RotationPassProps
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -118,25 +117,3 @@ def _or_none(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
 
 def _authorities_of(secrets: MachineSecrets) -> str:
     return json.dumps({name: dict(secrets["certs"][name]) for name in AUTHORITIES}, sort_keys=True)
-
-
-def guard_providers(kubeconfig: pulumi.Output[str]) -> None:
-    """
-    Reject a Kubernetes provider of the program that would take new CAs for a new cluster.
-
-    Pulumi would delete and create all of its resources. Only programs in Python can be checked.
-    """
-
-    def check(args: pulumi.ResourceTransformationArgs) -> None:
-        if args.type_ != "pulumi:providers:kubernetes":
-            return
-        given = args.props if isinstance(args.props, Mapping) else vars(args.props)
-        if given.get("kubeconfig") is kubeconfig and given.get("cluster_identifier") is None:
-            raise pulumi.RunError(
-                f"the Kubernetes provider {args.name} has no cluster_identifier, so a rotation of "
-                "the CAs would replace all of its resources. If it exists already, add one in an "
-                f"update without credentials.generation first ({PAGE})"
-            )
-
-    if get_root_resource() is not None:
-        pulumi.runtime.register_stack_transformation(check)

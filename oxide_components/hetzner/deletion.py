@@ -44,6 +44,8 @@ class DeletionProps(Properties):
     """The ID of a server's placement group, by its name."""
     uses_others: Sequence[Any] = ()
     """The IDs of the firewalls and the primary IP, which must be deleted after the server."""
+    is_composed: bool | None = None
+    """Whether the server's `WorkerPool` has the argument `control_plane`, in a composed cluster."""
 
     @property
     def id(self) -> str:
@@ -66,7 +68,8 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
                         f"{olds.name} has no server at Hetzner, so `--replace` fails to delete it. "
                         "Run `pulumi up --refresh` instead, which creates a new server",
                     )
-        return ()
+        refusal = olds and olds.kind == "server" and _takeover_refusal(olds, news)
+        return [refusal] if refusal else []
 
     def delete(self, props: DeletionProps) -> None:
         """Delete the server or placement group. It is not an error if it is already gone."""
@@ -88,6 +91,23 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
 
 class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, keeps_dependencies=("uses",)):
     """Deletes the server or placement group whose `deleted_with` option refers to this resource."""
+
+
+def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
+    """
+    Return an error if a server's resource would stand for a different node.
+
+    Pulumi would keep the server, and a roster would wipe it because its old node is gone.
+    """
+    fix = (
+        "Revert the change. To move the workloads, add a WorkerPool with a different component "
+        "name and pool name, and remove this one afterwards"
+    )
+    if olds.is_composed != news.is_composed:
+        return f"the WorkerPool of {olds.name} cannot switch between control_plane and join. {fix}"
+    if olds.cluster_name == news.cluster_name and is_known(news.name) and olds.name != news.name:
+        return f"{olds.name} cannot become {news.name}: a pool's name cannot be changed. {fix}"
+    return None
 
 
 def _note_group(server: DeletionProps) -> None:

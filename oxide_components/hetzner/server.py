@@ -74,6 +74,8 @@ class ServerPool:
     ipv6: pulumi.Input[bool]
     rdns: str | None
     """The reverse DNS name, with {name} for the server's name. None keeps Hetzner's default."""
+    is_composed: bool = False
+    """Whether the servers are workers of a composed cluster. See `DeletionProps`."""
     _types: ServerTypes | None = None
     _addresses: list[hcloud.PrimaryIp] = field(default_factory=list)
     _groups: dict[int, hcloud.PlacementGroup] = field(default_factory=dict)
@@ -160,6 +162,7 @@ class ServerPool:
                 uses_subnet=as_resolved(self.subnet_id),
                 uses_group=as_resolved(apply_all(_id_by_name, self._group_name(node), group.id)),
                 uses_others=[self._firewalls(), *([primary_ip.id] if primary_ip else [])],
+                is_composed=self.is_composed or None,
             ),
             child_options(self.parent, opts),
         )

@@ -104,6 +104,8 @@ class PlannedPool:
     """
     ordered_after: Sequence[pulumi.Resource] = ()
     """Servers to create before this pool's, so that they get capacity and project quota first."""
+    is_composed: bool = False
+    """Whether the program has declared the pool with the argument `control_plane`."""
 
     @property
     def nodes(self) -> list[PlannedNode]:
@@ -154,6 +156,7 @@ def declare_workers(
         public=join.get("public", True),
         ipv6=join.get("ipv6", True),
         rdns=plan.rdns,
+        is_composed=plan.is_composed,
     )
     first = [*([plan.roster] if plan.roster else []), *waits_for(plan.ordered_after)]
     ready = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=first))

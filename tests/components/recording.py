@@ -123,6 +123,7 @@ class Registration:
     ignore_changes: list[str]
     delete_before_replace: bool
     deleted_with: str
+    is_retained: bool
     dependencies: list[str]
     inputs: dict[str, Any]
     secret_inputs: set[str]
@@ -158,6 +159,7 @@ class Recorder(mocks.MockMonitor):
                     ignore_changes=list(request.ignoreChanges),
                     delete_before_replace=request.deleteBeforeReplace,
                     deleted_with=request.deletedWith.rsplit("::", 1)[-1],
+                    is_retained=request.retainOnDelete,
                     dependencies=sorted(d.rsplit("::", 1)[-1] for d in request.dependencies),
                     inputs={key: _plain(value) for key, value in raw.items()},
                     secret_inputs={key for key, value in raw.items() if _holds_secret(value)},

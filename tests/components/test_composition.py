@@ -5,15 +5,20 @@ import logging
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator
+from functools import partial
+from itertools import permutations
 from typing import Any
 
 import pulumi
 import pulumi_hcloud as hcloud
+import pulumi_kubernetes as kubernetes
 import pytest
 from pulumi.runtime.stack import massage
 
 import oxide_components as oxide
 from oxide_components.components.specs import POOL_SETTINGS, all_arguments
+from oxide_components.engine.properties import load
+from oxide_components.hetzner.deletion import DeletionLifeCycle, DeletionProps
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.settings import Settings
 from scripts import spec_types
@@ -44,7 +49,7 @@ def _plane(name: str = "c", **specs: Any) -> oxide.ControlPlane:
         "firewall": oxide.Firewall(
             f"{name}-firewall", {"admin_cidrs": ADMINS, **specs.get("firewall", {})}
         ),
-        "image": oxide.Image(f"{name}-image", specs.get("image", {})),
+        "image": oxide.Image(specs.get("image_name", f"{name}-image"), specs.get("image", {})),
         "secrets": oxide.TalosSecrets(f"{name}-secrets", specs.get("secrets", {})),
         "cluster_name": name,
         "count": 1,
@@ -85,7 +90,8 @@ def _comparable(recorder: Recorder) -> Counter[str]:
 
     def text(one: recording.Registration) -> str:
         options = one.protect, one.ignore_changes, name(one.deleted_with), one.secret_inputs
-        inputs = {key: value for key, value in sorted(one.inputs.items()) if key != "server_urn"}
+        differ = ("server_urn", "is_composed")
+        inputs = {key: value for key, value in sorted(one.inputs.items()) if key not in differ}
         needs = sorted(map(name, one.dependencies))
         if "c-network-worker" in needs:
             # The network implies it.
@@ -230,13 +236,131 @@ def test_the_error_of_a_program_that_fails_midway_is_not_hidden() -> None:
     assert _failure(program) == (["the user's own error"], [])
 
 
-def test_a_pool_after_cilium_stops_the_update_before_the_roster_removes_its_workers() -> None:
-    (line,), created = _failure(
-        lambda: oxide.WorkerPool("late", {"control_plane": _compose(), "count": 1})
-    )
+@pytest.mark.parametrize("blocks", [False, True], ids=["directly", "after a blocking call"])
+def test_a_pool_after_cilium_stops_the_update_before_the_roster_removes_its_workers(
+    blocks: bool,
+) -> None:
+    def program() -> None:
+        plane = _compose()
+        if blocks:
+            hcloud.get_images(with_selector="os=talos")
+        oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
+
+    (line,), created = _failure(program)
 
     assert line.startswith("WorkerPool late is declared after the CiliumRelease")
     assert created == []
+
+
+def test_a_program_can_reuse_its_arguments_for_the_next_pool() -> None:
+    def program() -> None:
+        plane = _plane()
+        args: Any = {"control_plane": plane, "count": 2, "without": []}
+        oxide.WorkerPool("db", args)
+        args["count"] = 3
+        args["without"].append(1)
+        oxide.WorkerPool("web", args)
+        oxide.CiliumRelease("cilium", {"control_plane": plane})
+
+    servers = sorted(one.inputs["name"] for one in record(program).of_type(SERVER))
+
+    assert servers == ["c-cp-1", "c-db-1", "c-db-2", "c-web-2", "c-web-3"]
+
+
+def test_renaming_cilium_or_the_image_deletes_nothing() -> None:
+    """A new resource would adopt the release or snapshot, and the old one would then delete it."""
+
+    def resources(name: str) -> dict[str, recording.Registration]:
+        access: Any = {"metadata_access": [{"namespace": "csi", "labels": {"app": "csi"}}]}
+
+        def program() -> None:
+            plane = _plane(image_name=name)
+            oxide.CiliumRelease(name, {"control_plane": plane, **access})
+
+        return {one.urn: one for one in record(program).registrations if one.custom}
+
+    before = resources("old")
+
+    assert before.keys() == resources("new").keys()
+    # A new parent changes the URNs.
+    retained = sorted(one.name for one in before.values() if one.is_retained)
+    assert retained == ["c-cilium", "c-cilium-metadata-policy"]
+
+
+def test_a_pool_cannot_switch_between_control_plane_and_join() -> None:
+    """Its servers would stay, while the roster of the old form wipes them."""
+
+    def joined() -> None:
+        oxide.WorkerPool("c-db", {"join": _compose(pools={}).join, "name": "db", "count": 1})
+
+    one, other = (
+        record(program).named("c-db-1-deletion")
+        for program in (joined, lambda: _compose(pools={"db": {"count": 1}}) and None)
+    )
+
+    assert one.urn == other.urn
+    for olds, news in permutations((one, other)):
+        (refusal,) = _refusals(olds, news)
+        assert "cannot switch between control_plane and join" in refusal
+    assert _refusals(one, one) == _refusals(other, other) == []
+
+
+def test_a_pool_cannot_get_a_new_name() -> None:
+    """Its servers would stay, and be wiped as those of the old pool."""
+    olds, news = (
+        record(partial(_named_pool, name)).named("c-db-1-deletion") for name in ("db", "data")
+    )
+    (refusal,) = _refusals(olds, news)
+
+    assert "c-db-1 cannot become c-data-1" in refusal
+
+
+def _named_pool(name: str) -> None:
+    _compose(pools={"db": {"name": name, "count": 1}})
+
+
+def _refusals(*deletions: recording.Registration) -> list[str]:
+    olds, news = (load(DeletionProps, one.inputs) for one in deletions)
+    return list(DeletionLifeCycle().check(olds, news))
+
+
+@pytest.mark.parametrize(
+    "kubeconfig_of",
+    [
+        lambda plane: plane.kubeconfig,
+        lambda plane: plane.provider_kubeconfig,
+        lambda plane: pulumi.Output.secret(plane.kubeconfig),
+    ],
+    ids=["kubeconfig", "provider_kubeconfig", "derived"],
+)
+@pytest.mark.parametrize("is_early", [False, True], ids=["after Cilium", "before Cilium"])
+def test_a_provider_that_new_cas_would_replace_is_rejected(
+    kubeconfig_of: Callable[[oxide.ControlPlane], pulumi.Output[str]], is_early: bool
+) -> None:
+    def program() -> None:
+        plane = _plane(plane={"credentials": {"generation": 2}})
+        steps = [
+            lambda: oxide.CiliumRelease("cilium", {"control_plane": plane}),
+            lambda: kubernetes.Provider("apps", kubeconfig=kubeconfig_of(plane)),
+        ]
+        for step in reversed(steps) if is_early else steps:
+            step()
+
+    (line,), _ = _failure(program)
+
+    assert "apps has no cluster_identifier" in line
+
+
+def test_a_provider_of_a_different_cluster_needs_no_identifier() -> None:
+    def program() -> None:
+        _compose("a", plane={"credentials": {"generation": 2}})
+        other = _compose("b", plane={"credentials": {"generation": 1}})
+        kubernetes.Provider("apps", kubeconfig=other.kubeconfig)
+
+    provider = record(program).named("apps")
+
+    assert provider.secret_inputs == {"kubeconfig"}
+    assert "b-cp-api" in provider.dependencies
 
 
 def test_outputs_and_dependencies_work_before_the_cluster_is_complete() -> None:

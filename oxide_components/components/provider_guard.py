@@ -1,0 +1,52 @@
+"""Rejects a program's Kubernetes providers that would take rotated CAs for a new cluster."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import pulumi
+from pulumi.runtime import get_root_resource
+
+from oxide_components.facts.rotation import PAGE
+
+
+class ProviderGuard:
+    """
+    Checks the providers that use one cluster's kubeconfig. It works only in Python programs.
+
+    Without `cluster_identifier`, a new CA makes Pulumi replace all resources of the provider.
+    """
+
+    def __init__(self) -> None:
+        self._gate: pulumi.Resource | None = None
+        self._is_watching = False
+
+    def watch(self) -> None:
+        """Check the providers that are declared from now on, in case `enforce` is called."""
+        if not self._is_watching and get_root_resource() is not None:
+            pulumi.runtime.register_stack_transformation(self._guarded)
+            self._is_watching = True
+
+    def enforce(self, gate: pulumi.Resource) -> None:
+        """Reject providers whose kubeconfig depends on `gate`, as each one of its cluster does."""
+        self._gate = gate
+        self.watch()
+
+    def _guarded(self, args: pulumi.ResourceTransformationArgs) -> None:
+        if args.type_ != "pulumi:providers:kubernetes":
+            return
+        given: Any = args.props if isinstance(args.props, Mapping) else vars(args.props)
+        kubeconfig = given.get("kubeconfig")
+        if isinstance(kubeconfig, pulumi.Output) and given.get("cluster_identifier") is None:
+            checked: pulumi.Output[None] = pulumi.Output.from_input(
+                self._check(args.name, kubeconfig)
+            )
+            given["kubeconfig"] = checked.apply(lambda _: kubeconfig)
+
+    async def _check(self, name: str, kubeconfig: pulumi.Output[str]) -> None:
+        sources = await kubeconfig.resources()
+        if self._gate in sources:
+            raise pulumi.RunError(
+                f"the Kubernetes provider {name} has no cluster_identifier, so a rotation of "
+                "the CAs would replace all of its resources. If it exists already, add one in an "
+                f"update without credentials.generation first ({PAGE})"
+            )
