@@ -27,6 +27,8 @@ class ClusterRun:
     """A lock for each node, held while the node is updated or repaired."""
     repair_ids: dict[str, str] = field(default_factory=dict)
     """The last repair of each node that `Repairs` has recorded, in this run or an earlier one."""
+    rejected_types: dict[str, str] = field(default_factory=dict)
+    """Hetzner's reason for each type change that it rejected in this run, by node name."""
     repaired: set[str] = field(default_factory=set)
     """
     The names of the nodes that were down and so were updated first. A run tries that only once.

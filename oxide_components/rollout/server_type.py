@@ -174,7 +174,12 @@ class TypeChange:
 
         node.say(f"{self.server.server_type.name} -> {self.wanted}")
         with explained(node.name), back_on_failure(node.urn, node.name, back_in_service, refused):
-            self._change()
+            try:
+                self._change()
+            except refused as error:
+                # A second attempt in this run would most likely only cost another restart.
+                _rejected(node)[node.name] = f"Hetzner rejected {self.wanted}: {error}"
+                raise
         start(node, self.server)
 
     def _shut_down(self) -> None:
@@ -214,6 +219,10 @@ class TypeChange:
         raise ActionTimeoutException(action)
 
 
+def _rejected(node: ChangingNode) -> dict[str, str]:
+    return node.props.run.cluster(node.props.cluster_name).rejected_types
+
+
 def start(node: ChangingNode, server: BoundServer) -> None:
     """Power on the server if it is off, and wait until it has booted."""
     with explained(node.name):
@@ -233,6 +242,7 @@ def prepare(node: ChangingNode, server: BoundServer, wanted: str) -> TypeChange:
     with explained(node.name):
         client = hetzner_api.client(node.props.run.account)
         obstacle, _ = _obstacles(client, server, wanted, node.props)
+    obstacle = obstacle or _rejected(node).get(node.name, "")
     if not obstacle:
         return TypeChange(node, server, wanted)
 

@@ -385,3 +385,16 @@ def test_a_replaced_worker_whose_server_is_deleted_leaves_kubernetes(count: int)
     life.world.sleep(100)
 
     _reverts(life, _with_pool(replace(second, udev=1), count=count))
+
+
+def test_a_type_that_hetzner_rejects_in_a_repair_costs_no_second_restart() -> None:
+    life = _started(SINGLE)
+    server = life.world.server_named("demo-worker-1")
+    server.dead = True
+    life.world.sleep(100)
+    life.world.stock = Stock(most={"cx43": 0})
+    run = life.up(replace(SINGLE, pools={"worker": Pool(count=1, type=1)}))
+
+    assert "resource_unavailable" in str(run.failures)
+    assert server.boot == 2
+    _reverts(life, SINGLE)
