@@ -167,7 +167,10 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
             if names := _readmitted(olds, news):
-                readmit(names, news)
+                # Control planes that are removed next still count for etcd's quorum.
+                there = {node.name for node in olds.with_server(now)}
+                voting = [one for one in olds.control_planes if one.name in there]
+                readmit(names, replace(news, control_planes=[*news.control_planes, *voting]))
             remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             _make_room(olds, news, {node.name for node in began} - news.names)
         except UntouchedError:

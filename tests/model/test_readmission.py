@@ -77,3 +77,18 @@ def test_a_silent_node_that_no_removal_has_reached_keeps_its_disk(is_off: bool) 
 
     assert _rebuilt(life) == []
     assert run.ok if is_off else "demo-worker-2 does not answer" in str(run.failures)
+
+
+def test_a_worker_is_rebuilt_in_the_run_that_removes_control_planes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    life, wish = Life(1), Wish()
+    assert _up(life, wish).ok
+    interrupt_at(life, monkeypatch, "demo-worker-2", "Node object deleted")
+    assert not _up(life, replace(wish, pools={"worker": Pool(count=1)})).ok
+
+    run = _up(life, replace(wish, control_planes=1))
+
+    assert run.ok, run.failures
+    assert _rebuilt(life) == ["demo-worker-2"]
+    life.check_agreement()
