@@ -26,6 +26,7 @@ _FREE_FORM: Final = frozenset(
         *("env", "environment", "variables"),
         *("args", "command", "entrypoint"),
         *("auth", "headers", "extraManifestHeaders", "extraTags"),
+        *("httpHeaders", "staticPodURLHeader"),
     }
 )
 """Keys below which Talos accepts any text, so that secrets cannot be recognized."""

@@ -52,6 +52,8 @@ def test_plain_patches_lose_their_secrets_and_keep_their_keys(config: str) -> No
         ("DiscoveryIdentityConfig/clusterSecret", "planted"),
         # Fields that Talos does not treat as secret.
         ("EnvironmentConfig/variables.LICENCE", "planted"),
+        ("KubeStaticPodConfig/pod.httpGet.httpHeaders", [{"name": "X-Id", "value": "planted"}]),
+        ("machine.kubelet.extraConfig.staticPodURLHeader.Authorization", ["Basic planted"]),
         ("cluster.apiServer.env.LICENCE", "planted"),
         ("cluster.apiServer.extraArgs.oidc-client-secret", "planted"),
         ("machine.nodeAnnotations.db-pass", 12345678),
