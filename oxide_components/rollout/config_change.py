@@ -24,6 +24,7 @@ from oxide_components.talos.volume_changes import (
     encrypted_volumes,
     fixed_changes,
     for_running_node,
+    locked_out,
     with_encryption_of,
 )
 
@@ -172,6 +173,12 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
     if reasons := [*fixed_changes(before, with_encryption_of(before, after))]:
         lines = (f"{node.node_name}: {one} while the server exists; {fix}" for one in reasons)
         raise OxideError("\n  ".join(lines))
+    if volumes := locked_out(before, after):
+        raise OxideError(
+            f"{node.node_name}: {' and '.join(volumes)} would keep none of its encryption keys, so "
+            "Talos could not unlock the disk. Keep an old key in its slot, and add the new one in "
+            "a different slot. Remove the old key in a later `pulumi up`"
+        )
 
 
 def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:

@@ -114,6 +114,35 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
             yield from _no_room(volume, wanted, old.get(f"{_SYSTEM}/EPHEMERAL", {}))
 
 
+def locked_out(before: str, after: str) -> list[str]:
+    """Return the encrypted volumes that keep none of their keys from `before` to `after`.
+
+    Talos unlocks a volume with a key of the new config, and only then updates the other keys.
+    """
+    if "ncryption" not in before:
+        return []
+    old, new = (_keys_by_volume(documents_by_name(one)) for one in (before, after))
+    return sorted(name for name in old.keys() & new.keys() if old[name].isdisjoint(new[name]))
+
+
+def _keys_by_volume(config: Mapping[str, Any]) -> dict[str, set[str]]:
+    main = value_at(config.get(""), "machine.systemDiskEncryption") or {}
+    found = {f"{_SYSTEM}/{name.upper()}": one for name, one in main.items()}
+    found |= {name: one["encryption"] for name, one in config.items() if "encryption" in one}
+    return {
+        name.partition("/")[2]: set(map(_key_identity, keys))
+        for name, encryption in found.items()
+        if (keys := value_at(encryption, "keys"))
+    }
+
+
+def _key_identity(key: Mapping[str, Any]) -> str:
+    """Return what determines a key. A key server's address and the TPM's options can change."""
+    kinds = [kind for kind in ("nodeID", "static", "kms", "tpm") if key.get(kind) is not None]
+    passphrase = value_at(key, "static.passphrase")
+    return repr((key.get("slot") or 0, kinds, str(passphrase), bool(key.get("lockToState"))))
+
+
 def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
     """Return the volumes that `config` encrypts. Additional volumes count only if in `other`
     too.

@@ -6,6 +6,7 @@ import pytest
 import yaml
 
 from oxide_components.errors import OxideError
+from oxide_components.formats import go_yaml
 from oxide_components.kubernetes.objects import CORDONED
 
 from .living import LABELS, NEEDS_REBOOT, SECRETS, Living, Owner, config, config_of, update
@@ -156,11 +157,44 @@ def test_disks_that_hold_data_are_not_encrypted(living: Living) -> None:
     assert _refused(living, news, olds)
     assert not _refused(living, olds, {**news, "server_id": "10"})
     assert not _refused(living, {}, news)
-    # Keys may be exchanged.
-    other_key = encrypted.replace("nodeID: {}", "static: {passphrase: planted}")
-    assert encrypted != other_key
-    exchanged = {**news, "machine_configuration": other_key}
-    assert not _refused(living, news, exchanged)
+
+
+_NODE_ID = {"slot": 0, "nodeID": {}}
+_STATIC = {"slot": 1, "static": {"passphrase": "planted"}}
+_KMS = {"slot": 1, "kms": {"endpoint": "https://a.example"}}
+
+
+@pytest.mark.parametrize("is_document", [True, False], ids=["VolumeConfig", "machine"])
+@pytest.mark.parametrize(
+    ("before", "after", "is_refused"),
+    [
+        ([_NODE_ID], [_KMS], True),
+        ([_STATIC], [_NODE_ID], True),
+        ([_STATIC], [{**_STATIC, "static": {"passphrase": "planted again"}}], True),
+        ([_NODE_ID], [{**_NODE_ID, "slot": 1}], True),
+        ([_NODE_ID], [_NODE_ID, _KMS], False),
+        ([_NODE_ID, _STATIC], [_STATIC], False),
+        ([_KMS], [{**_KMS, "kms": {"endpoint": "https://b.example"}}], False),
+    ],
+)
+def test_an_encrypted_disk_keeps_one_key(
+    living: Living, before: list[Any], after: list[Any], is_refused: bool, is_document: bool
+) -> None:
+    name = "demo-worker-1"
+
+    def props(keys: list[Any]) -> dict[str, Any]:
+        encryption = {"provider": "luks2", "keys": keys}
+        config = config_of(name, systemDiskEncryption={"state": encryption})
+        if is_document:
+            volume = {"kind": "VolumeConfig", "name": "STATE", "encryption": encryption}
+            config = f"{config_of(name)}---\n{go_yaml.dump(volume)}"
+        return {**living.props(name), "machine_configuration": config}
+
+    refusal = _refused(living, props(before), props(after))
+
+    assert ("STATE would keep none of its encryption keys" in refusal) == is_refused, refusal
+    assert bool(refusal) == is_refused
+    assert "planted" not in refusal
 
 
 def _refused(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
