@@ -1,4 +1,8 @@
-"""The birth of a cluster of emulated nodes and of real ones, seen with talosctl and kubectl. The tests build on each other."""
+"""
+Bootstraps a cluster of emulated nodes and one of real nodes, checked with talosctl and kubectl.
+
+The tests build on each other.
+"""
 
 from __future__ import annotations
 
@@ -83,13 +87,13 @@ def test_nodes_are_ready_once_a_network_plugin_runs_on_them(lab: NodeLab, cluste
         )["items"]
         return len(pods) == 2 and all(pod["status"]["phase"] == "Running" for pod in pods)
 
-    # The network that the test gives to real nodes has no addresses for pods.
+    # The test's CNI for real nodes assigns no pod IPs.
     if not lab.is_real:
         eventually("CoreDNS", coredns_runs)
 
 
 def test_talosctl_shows_members_services_and_health(lab: NodeLab, cluster: Cluster) -> None:
-    # Real nodes learn of each other through a service on the internet.
+    # Real nodes discover each other through a service on the internet.
     if not lab.is_real:
         members = {m["spec"]["hostname"]: m["spec"] for m in cluster.get(CP, "members")}
         assert set(members) == {"demo-cp-1", "demo-worker-1"}

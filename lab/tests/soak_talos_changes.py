@@ -1,4 +1,4 @@
-"""Machine configs on emulated nodes and on real ones, seen with talosctl and kubectl: what they change, and what refuses them."""
+"""The effects and validation of machine configs on emulated and real nodes."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def labels(cluster: Cluster, node: str) -> dict[str, str]:
 
 
 def reboot(cluster: Cluster, node: str, *options: str) -> None:
-    """`talosctl reboot` with a wait for the end."""
+    """Run `talosctl reboot` and wait until it finishes."""
     cluster.talosctl(node, "reboot", "--wait", "--timeout", "180s", *options)
 
 
@@ -164,7 +164,7 @@ def test_a_node_gets_another_address_without_a_reboot(lab: NodeLab, cluster: Clu
         return [address["address"] for address in found]
 
     def is_public() -> bool:
-        # Inside, the public address of a real node is a different one.
+        # A real node sees a different public IP address on its own interface.
         public = lab.is_real or lab.public(IDS[WORKER]) in addresses()
         return public and WORKER not in addresses()
 

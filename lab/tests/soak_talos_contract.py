@@ -1,7 +1,8 @@
 """
-The commands of talosctl that Oxide uses, sent to emulated and to real nodes in the same situations. The tests build on each other.
+Sends Oxide's talosctl commands to emulated and real nodes in the same situations.
 
-Both have to end with the same code and a text of the same form, or both not end in time. lab/README.md lists what still differs.
+Both must return the same exit code and the same form of output, or both must time out.
+lab/README.md lists the remaining differences. The tests build on each other.
 """
 
 import re
@@ -25,7 +26,7 @@ Both = list[tuple[NodeLab, Cluster]]
 SECOND, SECOND_ID = "10.0.0.12", 1003
 
 IN_TIME = 20
-"""Seconds that Oxide gives a question."""
+"""Oxide's timeout for a query, in seconds."""
 
 OF_THE_NODE = (
     *("version", "read /proc/sys/kernel/random/boot_id", "get machineconfig v1alpha1"),
@@ -51,7 +52,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
 
 
 def answer(cluster: Cluster, node: str, command: str) -> str:
-    """The exit code, and what talosctl says without its numbers."""
+    """The exit code, and talosctl's output with numbers masked."""
     try:
         done = subprocess.run(
             [cluster.binary("talosctl"), "--talosconfig=talosconfig", "-n", node, *command.split()],
@@ -62,17 +63,17 @@ def answer(cluster: Cluster, node: str, command: str) -> str:
         )
     except subprocess.TimeoutExpired:
         return "no answer"
-    # Which events a service has had differs from run to run.
+    # A service's events differ from run to run.
     text = done.stdout.partition("\nEVENTS")[0] + done.stderr
     text = re.sub(r"[\w+/=]{100,}|\b[0-9a-f]{8}-[0-9a-f-]{27}\b|\b[0-9a-f]{6,}\b", "0", text)
     text = re.sub(r"\d+(\.\d+)*( [kM]B)?", "0", text)
-    # Why a server that is off cannot be reached is up to the network.
+    # The error for a powered-off server depends on the network.
     text = re.sub(r'(Error while dialing)[^"]*', r"\1", text)
     return f"{done.returncode}: " + re.sub(r"[ \t-]+", " ", text)
 
 
 def differences(both: Both, node: str, *commands: str) -> dict[str, list[str]]:
-    """The emulated and the real answer to each command where they differ. All are sent at once, because many never end."""
+    """The emulated and real responses that differ. Commands run concurrently, because many hang."""
     with ThreadPoolExecutor(2 * len(commands)) as threads:
         sent = {one: [threads.submit(answer, c, node, one) for _, c in both] for one in commands}
     answers = {command: [one.result() for one in pair] for command, pair in sent.items()}
@@ -80,7 +81,7 @@ def differences(both: Both, node: str, *commands: str) -> dict[str, list[str]]:
 
 
 def agree(both: Both, node: str, *questions: str) -> None:
-    """Ask until the answers are the same: the two kinds do not reach a situation at the same moment."""
+    """Retry until the responses match: the two kinds of nodes reach a state at different times."""
     left = questions
 
     def same() -> bool:
@@ -196,7 +197,8 @@ def test_a_killed_lab_leaves_nothing_after_its_next_start_and_end(both: Both) ->
     lab.start()
     lab.stop()
 
-    # A cgroup goes after its last process, and namespaces with it unless they are mounted.
+    # A cgroup is removed after its last process exits, and so are its namespaces unless they are
+    # mounted.
     assert cgroups(lab.directory) == []
     assert lab.children() == []
     assert str(lab.directory) not in Path("/proc/self/mountinfo").read_text()

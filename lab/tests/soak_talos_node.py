@@ -1,6 +1,7 @@
-"""What only emulated nodes do, against the real talosctl and kubectl, without the Hetzner emulator.
+"""
+Features of emulated nodes only, tested with the real talosctl and kubectl, without Hetzner.
 
-One daemon serves the whole module: the tests follow the life of a cluster and build on each other.
+One daemon serves the whole module. The tests share a cluster and build on each other.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ def test_etcd_goes_back_over_a_minor_only_when_it_is_asked_to(cluster: Cluster) 
         return re.search(r"^STATE +Running$", found, re.MULTILINE) is not None
 
     def storage(version: str) -> bool:
-        # Talos does not answer this at all where etcd does not run.
+        # Talos never responds to this command if etcd is not running.
         return runs() and f" {version}.0" in cluster.talosctl("10.0.0.11", "etcd", "status")
 
     def downgrade(*words: str) -> str:

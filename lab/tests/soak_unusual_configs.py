@@ -1,4 +1,4 @@
-"""What the emulated node does with settings of Talos that Oxide leaves alone, and other tools use."""
+"""The emulated node's handling of Talos settings that other tools use and Oxide does not."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ VIRTUAL = "10.0.0.5"
 
 @pytest.fixture
 def manifest() -> Iterator[str]:
-    """URL of a manifest, which only who sends the right header gets."""
+    """URL of a manifest that requires an authentication header."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -34,7 +34,7 @@ def manifest() -> Iterator[str]:
             self.wfile.write(b"{apiVersion: v1, kind: ConfigMap, metadata: {name: fetched}}")
 
         def log_message(self, *_: object) -> None:
-            """Say nothing."""
+            """Disable logging."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()

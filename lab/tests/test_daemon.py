@@ -1,4 +1,4 @@
-"""Daemons start, answer, end with all they started, and are never mistaken for others."""
+"""Daemons start, respond, stop with their children, and are not confused with other processes."""
 
 import json
 import socket
@@ -128,7 +128,7 @@ def test_what_a_daemon_started_ends_with_it(
     daemon.stop()
 
     child = int((tmp_path / "child").read_text())
-    # The kernel takes a moment to bury what was killed.
+    # The kernel takes a moment to remove a killed process.
     deadline = time.monotonic() + 5
     while procfs.look(child) and time.monotonic() < deadline:
         time.sleep(0.05)

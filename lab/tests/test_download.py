@@ -1,4 +1,4 @@
-"""What makers publish is installed whole and checked, or built; nobody waits for a silent server."""
+"""Upstream releases are downloaded and verified, or else built. Unreachable servers time out."""
 
 import hashlib
 import os
@@ -27,7 +27,7 @@ from lab.tools.releases import Release
 
 @pytest.fixture
 def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ReleaseServer]:
-    """A mirror, and an empty place for what is installed from it."""
+    """A mirror, and an empty installation directory."""
     monkeypatch.setattr(paths, "LAB", tmp_path / "lab")
     for name in ("BIN", "DOWNLOADS", "PLUGINS", "KUBERNETES", "LOG", "STAMPS"):
         monkeypatch.setattr(paths, name, paths.LAB / name.lower())
@@ -39,7 +39,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[ReleaseS
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A download that is kept waiting ends soon, but not by the pauses of a busy machine."""
+    """Shorten the stall timeout, but keep it above the pauses of a busy machine."""
     monkeypatch.setattr(fetch, "STALL", 2)
 
 
@@ -217,7 +217,7 @@ def test_an_interrupted_download_leaves_nothing(server: ReleaseServer) -> None:
 
 @pytest.fixture
 def compiler(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A Go that is alone on PATH and fails; returns the file that it writes to."""
+    """Puts only a failing `go` on PATH, and returns the file that logs its calls."""
     calls = tmp_path / "calls"
     calls.touch()
     go = tmp_path / "path" / "go"

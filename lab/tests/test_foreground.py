@@ -1,4 +1,4 @@
-"""A foreground command gets each interrupt once, and the caller learns of it."""
+"""A foreground command receives each interrupt once, and the exit code reports it."""
 
 import os
 import signal

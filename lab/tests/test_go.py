@@ -45,7 +45,7 @@ def _output(events: list[dict[str, Any]]) -> str:
 
 
 def test_go_test_succeeds(go_test: subprocess.CompletedProcess[str]) -> None:
-    """Reports what belongs to no single test, such as a compile error."""
+    """Reports failures outside of any single test, such as a compile error."""
     outside_tests = [event for event in _events(go_test) if "Test" not in event]
 
     assert go_test.returncode == 0, _output(outside_tests) + go_test.stderr

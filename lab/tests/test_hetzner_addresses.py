@@ -1,4 +1,4 @@
-"""Addresses that the Hetzner emulator gives out."""
+"""IP address allocation in the Hetzner emulator."""
 
 from ipaddress import IPv4Address, IPv4Network
 

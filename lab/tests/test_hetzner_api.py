@@ -179,7 +179,7 @@ def test_power_type_and_protection_follow_the_rules(slow_cloud: Client) -> None:
     assert refusal(server.delete) == "locked"
     finish(running)
     assert cloud.servers.get_by_id(server.id).status == "off"
-    # A smaller disk, another architecture, the type that it has.
+    # A smaller disk, a different architecture, and the current type.
     for name in ("cx23", "cax31", "cx33"):
         assert refusal(server.change_type, ServerType(name), False) == "invalid_server_type"
     finish(server.change_type(ServerType("cx43"), upgrade_disk=False))

@@ -1,4 +1,4 @@
-"""Planned faults of the Hetzner emulator."""
+"""Fault injection in the Hetzner emulator."""
 
 import re
 

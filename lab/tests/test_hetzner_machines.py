@@ -1,4 +1,4 @@
-"""The Hetzner emulator and the machines behind its servers, and its life across restarts."""
+"""The machines behind the Hetzner emulator's servers, and its state across restarts."""
 
 from __future__ import annotations
 

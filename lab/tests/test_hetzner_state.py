@@ -1,4 +1,4 @@
-"""How the Hetzner emulator keeps its objects."""
+"""Persistence of the Hetzner emulator's objects."""
 
 import asyncio
 import stat

@@ -1,4 +1,4 @@
-"""Orphaned helpers of a killed engine are ended; what people run is left alone."""
+"""A killed engine's orphaned helpers are stopped, and users' processes are left alone."""
 
 import os
 import shutil
@@ -21,7 +21,7 @@ def home(tmp_path: Path) -> Path:
 
 @contextmanager
 def running(name: str, home: Path, under: str = "") -> Iterator[subprocess.Popen[bytes]]:
-    """Runs something that is called `name`, below a parent that is called `under`."""
+    """Runs a process named `name` under a parent named `under`."""
     program = f"exec -a {name} {shutil.which('sleep')} 60"
     command = ["bash", "-c", program]
     if under:
@@ -42,7 +42,7 @@ def found(home: Path) -> set[str]:
 
 
 def wait_for(name: str, home: Path) -> None:
-    """Waits until the shell has become the program."""
+    """Waits until the shell has exec'd the program."""
     for _ in range(2000):
         if any(
             one.command and Path(one.command[0]).name == name

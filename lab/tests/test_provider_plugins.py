@@ -1,4 +1,4 @@
-"""Provider plugins lie where the engine of an instance looks, in the version that the SDK wants."""
+"""Provider plugins are installed where the engine looks, in the version that the SDK requires."""
 
 from pathlib import Path
 

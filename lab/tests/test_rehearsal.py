@@ -1,4 +1,4 @@
-"""What a rehearsal reads of somebody's stack, and what it tells of the nodes."""
+"""How a rehearsal reads a user's stack and reports on its nodes."""
 
 import json
 from collections.abc import Mapping
@@ -28,7 +28,7 @@ CONFIG = {
 
 
 class FakePulumi:
-    """Answers as `pulumi` does, which shows no secret."""
+    """Responds like `pulumi`, with secrets hidden."""
 
     def __init__(self, resources: list[Any], result: str = "succeeded") -> None:
         self.history = [{"kind": "update", "result": result, "config": CONFIG}]

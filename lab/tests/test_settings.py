@@ -37,7 +37,7 @@ def test_an_octet_in_use_is_passed_over(tmp_path: Path) -> None:
 
 
 def test_instances_that_are_chosen_side_by_side_never_get_one_octet(tmp_path: Path) -> None:
-    """None of them runs yet, so none has made its claim."""
+    """None of them is running yet, so none has bound its claim port."""
     choose = "import sys; from lab import settings; print(settings._allocate(False).octet, flush=True); sys.stdin.read()"
     command = [sys.executable, "-c", choose]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}

@@ -19,7 +19,7 @@ def config_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 class RecordingLab:
-    """Stands for a lab whose Pulumi only notes what it is asked."""
+    """A fake lab that only records the Pulumi commands."""
 
     endpoint = "http://127.0.0.1:20160/v1"
     token = "t" * 64

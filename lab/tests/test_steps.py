@@ -1,4 +1,4 @@
-"""`make up` tells which steps took longest."""
+"""`make up` reports the slowest steps."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The installation builds pinned tools, takes fit ones from PATH and does nothing twice."""
+"""The installer builds pinned tools, uses compatible ones from PATH, and is idempotent."""
 
 import os
 import re
@@ -31,7 +31,7 @@ def script() -> Script:
 
 @pytest.fixture
 def lab_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The places of an installation, in a directory of the test."""
+    """Redirects the installation's paths to a temporary directory."""
     for name in ("BIN", "LOG", "STAMPS", "KUBERNETES", "PLUGINS"):
         monkeypatch.setattr(paths, name, tmp_path / "lab" / name.lower())
     monkeypatch.setattr(paths, "LAB", tmp_path / "lab")
@@ -108,7 +108,8 @@ def test_every_tool_is_pinned_with_its_checksums() -> None:
 
 @pytest.mark.parametrize("module", ["real", "real/coredns"])
 def test_real_nodes_reuse_the_compiled_packages_of_the_other_tools(module: str) -> None:
-    # With a different version of one of these, Go compiles all that imports it again: a fifth of the installation.
+    # A different version of one of these makes Go recompile everything that imports it, a fifth of
+    # the installation.
     basic = (
         r"golang\.org/x/|google\.golang\.org/|go\.opentelemetry\.io/|k8s\.io/(?:utils|kube-openapi)"
     )
@@ -181,7 +182,7 @@ def test_a_tool_for_later_is_built_when_it_is_first_used(
     monkeypatch.setattr(install, "makers_tools", lambda: [replace(tool, on_demand=True)])
     monkeypatch.setattr(install, "own_programs", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install.virtualenv, "install", lambda _: None)
-    # A Pulumi from elsewhere has its language host.
+    # An external Pulumi includes its language host.
     (paths.BIN / "pulumi").symlink_to("/usr/bin/true")
     installed = "echo '#!/bin/sh\necho thing \"$@\"' > lab/bin/thing"
     script(lab_dir / ".venv/bin/python", f'echo "$@" >> asked; {installed}')

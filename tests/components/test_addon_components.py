@@ -1,4 +1,4 @@
-"""What a cluster declares of its add-ons."""
+"""The resources that a cluster declares for its add-ons."""
 
 import json
 from collections.abc import Iterator
@@ -88,7 +88,7 @@ def test_an_encrypted_class_comes_after_its_passphrase() -> None:
     assert "x-csi-passphrase" in secret.dependencies
     assert secret.inputs["metadata"]["name"] == "hcloud-csi-encryption"
     assert "kubeconfig" in recorder.named("x-csi-passphrase").secret_inputs
-    # Its absence is refused while volumes need it.
+    # Disabling it is rejected while volumes need it.
     guarded = recorder.named("x-cp-api").inputs["addons"]
     assert guarded == ["csi", "csi.encryptedStorageClass"]
 
@@ -134,7 +134,7 @@ def test_the_autoscaler_learns_how_servers_are_made_from_a_secret_alone() -> Non
 
     assert others == []
     assert "stringData" in secret.secret_inputs
-    # A Talos upgrade removes the snapshot of which the autoscaler would know the id.
+    # Select the image by label: a Talos upgrade deletes the snapshot that an ID would refer to.
     assert config["imagesForArch"] == {"arm64": "cluster=x,talos-image=arm"}
     assert config["taints"] == [{"key": "batch", "value": "", "effect": "NoSchedule"}]
     assert config["serverLabels"].items() >= {"cluster": "x", "pool": "batch"}.items()
@@ -170,7 +170,7 @@ def test_the_autoscaler_gets_a_group_of_lower_priority_for_each_fallback_type() 
 
 
 def test_the_autoscaler_knows_every_label_and_taint_before_there_is_a_node() -> None:
-    """It starts an empty pool only for pods that would fit such a node."""
+    """It scales up an empty pool only for pods that would fit its nodes."""
     register = {"register-with-taints": "gpu=:NoSchedule", "node-labels": "rack=r1,kind=none"}
     patches = [
         {"machine": {"nodeLabels": {"disk": "ssd", "kind": "all"}}},

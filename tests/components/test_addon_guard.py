@@ -1,4 +1,4 @@
-"""What keeps an add-on from being switched off."""
+"""The checks that prevent an add-on in use from being disabled."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -75,7 +75,7 @@ def test_the_passphrase_stays_while_volumes_need_it(cluster: Cluster) -> None:
     assert "oxide:addons.csi.encryptedStorageClass cannot be disabled" in refusal
     assert "1 PersistentVolume of hcloud-volumes-encrypted" in refusal
     assert "(pv-4)" in refusal
-    # One reason is enough where the whole driver would go.
+    # Only one reason is reported if the whole driver would be removed.
     assert len(switch_off_refusals(before, [], "kubeconfig")) == 1
 
 

@@ -46,7 +46,7 @@ class _Api(KubernetesApi):
 
 @pytest.fixture
 def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Servers that were asked; the first answer is that it is not ready."""
+    """The servers that were queried. The first response is "not ready"."""
     _Api.asked = []
     monkeypatch.setattr(api_gate, "KubernetesApi", _Api)
     clock = Clock()
@@ -185,6 +185,6 @@ def test_a_refresh_that_is_going_to_fail_names_the_command_that_works(
     runs.refresh()
     assert warnings == []
 
-    # One control plane, or the state of an older release.
+    # The case of a single control plane, or of an older release's state.
     runs.gate.read("id", _props())
     assert "`oxide recover`" in warnings[0]

@@ -17,7 +17,7 @@ CONDITION = {"resource": "volumes", "json_path": "{.status.health}", "value": "o
 
 @pytest.fixture
 def pool(living: Living, monkeypatch: pytest.MonkeyPatch) -> Pool:
-    """A pool whose volume is degraded for good as soon as one of the three servers is gone."""
+    """A pool whose volume is permanently degraded once one of its three servers is deleted."""
     pool = Pool(living, monkeypatch)
     monkeypatch.setattr(
         ConditionCheck, "unmet_reason", lambda _: "degraded" if len(pool.servers) < 3 else None

@@ -1,4 +1,6 @@
-"""Nodes of an autoscaled pool: old ones are replaced one after another, and all go with the pool."""
+"""
+Outdated nodes of an autoscaled pool are replaced one by one, and all are deleted with the pool.
+"""
 
 import json
 import time
@@ -26,7 +28,7 @@ GROUP = node_group("demo", "worker")
 
 
 def server(name: str, address: str, config: str = "", network: int = 7) -> Any:
-    """A server at Hetzner; with a config it is one that the autoscaler has made."""
+    """A Hetzner server. With a config, it is one that the autoscaler created."""
     made = {NODE_GROUP_LABEL: "demo-worker", "pool": "worker", "config": config} if config else {}
     made["cluster"] = "demo"
     link = SimpleNamespace(network=SimpleNamespace(id=network), ip=address)
@@ -41,7 +43,7 @@ def autoscaler(most: int, groups: Iterable[str]) -> dict[str, Any]:
 
 
 class Pool:
-    """The three workers of the fake cluster as nodes that the autoscaler has made, all with an old config but the last."""
+    """The fake cluster's three workers as autoscaled nodes. All but the last have an old config."""
 
     def __init__(self, living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
         self.living, self.cluster = living, living.cluster
@@ -49,7 +51,7 @@ class Pool:
             server(f"demo-worker-{i}", f"10.0.1.{i}", "old" if i < 3 else "new") for i in (1, 2, 3)
         ]
         self.serves: list[str] = []
-        """Node groups for which the autoscaler makes nodes; none where there is no Deployment."""
+        """The node groups that the autoscaler manages. Empty if it has no Deployment."""
         self.replicas = 1
         self.most = 5
         self.autoscalers: list[Any] = []
@@ -57,7 +59,7 @@ class Pool:
         self.pods: dict[str, Any] = {}
         """Pods on nodes."""
         self.is_silent = False
-        """Whether Hetzner does not answer."""
+        """Whether Hetzner is unreachable."""
         fakes: Any = self.cluster
         fakes.request = self._request
         self._others, fakes.items = self.cluster.items, self._items
@@ -70,7 +72,7 @@ class Pool:
     def _listed(self, **_selector: Any) -> list[Any]:
         if self.is_silent:
             raise ConnectTimeout("timed out")
-        # Somebody has renamed it.
+        # A user has renamed it.
         control_plane = server("office-1", "10.0.0.11")
         control_plane.labels = naming.labels("demo", pool="cp", index=1)
         return [control_plane, *self.servers]
@@ -225,7 +227,7 @@ def test_a_server_with_the_same_labels_in_another_network_is_somebody_elses(pool
 
 
 def _leave_pods_without_a_place(monkeypatch: pytest.MonkeyPatch, seconds: float = 10**6) -> None:
-    """After the first drain no node takes the pods, until some time has passed."""
+    """Leave the pods unschedulable for a while after the first drain."""
     looks: list[float] = []
 
     def waiting(*_: Any) -> set[str]:
@@ -241,7 +243,7 @@ def _leave_pods_without_a_place(monkeypatch: pytest.MonkeyPatch, seconds: float 
 def test_a_node_stays_in_service_until_another_has_its_pods(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """New nodes may not come up with the new config; the old ones then carry on."""
+    """New nodes may fail with the new config. The old nodes must then keep running."""
     props = pool.props()
 
     for _ in range(2):
@@ -257,7 +259,7 @@ def test_a_node_stays_in_service_until_another_has_its_pods(
 def test_pods_that_had_no_node_before_do_not_hold_up_the_replacement(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A queue may be longer than the pool can become."""
+    """More pods may be pending than the pool can ever hold."""
     pod = {"metadata": {"ownerReferences": [{"uid": "queue"}]}}
     monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [pod])
     for module in (autoscaled_pool, pending_pods):
@@ -320,7 +322,7 @@ def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
             life_cycle.update("demo", props, props)
     assert pool.cluster.done == []
 
-    # The autoscaler has just deleted a server, whose node takes everything.
+    # The autoscaler has just deleted a server, and its Node still accepts any pod.
     pool.servers.pop()
     pool.cluster.nodes["demo-worker-3"]["spec"]["taints"] = []
     pool.cluster.nodes["demo-worker-3"]["metadata"]["labels"] = node
@@ -341,7 +343,7 @@ def test_the_last_pool_stops_the_autoscaler_before_its_nodes_go(pool: Pool) -> N
 
 
 def test_a_pool_takes_its_own_nodes_alone(pool: Pool) -> None:
-    """As with `pulumi destroy --target`: the autoscaler still makes nodes for all pools."""
+    """As with `pulumi destroy --target`, the autoscaler still creates nodes for all pools."""
     other = node_group("demo", "other")
     pool.serves = [other, GROUP]
     pool.servers[2].labels["pool"] = "other"
@@ -351,7 +353,7 @@ def test_a_pool_takes_its_own_nodes_alone(pool: Pool) -> None:
     assert pool.cluster.done[0] == f"the autoscaler serves {other}"
     assert [server.name for server in pool.servers] == ["demo-worker-3"]
 
-    # The next run has the pool again, and nothing that tells it of the change of the Deployment.
+    # The next run has the pool again, but its state does not show that the Deployment was changed.
     life_cycle.create(pool.props())
     assert pool.serves == [other, GROUP]
 
@@ -365,7 +367,7 @@ def test_an_autoscaler_with_other_pools_goes_on(pool: Pool) -> None:
 
 
 def test_a_pool_that_cannot_go_is_in_service_again(pool: Pool) -> None:
-    """The operator may want it back, and Pulumi would see no difference."""
+    """The operator may revert the removal, and Pulumi would then see no diff."""
     pool.serves = [GROUP]
     pool.cluster.blocked = {"demo-worker-2"}
     kept = {"cluster-autoscaler.kubernetes.io/scale-down-disabled": "true"}
@@ -426,7 +428,10 @@ def test_a_refresh_after_a_run_that_was_cut_off_makes_the_next_one_put_the_pool_
 def test_pods_of_others_without_a_place_do_not_stop_the_roll_out(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A queue may be longer than the pool can become, and grow while nodes are replaced."""
+    """
+    More pods may be pending than the pool can hold, and their number may grow during the
+    replacement.
+    """
     pods = [
         {
             "metadata": {"namespace": "default", "name": name, "ownerReferences": [{"uid": name}]},
@@ -440,7 +445,7 @@ def test_pods_of_others_without_a_place_do_not_stop_the_roll_out(
 
 
 def test_no_server_goes_while_the_cluster_does_not_answer(pool: Pool) -> None:
-    """It may be restarting, and its pods would end without a drain."""
+    """The API may only be restarting, and the server's pods would be killed without a drain."""
     pool.cluster.api_down = True
 
     with pytest.raises(OxideError, match="timed out"):

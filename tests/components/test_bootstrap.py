@@ -1,4 +1,4 @@
-"""The guarded bootstrap, against a talosctl of our own that answers from a table."""
+"""The guarded bootstrap, tested with a fake talosctl that responds from a table."""
 
 import json
 import stat
@@ -56,7 +56,7 @@ print(answer)
 
 
 class FakeTalos:
-    """A talosctl on PATH whose answers a test sets and whose calls it reads."""
+    """A talosctl on PATH with scripted responses and a log of its calls."""
 
     def __init__(self, directory: Path) -> None:
         self._table = directory / "table.json"
@@ -74,7 +74,9 @@ class FakeTalos:
         script.chmod(script.stat().st_mode | stat.S_IXUSR)
 
     def answer(self, answers: dict[str, str], *, pulls_that_fail: int = 0) -> None:
-        """Set the answers by node and words. After a bootstrap etcd runs, unless it lacks its image."""
+        """
+        Set the answers by node and words. After a bootstrap etcd runs, unless it lacks its image.
+        """
         table = {"answers": answers, "pulls_that_fail": pulls_that_fail}
         self._table.write_text(json.dumps(table))
 
@@ -83,7 +85,7 @@ class FakeTalos:
 
 
 class FakeHetzner:
-    """Hetzner with these servers, which are all that it has."""
+    """A Hetzner project with only these servers."""
 
     all: ClassVar[list[Any]] = []
 
@@ -101,13 +103,13 @@ def _server(id_: str, address: str) -> Any:
 
 
 def _sees(monkeypatch: pytest.MonkeyPatch, ids: dict[int, str] | None) -> None:
-    """Let Hetzner show control planes on servers with these ids; None lets it be silent."""
+    """Make Hetzner list control planes with these server IDs. None makes it unreachable."""
     seen = ids and {f"demo-cp-{i}": _server(id_, f"192.0.2.{i}") for i, id_ in ids.items()}
     monkeypatch.setattr(BootstrapProps, "seen", lambda *_: seen)
 
 
 ALL = {1: "1001", 2: "1002", 3: "1003"}
-"""Ids of the servers on record."""
+"""IDs of the servers in the state."""
 
 
 @pytest.fixture
@@ -142,7 +144,7 @@ def _props() -> dict[str, Any]:
 
 
 def _answers(has_data: dict[int, bool | None], bootstrap_says: str = "done") -> dict[str, str]:
-    """Answers of control planes with data (True), without (False), or silent (None)."""
+    """Responses of control planes with data (True), without data (False), or unreachable (None)."""
     answers = {}
     for index, data in has_data.items():
         if data is None:
@@ -304,7 +306,7 @@ NO_IMAGE = 'Failed to run pre stage: failed to pull image "registry.k8s.io/etcd:
 
 @pytest.fixture
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let waits last, with looks at what Talos has given up each time."""
+    """Use longer timeouts, and check for failed Talos services on every poll."""
     monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 30.0)
     monkeypatch.setattr(bootstrap, "BOOT_TIMEOUT", 30.0)
     monkeypatch.setattr(waiting, "REVIVAL_INTERVAL", 0.0)
@@ -326,7 +328,7 @@ def test_etcd_that_talos_has_given_up_is_bootstrapped_again_on_the_same_node(
 @pytest.mark.parametrize(
     ("holders", "event"),
     [
-        # Somebody else has founded the cluster meanwhile.
+        # Another process has bootstrapped the cluster in the meantime.
         ([3], NO_IMAGE),
         (
             [],
@@ -416,7 +418,7 @@ def test_without_talosctl_the_error_says_where_to_get_it(
 
 @pytest.fixture
 def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What the provider leaves in the engine's display."""
+    """The provider's persistent messages in the engine's display."""
     texts: list[str] = []
 
     def log(_urn: str | None, text: str, *, ephemeral: bool, severity: Any) -> None:
@@ -571,7 +573,7 @@ def test_a_server_that_is_to_be_replaced_is_not_taken_for_one_that_the_state_has
 def test_servers_that_are_about_to_be_replaced_are_not_taken_for_lost_ones(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The engine asks for each of them before it deletes any."""
+    """The engine requests a diff for each server before it deletes any."""
     talos.answer(_living([1, 2, 3]))
     _sees(monkeypatch, ALL)
     this_run().cluster("demo").replacing = {"demo-cp-2", "demo-cp-3"}
@@ -612,9 +614,9 @@ def test_a_state_that_has_lost_living_servers_is_no_loss_of_etcd(
     [
         (Unknown(), "198.51.100.9", "has 198.51.100.9 at Hetzner instead of 192.0.2.2", ""),
         (Unknown(), "", "has no public address at Hetzner instead of 192.0.2.2", ""),
-        # A run without preview has paid for it already.
+        # A run without a preview has already created the billed IP.
         ("203.0.113.5", "198.51.100.9", "would create an unused, billed primary IP", ""),
-        # What is recorded is never refused.
+        # A value that is already in the state is never rejected.
         ("192.0.2.2", "198.51.100.9", "", "`oxide recover` imports that IP address"),
         ("198.51.100.9", "198.51.100.9", "", ""),
         (Unknown(), "192.0.2.2", "", ""),
@@ -638,7 +640,7 @@ def test_no_address_is_made_for_a_control_plane_that_has_got_a_different_one(
 
 
 FOREIGN = [{}, {1: "8", 2: "9", 3: "10"}]
-"""What another project shows: nothing, or another cluster of the same name."""
+"""The contents of a different project: nothing, or another cluster with the same name."""
 
 
 @pytest.mark.parametrize("shown", FOREIGN)
@@ -656,7 +658,7 @@ def test_a_cluster_that_answers_while_hetzner_does_not_know_it_has_another_token
 
     assert "demo-cp-2 answers: the token belongs to another project" in refusal
     assert "hcloud:token" in refusal
-    # The preview of a refresh ends before the state loses everything.
+    # The refresh must fail in its preview, before it empties the state.
     with pytest.raises(OxideError, match="the token belongs to another project"):
         ByText(BootstrapLifeCycle()).read("demo", _props())
 
@@ -680,7 +682,7 @@ def test_a_project_without_anything_of_the_cluster_is_suspected_to_be_another(
     assert asked == [("demo", {"192.0.2.1", "192.0.2.2", "192.0.2.3"})]
     assert "wrong project, use the token of the cluster's" in refusal
     assert "destroy" not in refusal
-    # Who has lost everything brings it back into any project.
+    # A restore after a total loss is allowed in any project.
     assert _refusals(_props(), _on_servers(*ids, restore_from="./etcd.db")) == []
 
 
@@ -721,7 +723,7 @@ def test_only_a_snapshot_lets_a_run_look_for_data_again(said: list[str]) -> None
 
 
 def _asked_before_a_replacement(*replaced: int) -> dict[str, Any]:
-    """Inputs as the engine has them when it asks what the deletion of these servers would change."""
+    """The inputs with which the engine probes the effect of deleting these servers."""
     names = [node["name"] for node in _props()["control_planes"]]
     servers = {
         f"server_of_{name}": UNKNOWN if index in replaced else str(index)
@@ -750,7 +752,7 @@ def _members(*indices: int, learner: int = 0) -> str:
 
 
 def _living(members: list[int], *silent: int) -> dict[str, str]:
-    """Answers of a living cluster with these members of etcd, some of whose control planes are silent."""
+    """Responses of a running cluster with these etcd members, some of which are unreachable."""
     answers = _answers({i: None if i in silent else i in members for i in EMPTY})
     listed = {key: _members(*members) for key in answers if key.endswith("etcd members")}
     no_etcd = {
@@ -764,7 +766,7 @@ def _living(members: list[int], *silent: int) -> dict[str, str]:
 
 @pytest.fixture
 def begun(monkeypatch: pytest.MonkeyPatch, talos: FakeTalos) -> None:
-    """A process whose engine has replaced nothing yet, and a cluster that is well."""
+    """A healthy cluster, and a run that has replaced nothing yet."""
     monkeypatch.setattr(bootstrap_refusals, "QUORUM_TIMEOUT", 0)
     _sees(monkeypatch, ALL)
     talos.answer(_living([1, 2, 3]))
@@ -810,7 +812,9 @@ def test_a_learner_that_never_got_a_vote_may_be_replaced(talos: FakeTalos) -> No
 def test_a_server_that_is_gone_already_is_no_replacement(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The engine asks for it again while its successor could not be made, whatever has become of the others."""
+    """
+    The engine probes it again until its successor exists, regardless of the other servers' state.
+    """
     talos.answer(_living([1, 2, 3], 1, 2, 3))
     _sees(monkeypatch, {1: "1001", 3: "1003"})
     assert not ByText(BootstrapLifeCycle()).diff("demo", {}, _asked_before_a_replacement(2)).changes
@@ -832,11 +836,11 @@ def test_a_new_control_plane_has_no_vote_in_a_replacement(talos: FakeTalos) -> N
 
 @pytest.mark.usefixtures("begun")
 def test_a_second_control_plane_is_not_replaced_in_the_same_run() -> None:
-    """Outputs are those of the creation: the cluster may have had one control plane then."""
+    """The outputs date from the creation, when the cluster may have had one control plane."""
     olds = {**_props(), "control_planes": _props()["control_planes"][:1]}
     provider = ByText(BootstrapLifeCycle())
     assert not provider.diff("demo", olds, _asked_before_a_replacement(1)).changes
-    # The engine asks once for each thing that goes with the same server.
+    # The engine probes once for each resource that is replaced with the same server.
     assert not provider.diff("demo", olds, _asked_before_a_replacement(1)).changes
 
     with pytest.raises(OxideError, match=r"-cp-1, \S+-cp-3 would be replaced in one run"):

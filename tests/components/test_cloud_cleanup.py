@@ -1,4 +1,4 @@
-"""What a destroy clears at Hetzner, and what it leaves alone."""
+"""Which Hetzner objects a destroy deletes, and which it keeps."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -36,7 +36,7 @@ class Cloud:
         self.finished: list[str] = []
         """Load balancers whose deletion was waited for."""
         self.detached: list[tuple[str, int]] = []
-        """Load balancers that were taken out of a network."""
+        """Load balancers that were detached from a network."""
         self.stuck: set[str] = set()
         """Load balancers whose deletion fails after it has begun."""
         self.alive: list[Any] = []
@@ -160,7 +160,7 @@ def test_only_what_lies_in_the_clusters_own_subnets_goes(cloud: Cloud, said: lis
 
 
 def test_the_default_route_of_a_shared_network_stays(cloud: Cloud, said: list[str]) -> None:
-    """It covers the addresses of pods, too, and others reach the internet through it."""
+    """It also covers the pod CIDR, and other servers reach the internet through it."""
     cloud.routes.append("0.0.0.0/0")
 
     destroy()
@@ -237,7 +237,7 @@ def test_the_passphrase_of_kept_volumes_is_to_be_saved_before_it_goes(
 
 
 def test_what_somebody_has_protected_is_kept_and_named(cloud: Cloud, said: list[str]) -> None:
-    """Its users were told to protect a load balancer whose address must stay."""
+    """Users are advised to protect a load balancer whose IP address must be kept."""
     for kept in (cloud.balancer_objects[0], cloud.volume_objects[0]):
         kept.protection = {"delete": True}
     ByText(CloudCleanupLifeCycle()).read("demo", {**PROPS, "delete_volumes": True})
@@ -273,7 +273,7 @@ def test_a_deleted_server_that_hetzner_goes_on_listing_is_deleted_once(
 
     def listed(*, label_selector: str = "") -> list[Any]:
         listings.append(label_selector)
-        # Without an end, the loop would ask for ever.
+        # Fail instead of polling forever.
         assert len(listings) < 9
         return [made] if len(listings) < 5 else []
 
@@ -303,7 +303,10 @@ def test_ctrl_c_ends_the_removal_of_the_autoscalers_servers(
 def test_of_servers_outside_of_any_network_only_new_ones_are_taken_for_the_autoscalers(
     cloud: Cloud, said: list[str], status: str, goes: bool
 ) -> None:
-    """A new server gets its network last. One that runs without any may be that of another cluster with this name."""
+    """
+    A new server is attached to its network last. A running server without a network may belong to
+    another cluster with this name.
+    """
     made = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
     server = cloud.server("demo-batch-1a2b-79", "", **made)
     server.private_net, server.status = [], status

@@ -1,4 +1,4 @@
-"""Nodes get known to the cloud controller, new ones and old ones."""
+"""New and existing nodes are registered with the cloud controller."""
 
 from typing import Any
 
@@ -15,7 +15,7 @@ DEDICATED = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}
 
 
 class Cluster:
-    """Nodes, and a controller that initialises one with each look at it."""
+    """Nodes, and a controller that initializes one on each poll."""
 
     def __init__(self) -> None:
         self.nodes: dict[str, dict[str, Any]] = {}

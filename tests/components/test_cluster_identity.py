@@ -1,4 +1,4 @@
-"""The guard over what cannot change on a live cluster. Provider methods are called as the engine calls them."""
+"""The guard for a running cluster's immutable settings, called as the engine calls it."""
 
 from datetime import date
 from typing import Any
@@ -77,7 +77,7 @@ def test_chosen_versions_have_to_fit_the_recorded_ones() -> None:
     (failure,) = provider.check(recorded, {**BORN, "kubernetes_version": "1.36.0"}).failures
 
     assert "oxide:cilium.version: 1.19.6 is tested with Kubernetes 1.32 to 1.35" in failure.reason
-    # What runs already is nobody's mistake.
+    # A version that is already running is not rejected.
     old = {**recorded, "cilium_version": "1.2.3"}
     assert provider.check(old, dict(BORN)).failures == []
 
@@ -89,7 +89,8 @@ def test_secrets_from_a_file_are_for_new_clusters_only() -> None:
 
     born_with_it = {**_recorded(), **file}
     assert not provider.check(born_with_it, {**BORN, **file}).failures
-    # Its removal changes nothing. The engine records inputs in every run, so that the same file comes too late then as well.
+    # Removing it changes nothing. The engine saves the inputs in every run, so setting the same
+    # file again afterwards is also too late.
     without = provider.check(born_with_it, dict(BORN))
     assert not without.failures
     assert not provider.diff("demo", born_with_it, without.inputs).changes
@@ -204,7 +205,7 @@ def test_a_missing_talosctl_is_told_before_there_are_servers(
 
     (failure,) = provider.check({}, dict(BORN)).failures
     assert failure.reason.startswith("talosctl is not on PATH; install")
-    # A cluster that lives is looked at without it.
+    # An existing cluster is checked without talosctl.
     recorded = provider.check({}, dict(BORN)).inputs
     assert provider.check(recorded, dict(BORN)).failures == []
 
@@ -227,7 +228,7 @@ def test_definitions_that_cannot_be_had_are_refused_before_a_node_leaves(
 
     assert reasons({}, wanted) == reasons(recorded, wanted) != []
     assert asked[1] == ("v1.4.1", "kubernetes-sigs/gateway-api")
-    # What the cluster has is not fetched again, and an earlier release has recorded no source.
+    # Installed CRDs are not fetched again. An earlier release recorded no source.
     for before in ("kubernetes-sigs/gateway-api", None):
         assert reasons({**recorded, "gateway_api": before}, wanted) == []
     assert reasons({**recorded, "gateway_api": None}, {**wanted, "cilium_version": "1.20.0"})

@@ -1,4 +1,4 @@
-"""Arguments that a component refuses before it declares anything, because a mistake would do harm in silence."""
+"""Arguments that a component rejects up front, because a mistake would cause silent damage."""
 
 from collections.abc import Callable
 from typing import Any
@@ -25,9 +25,9 @@ POOL = {"name": "db", "count": 2, "server_type": "cx33"}
 
 
 def _refusal(component: Callable[..., object], args: Any) -> list[str]:
-    """The problems that are told, none of anything having been declared."""
+    """Return the reported problems, and assert that no resource was declared."""
     recorder = prepare()
-    # What Pulumi shows without a traceback.
+    # Pulumi shows a RunError without a traceback.
     with pytest.raises(pulumi.RunError) as refused:
         component("one", args)
     assert recorder.registrations == []
@@ -71,7 +71,7 @@ def test_ranges_are_checked_once_they_are_known() -> None:
 
     assert len(finished_rules("worker", args, ["203.0.113.7/32"])) == 3
     assert len(finished_rules("worker", everybody, ["0.0.0.0/0"])) == 3
-    # What the preview of a new cluster may show.
+    # The list may be empty in the preview of a new cluster.
     assert len(finished_rules("worker", args, [])) == 3
     with pytest.raises(OxideError, match=r"Firewall:admin_cidrs\[0\]: 203.* has host bits set"):
         finished_rules("worker", args, ["203.0.113.7/24"])

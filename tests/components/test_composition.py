@@ -81,7 +81,7 @@ def _failure(program: Callable[[], object]) -> tuple[list[str], list[str]]:
 
 def _comparable(recorder: Recorder) -> Counter[str]:
     """Return each custom resource with its options and inputs, without the ids of the mocks."""
-    # What `Cluster` names `c-x`, a composed cluster names after its control plane: `c-cp-x`.
+    # A resource that `Cluster` names `c-x` is named `c-cp-x` in a composed cluster.
     shared = {one.name for one in recorder.registrations if "Operations$" in one.urn}
     shared = {name for name in shared if not re.fullmatch(r"c-\w+-\d", name)} | {"c-cp-oxide"}
 

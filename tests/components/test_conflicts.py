@@ -1,4 +1,4 @@
-"""Names and addresses that a run is to give out, and somebody else has."""
+"""Names and IP addresses that a run would assign but that are already in use."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -27,7 +27,7 @@ def _thing(name: str, address: str, network: int = 7, **labels: str) -> Any:
 
 @pytest.fixture
 def hetzner(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Any]]:
-    """What Hetzner has, by kind."""
+    """Hetzner's objects by kind."""
     found: dict[str, list[Any]] = {
         "networks": [SimpleNamespace(id=7, name="demo", labels={"cluster": "demo"})],
         "servers": [],
@@ -50,7 +50,9 @@ def _refusals(before: dict[str, str] | None, after: dict[str, str], **changes: A
 def test_a_taken_address_is_refused_with_the_name_of_who_has_it(
     hetzner: dict[str, list[Any]],
 ) -> None:
-    """A server or a load balancer was made and paid for, and could not come into the network."""
+    """
+    Regression: a server or load balancer was created and billed, but could not join the network.
+    """
     hetzner["servers"] = [
         _thing("demo-cp-1", "10.0.0.2", cluster="demo"),
         _thing("vpn", "10.0.0.3"),
@@ -105,7 +107,7 @@ def test_an_own_server_that_has_got_the_name_of_a_new_one_is_named(
 
 
 def test_what_the_cluster_has_is_its_own(hetzner: dict[str, list[Any]]) -> None:
-    # Somebody has renamed it and taken its labels away.
+    # A user has renamed it and removed its labels.
     hetzner["servers"] = [_thing("renamed", "10.0.0.2")]
     assert _refusals(NODES, NODES) == []
     # An earlier release has recorded no addresses.

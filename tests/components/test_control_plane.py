@@ -1,4 +1,4 @@
-"""What the control plane declares."""
+"""The resources that the control plane declares."""
 
 from dataclasses import replace
 from typing import Any
@@ -103,8 +103,8 @@ def test_control_planes_and_their_addresses_take_locations_in_turn(
 def test_only_the_first_address_is_protected(built: _Built) -> None:
     protected = sorted(r.name for r in built.recorder.registrations if r.protect)
 
-    # What scaling removes must never be protected, or it could not be removed.
-    # A protected server could not be replaced when it is broken; what a replacement may cost is refused elsewhere.
+    # Resources that a scale-down deletes must not be protected. A protected server also could not
+    # be replaced when it breaks; unsafe replacements are rejected elsewhere.
     assert protected == ["cp-1-ipv4"]
 
 
@@ -161,7 +161,7 @@ def test_every_machine_config_is_generated_with_the_same_endpoint_and_contract(
     assert len(calls) == 3
     assert {call["clusterEndpoint"] for call in calls} == {"https://api.demo.internal:6443"}
     assert {call["talosVersion"] for call in calls} == {"v1.13"}
-    # The form that the official provider accepts: its own snake_case outputs are refused.
+    # The official provider accepts only this form, and rejects its own snake_case outputs.
     assert all("k8sAggregator" in call["machineSecrets"]["certs"] for call in calls)
 
 

@@ -136,7 +136,7 @@ def test_a_failed_download_shows_no_credentials(tmp_path: Path) -> None:
 
 
 def _offered(directory: Path) -> list[str]:
-    """The files that `git add` would take."""
+    """The files that `git add` would add."""
     subprocess.run(["git", "init", "-q"], cwd=directory, check=True)
     command = ["git", "ls-files", "--others", "--exclude-standard"]
     return subprocess.check_output(command, cwd=directory, text=True).split()

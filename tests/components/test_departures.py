@@ -1,4 +1,4 @@
-"""With `--continue-on-error`, the engine deletes what the program no longer declares, whatever has failed before."""
+"""With `--continue-on-error`, the engine deletes undeclared resources even after a failure."""
 
 from pathlib import Path
 from typing import Any
@@ -20,7 +20,7 @@ GONE = "demo-worker-3"
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
-    """One that a program looks after."""
+    """A cluster in a run that has a program."""
     this_run().has_program = True
     return leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
 
@@ -41,7 +41,7 @@ def _replaced(nodes: list[Any]) -> dict[str, Any]:
 
 def test_a_destroy_asks_nobody_to_leave(cluster: LeavingCluster) -> None:
     this_run().has_program = False
-    # `pulumi destroy --refresh` compares what is recorded, also after a run that has failed.
+    # `pulumi destroy --refresh` diffs the state, even after a failed run.
     ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     _delete()
     assert cluster.done == []
@@ -53,7 +53,7 @@ def test_a_run_that_leaves_out_the_roster_deletes_no_node(cluster: LeavingCluste
 
 
 def test_a_node_stays_until_it_has_left(cluster: LeavingCluster) -> None:
-    # The engine may leave out the update, because something before it has failed.
+    # The engine may skip the update because an earlier step failed.
     ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     _refused()
     cluster.blocked = {GONE}
@@ -76,7 +76,7 @@ def test_a_replaced_worker_stays_until_the_new_ones_are_there(cluster: LeavingCl
 
 
 def test_a_worker_of_the_same_name_leaves_as_well(cluster: LeavingCluster) -> None:
-    """After the way to another generation and back, the same names are to leave once more."""
+    """After switching to another generation and back, the same names must be removed again."""
     superseded = BEFORE["nodes"][-1:]
     ByText(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     provider, recorded = ByText(ReplacedWorkersLifeCycle()), _replaced(superseded)
@@ -91,7 +91,7 @@ def test_a_worker_of_the_same_name_leaves_as_well(cluster: LeavingCluster) -> No
 def test_a_pool_goes_whose_control_planes_do_not_answer(
     cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch, pool: list[Any]
 ) -> None:
-    """With all of its workers, also those of a run that has failed before it could record them."""
+    """All its workers are deleted, including those that a failed run could not record."""
     monkeypatch.setattr(replaced_workers, "KubernetesApi", lambda *_: cluster)
     cluster.alive.clear()
 
@@ -103,7 +103,7 @@ def test_a_pool_goes_whose_control_planes_do_not_answer(
 def test_nobody_is_asked_for_workers_that_go_with_their_cluster(
     cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A destroy would wait for a cluster that is dead."""
+    """Otherwise a destroy would wait for a dead cluster."""
     asked: list[object] = []
     monkeypatch.setattr(replaced_workers, "KubernetesApi", lambda *way: asked.append(way))
 

@@ -1,8 +1,9 @@
 """
-What Pulumi's engine walks after a refused deletion.
+The dependency graph that Pulumi's engine walks after a failed deletion.
 
-It follows every path through the recorded dependencies (`markAsDependency` in pkg/resource/graph), so each dense part of the graph multiplies
-the time: ten million calls take half a minute. What it does not reach from the refused resource, it deletes.
+It follows every path through the recorded dependencies (`markAsDependency` in pkg/resource/graph),
+so each dense part of the graph multiplies the time: ten million calls take half a minute. It
+deletes every resource that it does not reach from the failed one.
 """
 
 import time
@@ -46,7 +47,7 @@ SHAPES: dict[str, dict[str, Any]] = {
 
 
 class _Paths(recording.Recorder):
-    """What each resource depends on, once for each time that the state names it."""
+    """Each resource's dependencies, repeated as often as the state lists them."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -65,7 +66,7 @@ class _Paths(recording.Recorder):
         return response
 
     def calls(self) -> int:
-        """How often the engine calls itself from the resource from which that is most."""
+        """The engine's number of recursive calls from the worst-case resource."""
 
         @cache
         def of(urn: str) -> int:
@@ -74,7 +75,7 @@ class _Paths(recording.Recorder):
         return max(map(of, self.named))
 
     def behind(self, urn: str) -> Iterator[str]:
-        """What the engine keeps where the deletion of this resource is refused."""
+        """The resources that the engine keeps if this resource's deletion fails."""
         found, ahead = set(), [urn]
         while ahead:
             one = ahead.pop()
@@ -116,7 +117,9 @@ def test_a_refused_destroy_ends_and_keeps_everything(shape: str, full: dict[str,
 def test_the_engine_asks_the_bootstrap_before_it_replaces_a_control_plane(
     full: dict[str, Any],
 ) -> None:
-    """It makes unknown what names the server as its origin, and only so the quorum is looked after."""
+    """
+    The engine marks inputs that come from the server as unknown. The quorum check relies on that.
+    """
     paths: Any = recording.record(lambda: Cluster("full", full | SHAPES["usual"]))
     (found,) = (one for urn, one in paths.by_property.items() if urn.endswith("-cp-bootstrap"))
 
@@ -149,7 +152,7 @@ def test_what_needs_finished_nodes_waits_for_them_without_depending_on_them(
 
 
 def test_a_new_ipsec_key_reaches_the_cluster_in_the_run_that_makes_it(full: dict[str, Any]) -> None:
-    """The nodes would lose each other with one that is on record alone."""
+    """The nodes would lose connectivity if the new key were only in the state."""
     paths: Any = recording.record(lambda: Cluster("full", full))
     (key,) = (urn for urn in paths.named if urn.endswith("::full-cilium-ipsec-key"))
 
@@ -157,7 +160,7 @@ def test_a_new_ipsec_key_reaches_the_cluster_in_the_run_that_makes_it(full: dict
 
 
 def test_what_a_failed_resource_leaves_open_still_depends_on_it() -> None:
-    """With `--continue-on-error`, the engine skips what depends on it, and makes everything else."""
+    """With `--continue-on-error`, the engine skips its dependents and creates everything else."""
     facts: list[pulumi.Output[str]] = []
 
     async def given(value: Any) -> Any:

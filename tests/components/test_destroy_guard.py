@@ -1,4 +1,4 @@
-"""What a destroy looks for before anything is gone."""
+"""The checks that a destroy runs before it deletes anything."""
 
 import itertools
 from types import SimpleNamespace
@@ -29,7 +29,7 @@ _ids = itertools.count(1)
 
 
 def thing(name: str, *, protected: bool = False, **fields: Any) -> Any:
-    """An object of the cluster. Firewalls and placement groups know no protection at Hetzner."""
+    """An object of the cluster. Hetzner has no protection for firewalls and placement groups."""
     made = {"id": next(_ids), "name": name, "labels": {"cluster": "demo"}, "targets": [], **fields}
     if not fields.keys() & {"applied_to", "servers"}:
         made["protection"] = {"delete": protected}
@@ -37,7 +37,7 @@ def thing(name: str, *, protected: bool = False, **fields: Any) -> Any:
 
 
 def inside(address: str, network: int = 7) -> list[Any]:
-    """A place in a network."""
+    """A network attachment."""
     return [SimpleNamespace(network=SimpleNamespace(id=network), ip=address)]
 
 
@@ -53,7 +53,7 @@ def refusal(
     network: Any = None,
     **others: list[Any],
 ) -> str:
-    """What the guard says where Hetzner has these servers and other objects; empty where it lets the cluster go."""
+    """The guard's error for these Hetzner objects, or "" if it allows the destroy."""
 
     def listed(found: list[Any]) -> Any:
         def get_all(*, label_selector: str = "") -> list[Any]:
@@ -83,7 +83,7 @@ def test_everything_in_the_way_is_named_at_once(monkeypatch: pytest.MonkeyPatch)
         monkeypatch,
         server("demo-cp-1", **NODE),
         server("demo-worker-1", protected=True, **NODE),
-        # Somebody has taken its label away.
+        # A user has removed its label.
         server("demo-worker-2", cluster="demo", pool="worker"),
         server("demo-batch-1", cluster="demo", stack="batch.prod"),
         server("demo-old-1", protected=True, cluster="demo"),
@@ -104,7 +104,7 @@ def test_everything_in_the_way_is_named_at_once(monkeypatch: pytest.MonkeyPatch)
 def test_a_cluster_of_its_own_goes_whole_or_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     autoscaled = {"cluster": "demo", "hcloud/node-group": "demo-burst-1a2b"}
     assert not refusal(monkeypatch, server("demo-cp-1", **NODE), server("burst", **autoscaled))
-    # Whose the others are, nothing tells once all of the stack's own servers are gone.
+    # Once all the stack's own servers are deleted, the owner of the others cannot be determined.
     assert not refusal(monkeypatch, server("demo-worker-1", cluster="demo"))
     assert not refusal(monkeypatch, network=thing("demo"))
 
@@ -146,7 +146,7 @@ def test_a_network_of_others_stays_with_all_that_is_outside_the_clusters_subnets
     nodes, outside = server("demo-cp-1", **NODE), server("neighbour", address="10.0.3.7")
     balancers = [thing("far", **far)]
     assert not refusal(monkeypatch, nodes, outside, network=shared, load_balancers=balancers)
-    # With the network itself, its other subnets would go as well.
+    # Deleting the network would also delete its other subnets.
     own = {**PROPS, "own_network": True}
     said = refusal(monkeypatch, nodes, outside, props=own, network=shared, load_balancers=balancers)
     assert "`hcloud server detach-from-network neighbour --network 7`" in said
@@ -177,7 +177,9 @@ def test_a_services_load_balancer_outside_of_the_clusters_subnets_goes_with_noth
 def test_load_balancers_in_the_clusters_subnets_are_told_apart(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Hetzner refuses for 20 minutes to delete a network in which one of the user's own is left."""
+    """
+    For 20 minutes, Hetzner rejects the deletion of a network that still has a user's load balancer.
+    """
     place = inside("10.0.1.9")
     said = refusal(
         monkeypatch,
@@ -266,7 +268,7 @@ def test_a_silent_hetzner_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None
 def test_a_server_that_the_autoscaler_is_just_making_goes_with_its_firewall(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """It gets its network last."""
+    """A new server is attached to its network last."""
     labels = {"cluster": "demo", "pool": "burst", "hcloud/node-group": "demo-burst-1a2b"}
     new = thing("demo-burst-1a2b-6f0c", labels=labels, private_net=[])
     target = SimpleNamespace(server=new, applied_to_resources=None)

@@ -1,4 +1,4 @@
-"""What a cluster declares for its scheduled backups."""
+"""The resources that a cluster declares for its scheduled backups."""
 
 from typing import Any
 

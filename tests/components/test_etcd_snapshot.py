@@ -1,4 +1,4 @@
-"""The snapshot before an upgrade: where it is kept, and that nothing is upgraded without it."""
+"""The etcd snapshot before an upgrade: where it is stored, and that no upgrade runs without it."""
 
 import hashlib
 import tempfile
@@ -22,7 +22,9 @@ SNAPSHOT = _DATA + hashlib.sha256(_DATA).digest()
 
 
 class FakeTalosctl:
-    """Control planes that give snapshots. `content` is what comes of one, by private address; None for no answer."""
+    """
+    Control planes that return snapshots. `content` has them by private IP, or None for no response.
+    """
 
     def __init__(self) -> None:
         self.content: dict[str, bytes | None] = {}

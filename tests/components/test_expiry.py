@@ -1,4 +1,4 @@
-"""Credentials that expire: who announces it, and that nothing uses them after the renewal."""
+"""Expiring credentials cause a warning, and are not used after their renewal."""
 
 import pytest
 

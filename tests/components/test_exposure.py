@@ -1,4 +1,4 @@
-"""What the API's load balancer and private nodes declare, and which addresses people get."""
+"""The resources for the API's load balancer and private nodes, and the endpoints that users get."""
 
 from typing import Any
 
@@ -102,7 +102,7 @@ def test_a_load_balancer_has_a_fixed_address_and_checks_the_api_over_https(publi
     check = service["healthCheck"]
     assert (check["interval"], check["timeout"], check["retries"]) == (3, 2, 2)
     assert check["http"] == {"path": "/version", "tls": True, "statusCodes": ["200", "401"]}
-    # Before that, a private one would serve in public.
+    # Before it is attached, a private load balancer would serve on its public IP.
     assert "api-network" in recorder.named("api-service").dependencies
 
 
@@ -129,7 +129,7 @@ def test_people_use_a_public_load_balancer_first_and_certificates_name_it(
     assert {"demo-cp-1", "demo-cp-2", "demo-cp-3"} <= hosts.keys()
     names = yaml.safe_load(built.patches()[1])["cluster"]["apiServer"]["certSANs"]
     assert names == ["10.0.0.254", hosts[""].removesuffix(":6443"), "2001:db8::1"]
-    # Oxide's own way in waits for no load balancer.
+    # Oxide's own endpoint does not wait for the load balancer.
     assert "203.0.113." not in resolve(built.control_plane.provider_kubeconfig)[0]
 
 
@@ -228,7 +228,7 @@ def test_a_network_has_no_route_unless_it_is_asked_for() -> None:
 
 
 def test_another_location_replaces_no_load_balancer() -> None:
-    # Its name is taken as long as the old one stands, and its address is in people's hands.
+    # It must not be replaced: the old one still has the name, and users depend on its IP address.
     (balancer,) = record(lambda: _balancer(public=True)).of_type(LOAD_BALANCER)
 
     assert balancer.ignore_changes == ["location", "deleteProtection"]

@@ -1,4 +1,4 @@
-"""Gates: what keeps a node from being touched, and what a node is waited for afterwards."""
+"""The health gates before and after a node is changed."""
 
 from collections.abc import Collection
 from contextlib import nullcontext
@@ -153,7 +153,7 @@ def test_beside_a_skipped_control_plane_only_what_keeps_the_quorum_is_allowed(
 
 
 def test_a_skipped_control_plane_that_is_no_member_costs_no_vote(living: Living) -> None:
-    # Two members are left; without one of them there is no quorum, with a third there is.
+    # Two members are left. Losing one of them breaks the quorum, unless a third has joined.
     living.cluster.kill("demo-cp-3")
     del living.cluster.members["demo-cp-3"]
     gate = _gate(living, skipped=["demo-cp-3"])
@@ -288,7 +288,7 @@ def test_a_worker_that_a_person_has_cordoned_is_in_service(living: Living) -> No
 
 
 def test_a_worker_that_a_person_has_uncordoned_is_in_service(living: Living) -> None:
-    # kubectl knows nothing of the mark and leaves it.
+    # kubectl does not know Oxide's annotation and leaves it.
     living.cluster.nodes["demo-worker-2"]["metadata"]["annotations"][CORDONED] = "true"
 
     _gate(living).before_worker("demo-worker-1", "worker", 1)
@@ -355,7 +355,7 @@ def test_the_api_may_be_away_while_a_node_is_waited_for(living: Living) -> None:
 
 
 def _delete_node(living: Living, name: str, monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Delete a Node object as a person does; its kubelet creates another one when it starts, and not before."""
+    """Delete a Node object as a user would. Its kubelet recreates it only when it restarts."""
     gone, restarted = living.cluster.nodes.pop(name), []
     real = living.cluster.run
 

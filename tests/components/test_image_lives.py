@@ -1,4 +1,4 @@
-"""The Talos image of a cluster: which snapshot it takes, and what is recorded where none can be made."""
+"""Which snapshot a cluster uses as its Talos image, and the state after a failed build."""
 
 import lzma
 import os
@@ -42,7 +42,7 @@ WANTED: dict[str, Any] = {**SOURCE, "location": "nbg1", "uid": "0123456789ab"}
 
 @pytest.fixture
 def snapshot() -> Iterator[int]:
-    """A snapshot that an earlier run has begun, and a project in which no other can be made."""
+    """A snapshot that an earlier run started, in a project where no other can be created."""
     with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
         this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
         client = Client(token=TOKEN, api_endpoint=f"{url}/v1")
@@ -111,7 +111,9 @@ def test_ctrl_c_ends_the_wait_for_the_small_server(monkeypatch: pytest.MonkeyPat
 def test_a_server_that_hetzner_has_locked_is_left_to_the_next_run_after_ctrl_c(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """It costs money, and so gets a minute; copying its disk may take Hetzner twenty."""
+    """
+    The server is billed, so Oxide waits a minute for it. Copying its disk can take Hetzner twenty.
+    """
     monkeypatch.setattr(temporary_servers, "is_interrupted", lambda seconds: seconds == 60)
 
     def delete() -> None:

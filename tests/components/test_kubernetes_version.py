@@ -1,4 +1,4 @@
-"""Kubernetes' own upgrade: what keeps it from beginning."""
+"""The checks that prevent a Kubernetes upgrade from starting."""
 
 from pathlib import Path
 from typing import Any
@@ -18,7 +18,9 @@ from .unlike_nodes import unlike
 def test_a_version_that_waits_can_be_taken_back_and_no_other_minor_is_reached(
     living: Living,
 ) -> None:
-    """The engine checks against what the last run wanted, and compares with what is recorded of the cluster."""
+    """
+    The engine passes the last run's inputs to the check, and the cluster's outputs to the diff.
+    """
     runs = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     waits = {**runs, "version": "1.36.0", "held": "rollout.pause"}
     provider = ByText(KubernetesVersionLifeCycle())
@@ -73,7 +75,7 @@ def _pod(name: str, node: str, tag: str) -> dict[str, Any]:
 def test_only_the_pods_of_talos_are_waited_for(
     living: Living, monkeypatch: pytest.MonkeyPatch, tag: str, pending: bool | None
 ) -> None:
-    """The documents of Kubernetes label a second scheduler like the first one."""
+    """The Kubernetes documentation labels a second scheduler like the first."""
     fakes: Any = living.cluster
     nodes = living.cluster.items("/api/v1/nodes")
     for node in nodes:
@@ -114,7 +116,7 @@ def test_a_dead_node_that_is_left_out_is_named_before_talosctl_stumbles_over_it(
 def test_a_control_plane_that_is_left_out_still_has_to_be_healthy(
     living: Living, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """talosctl upgrades all of them, and there is no way back."""
+    """talosctl upgrades all control planes, and the upgrade cannot be reverted."""
     cluster = unlike(living)
     cluster.sick = {"demo-cp-3"}
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster)

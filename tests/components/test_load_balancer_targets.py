@@ -1,4 +1,4 @@
-"""Control planes behind the API's load balancer: out before they go down, in again once they serve, whatever happened."""
+"""Control planes leave the API's load balancer before they go down, and rejoin once they serve."""
 
 from typing import Any
 
@@ -65,7 +65,10 @@ def test_nothing_is_touched_while_hetzner_refuses_to_let_a_control_plane_out(
 def test_a_control_plane_that_cannot_be_drained_stays_behind_the_load_balancer(
     living: Living, balancer: FakeBalancer
 ) -> None:
-    """Its API server would restart as well, for which it leaves at once where nothing needs a reboot."""
+    """
+    The change also restarts its API server. If it needed no reboot, the target would be removed at
+    once.
+    """
     living.cluster.blocked = {CP}
     api_server = "  apiServer: {extraArgs: {v: '2'}}\n  clusterName: demo"
     changed = config_of(CP, **NEEDS_REBOOT).replace("  clusterName: demo", api_server)
@@ -79,7 +82,10 @@ def test_a_control_plane_that_cannot_be_drained_stays_behind_the_load_balancer(
 def test_a_run_that_was_cut_off_is_made_good_by_the_next_one(
     living: Living, balancer: FakeBalancer
 ) -> None:
-    """Killed after the control plane had left: the record does not say so, and there may be nothing else to do."""
+    """
+    The run was killed after the target was removed. The state does not show that, and there may be
+    no other change.
+    """
     balancer.server_ids.remove(11)
 
     Owner().update(CP, living.props(CP, **BEHIND, pending=True), living.props(CP, **BEHIND))

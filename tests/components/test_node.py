@@ -1,4 +1,4 @@
-"""A node on its server: new ones join, replaced ones join anew, a failed one stays on record."""
+"""New nodes join, nodes on replaced servers rejoin, and a failed node stays in the state."""
 
 import re
 from typing import Any
@@ -16,14 +16,14 @@ from .living import LABELS, SECRETS, Living, Owner, config
 
 @pytest.fixture
 def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
-    """The server of demo-worker-1; for other nodes, nobody should ask."""
+    """The server of demo-worker-1. No other node's server should be queried."""
     server = FakeServer(living.cluster, "demo-worker-1")
     monkeypatch.setattr(hetzner_api, "client", lambda *_patience: server)
     return server
 
 
 def _replaced(living: Living, name: str) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Recorded and new inputs of a node whose server has been replaced by one that is up and has not joined."""
+    """The old and new inputs of a node whose replacement server is up but has not joined."""
     living.cluster.no_data.add(name)
     return living.props(name, server_id="10"), living.props(name, server_id="11")
 
@@ -81,7 +81,7 @@ def test_a_server_that_lacks_something_gets_it_back_once(living: Living) -> None
     assert living.said == [
         "restores missing settings of its server: its firewall (changed in service)"
     ]
-    # The state tells the same until a refresh, and from then on how it is.
+    # The state shows no diff until a refresh reads the actual value.
     assert not living.preview(Owner(), news, news)
     assert living.preview(Owner(), Owner().read("id", news).outs, news)
 
@@ -123,7 +123,7 @@ def test_another_architecture_is_refused_before_anything_happens(
     (failure,) = Owner().check(olds, {**olds, "server_type": wanted}).failures
 
     assert re.search(fix, failure.reason)
-    # A state that has recorded such a wish gets out by taking it back.
+    # If the state already has such a value, reverting it is allowed.
     assert not Owner().check({**olds, "server_type": wanted}, olds).failures
     for harmless in ({"skip_nodes": [node]}, {"made_as": Unknown()}, {"made_as": "cax11"}):
         assert not Owner().check(olds, {**olds, "server_type": wanted, **harmless}).failures
@@ -137,22 +137,27 @@ def test_a_new_server_is_announced_as_a_new_node(living: Living) -> None:
 
 
 def test_a_version_that_nobody_has_set_moves_no_node(living: Living) -> None:
-    """A canary was bad, or an upgrade failed, and the settings were taken back: the recorded version is the one that failed."""
+    """
+    After a bad canary or a failed upgrade, the settings were reverted. The state has the failed
+    version.
+    """
     olds = living.props("demo-worker-1", talos_version="v1.13.8")
     news = {**olds, "talos_version": "v1.13.9", "is_chosen": False}
 
     with pytest.raises(OxideError, match=r"talosVersion is not set: demo-worker-1 runs v1\.13\.8"):
         living.preview(Owner(), olds, news)
     assert living.preview(Owner(), olds, {**news, "is_chosen": True})
-    # A refresh has no program that could want something, nor credentials from one.
+    # A refresh runs no program, so it has no desired values and no credentials from one.
     recorded = {key: value for key, value in news.items() if key != "kubeconfig"}
     assert living.preview(Owner(), olds, recorded)
-    # The server of a new node was made with what is on record.
+    # A new node's server was created with the version in the state.
     assert living.preview(Owner(), olds, {**news, "server_id": "12"})
 
 
 def test_only_a_step_from_the_version_that_the_node_runs_counts(living: Living) -> None:
-    """The engine checks against what the last run wanted, which may have waited."""
+    """
+    The engine passes the last run's inputs to the check, and that upgrade may have been paused.
+    """
     runs = living.props("demo-worker-1", talos_version="v1.14.8")
     waits = {**runs, "talos_version": "v1.15.0", "held": "rollout.pause"}
     back = {**runs, "talos_version": "v1.13.9"}
@@ -195,7 +200,7 @@ def test_a_new_worker_that_is_well_is_asked_for_its_boot_and_its_config(
 ) -> None:
     Owner().create(living.props("demo-worker-1"))
 
-    # A hundred nodes are made one after another: every call counts.
+    # Every call counts, because a hundred nodes are created one after another.
     assert living.cluster.calls == [
         "read /proc/sys/kernel/random/boot_id demo-worker-1",
         "get machineconfig v1alpha1 -o yaml demo-worker-1",
@@ -305,7 +310,7 @@ def test_a_member_that_joins_while_it_is_looked_at_is_not_removed(
     living: Living, server: FakeServer
 ) -> None:
     olds, news = _replaced(living, "demo-cp-2")
-    # The members have been read, and then the new server is through.
+    # The new server finishes joining just after the members were read.
     living.cluster.during["list"] = lambda: living.cluster.no_data.discard("demo-cp-2")
     Owner().update("demo-cp-2", olds, news)
 
@@ -372,7 +377,7 @@ def test_a_member_without_a_name_is_removed_only_when_nobody_starts_it(
     Owner().update("demo-cp-2", olds, news)
 
     assert "" not in living.cluster.members
-    # Whoever is about to start has had time for it.
+    # A member that was about to start has had enough time.
     assert living.cluster.clock.now >= 120
 
 
@@ -382,7 +387,7 @@ def test_a_member_without_a_name_gets_its_time_from_when_it_was_seen(
     """A server may take minutes to boot before it joins."""
     olds, news = _replaced(living, "demo-cp-2")
     cluster = living.cluster
-    # The member of the earlier server stays as long as the others cannot spare it.
+    # The old server's member stays as long as the quorum needs it.
     cluster.sick.add("demo-cp-3")
 
     def joins() -> None:
@@ -408,7 +413,7 @@ def test_a_worker_has_no_member_to_clear(living: Living, server: FakeServer) -> 
     assert not [call for call in living.cluster.calls if call.startswith("etcd")]
 
 
-# Nodes that are left alone
+# Skipped nodes
 
 
 def test_a_skipped_node_is_left_alone_and_picked_up_later(

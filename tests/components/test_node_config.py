@@ -1,4 +1,4 @@
-"""The machine config of a living node, against a cluster of our own in which time passes only while somebody waits."""
+"""Machine config changes on a running node, tested with a fake cluster and a fake clock."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ def _with_installer(name: str, **machine: Any) -> dict[str, str]:
 
 
 def test_a_new_installer_costs_no_node_a_gate(living: Living) -> None:
-    """Each upgrade of Talos changes it, and nothing that runs reads it."""
+    """Each Talos upgrade changes it, and no running service reads it."""
     for name in ("demo-cp-1", "demo-worker-1"):
         news = living.props(name, **_with_installer(name))
         assert living.preview(Owner(), living.props(name), news)
@@ -149,7 +149,7 @@ def test_disks_that_hold_data_are_not_encrypted(living: Living) -> None:
     name = "demo-worker-1"
     olds = living.props(name)
     encryption = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}
-    # tests/model has the form of a VolumeConfig, which waits until the node is replaced.
+    # tests/model covers the VolumeConfig form, which is deferred until the node is replaced.
     encrypted = config_of(name, systemDiskEncryption={"state": encryption})
     news = {**olds, "machine_configuration": encrypted}
 
@@ -241,7 +241,7 @@ def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_refused(living:
         living.cluster.nodes[worker]["metadata"]["name"] = worker.replace("worker", "worker-g2")
     assert not _refused(living, {}, newcomer)
     assert _refused(living, {}, {**newcomer, "pool": "db", "node_name": "demo-db-1"})
-    # Who cannot be asked refuses nothing.
+    # If the API is unreachable, nothing is rejected.
     living.cluster.api_down = True
     assert not _refused(living, {}, {**newcomer, "pool": "db", "node_name": "demo-db-1"})
 
@@ -383,7 +383,7 @@ def test_what_talos_takes_at_once_is_applied_without_a_drain(living: Living) -> 
 
 
 @pytest.mark.parametrize(
-    # Talos 1.14 takes every change at once, and older ones refuse some.
+    # Talos 1.14 applies every change immediately. Older versions reject some.
     "machine",
     [NEEDS_REBOOT, {"nodeLabels": {"note": "needs-a-reboot"}}],
 )
@@ -403,7 +403,7 @@ def test_what_needs_a_reboot_is_staged_drained_and_rebooted(
 
 
 def test_etcd_gets_its_settings_with_a_reboot_and_not_before(living: Living) -> None:
-    # Taken over at once, nothing would tell the next run that the reboot is still to come.
+    # If the config were applied immediately, the next run could not detect the pending reboot.
     update(living, "demo-cp-1", **_with_etcd("demo-cp-1"))
 
     assert living.cluster.done == [

@@ -1,4 +1,6 @@
-"""Configs that do not reach their node at once: failures, cut runs, nodes that are left alone, drift, taints."""
+"""
+Configs that do not reach their node at once: failures, interrupts, skipped nodes, drift, taints.
+"""
 
 from typing import Any
 
@@ -126,7 +128,7 @@ def test_the_next_run_finishes_a_change_that_was_cut_before_its_reboot(
     wanted = str(news["machine_configuration"])
     assert living.cluster.cordoned() == []
     assert living.cluster.configs[name] == wanted
-    # Nothing else lies in wait for the next boot.
+    # No other config is staged for the next boot.
     assert living.cluster.staged.get(name, wanted) == wanted
 
 
@@ -150,7 +152,7 @@ def test_a_node_that_a_cut_off_run_has_cordoned_takes_pods_again(living: Living)
     assert living.cluster.cordoned() == []
 
 
-# Nodes that are left alone
+# Skipped nodes
 
 
 def test_a_skipped_node_is_left_alone_and_stays_on_record_as_open(living: Living) -> None:
@@ -162,7 +164,7 @@ def test_a_skipped_node_is_left_alone_and_stays_on_record_as_open(living: Living
     assert living.said == ["skipped (rollout.skipNodes); machine.nodeLabels.tier"]
     outs = provider.create(skipped).outs or {}
     assert outs["pending"] is True
-    # The config that it runs with tells which of its taints were Oxide's.
+    # The running config shows which of the node's taints are Oxide's.
     before = living.props(name)
     kept = {"machine_configuration": before["machine_configuration"]}
     assert provider.update(name, before, skipped).outs == {**outs, **kept}
@@ -240,7 +242,7 @@ def test_reading_a_dead_cluster_ends_soon(living: Living) -> None:
     living.cluster.alive.clear()
     Owner().read("demo-worker-1", living.props("demo-worker-1"))
 
-    # Nobody waits for a node to come back; the rest are the limits of single calls.
+    # Oxide does not wait for the node to return. Only single calls have timeouts.
     assert living.cluster.clock.now == 0
 
 
@@ -267,7 +269,7 @@ def test_a_replaced_worker_gets_its_own_taints_even_after_a_first_run_that_faile
 ) -> None:
     name = "demo-worker-1"
     old = {"key": "old", "value": "", "effect": "NoSchedule"}
-    # Of the earlier server; the new one found it and runs with today's config.
+    # This taint is from the old server. The new server reuses the Node and has the current config.
     living.cluster.nodes[name]["spec"]["taints"] = [old]
     living.cluster.configs[name] = config_of(name, **taints("new"))
     before = living.props(name, server_id="10", **config(name, **taints("old")))

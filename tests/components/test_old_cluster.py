@@ -1,4 +1,4 @@
-"""Nothing is restored while the cluster runs that the snapshot comes from."""
+"""A restore is rejected while the snapshot's source cluster is still running."""
 
 import datetime
 import ssl
@@ -26,7 +26,7 @@ OLD = "127.0.0.1"
 
 @pytest.fixture
 def talos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServer]:
-    """What answers as the Talos API does: with a certificate of its own."""
+    """A TLS server that, like the Talos API, presents its own certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
     name, now = x509.Name([]), datetime.datetime.now(datetime.UTC)
     certificate = (
@@ -90,7 +90,7 @@ def test_a_new_control_plane_may_have_got_the_address_of_an_old_one() -> None:
 def test_nothing_is_asked_where_nothing_moves_in_any_more() -> None:
     assert _refusals() == []
     assert _refusals(moved_from=[OLD], restore_from=None) == []
-    # The new cluster is there, and the old addresses may be those of others by now.
+    # The new cluster exists, and the old IP addresses may have been reassigned.
     assert _refusals({"cluster_name": "new"}, moved_from=[OLD]) == []
 
 

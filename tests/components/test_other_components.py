@@ -1,4 +1,4 @@
-"""What Network, Firewall, TalosSecrets and CiliumRelease declare."""
+"""The resources that Network, Firewall, TalosSecrets and CiliumRelease declare."""
 
 import pulumi
 import pytest

@@ -1,4 +1,6 @@
-"""Two clusters of the same name in one Hetzner project: what one of them has is never taken, changed or deleted by the other."""
+"""
+Two clusters with the same name in one project never adopt, change or delete each other's objects.
+"""
 
 from collections.abc import Iterator
 from types import SimpleNamespace
@@ -34,7 +36,7 @@ IMAGE: dict[str, Any] = {
     "location": "nbg1",
     "urn": "",
 }
-"""What the resource of an image records, but for the id and the uid."""
+"""The state of an image resource, without the id and the uid."""
 
 
 @pytest.fixture
@@ -53,7 +55,7 @@ def cloud(root: str) -> Client:
 
 
 def _snapshot(cloud: Client, **more: str) -> str:
-    """The image of a cluster, which 0.1.0 has made."""
+    """A cluster's image as 0.1.0 created it."""
     labels = {**CLUSTER, "talos-image": "x86", "talos-version": "v1.14.7"}
     helper = new_server(cloud, "helper", labels={})
     made = helper.create_image("", "snapshot", {**labels, "schematic": SCHEMATIC[:32], **more})
@@ -87,7 +89,7 @@ def test_a_new_cluster_cannot_have_the_name_of_a_living_one(cloud: Client) -> No
 
     (refusal,) = ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
 
-    # Whoever has lost the state gets to read the way back, and no advice to delete.
+    # A user who lost the state is pointed to the recovery, and is not advised to delete anything.
     assert "oxide:clusterName: demo is the name of a cluster that has servers. " in refusal.reason
     assert "delete nothing: docs/backups.md, 'The state is lost'" in refusal.reason
     assert "delete the objects" not in refusal.reason
@@ -127,7 +129,7 @@ def test_each_cluster_has_a_uid_and_one_of_an_older_state_gets_it_once(cloud: Cl
 def test_a_stack_that_0_1_0_has_begun_beside_another_cluster_is_told_so(
     cloud: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """What is recorded is never refused, and the state may be an older copy of the other one."""
+    """Existing state is never rejected, and it may be an older copy of the other stack's."""
     said: list[str] = []
     monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
     provider, old = ByText(ClusterIdentityLifeCycle()), _born()
@@ -147,7 +149,9 @@ def test_a_stack_that_0_1_0_has_begun_beside_another_cluster_is_told_so(
 def test_a_second_stack_that_has_recorded_the_image_of_a_living_cluster_leaves_it(
     cloud: Client, uid: str | None
 ) -> None:
-    """So did 0.1.0, with the first cluster as 0.1.0 leaves it, or after its next run."""
+    """
+    0.1.0 recorded it too. The first cluster is tested as 0.1.0 left it, and after its next run.
+    """
     marked = {"cluster-uid": uid} if uid else {}
     image = _snapshot(cloud, **marked)
     new_server(cloud, "demo-cp-1", labels={**CLUSTER, **marked})
@@ -178,7 +182,7 @@ def test_an_image_of_an_older_state_is_marked_by_the_next_run_and_goes_with_its_
 
 
 def test_the_image_of_an_older_state_goes_with_the_last_of_its_cluster(cloud: Client) -> None:
-    """A destroy by this release, without a run before."""
+    """This release runs the destroy, with no update before it."""
     image = _snapshot(cloud)
     network = cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
 
@@ -190,7 +194,7 @@ def test_the_image_of_an_older_state_goes_with_the_last_of_its_cluster(cloud: Cl
 
 
 def test_a_cluster_in_a_network_of_others_keeps_the_image_of_its_older_state(cloud: Client) -> None:
-    """Of its servers none has a label yet."""
+    """None of its servers has the label yet."""
     image = _snapshot(cloud)
     new_server(cloud, "demo-cp-1", labels=CLUSTER)
     old = {**IMAGE, "image_id": image}
@@ -220,7 +224,7 @@ def test_an_image_that_another_projects_token_does_not_show_is_not_lost(cloud: C
 
     assert not ByText(TalosImageLifeCycle()).diff("x86", recorded, props).changes
     assert ByText(TalosImageLifeCycle()).read("x86", recorded).outs["image_id"] == "4711"
-    # Nothing is made in the other project.
+    # Nothing is created in the other project.
     assert ByText(TalosImageLifeCycle()).update("x86", recorded, newer).outs == recorded
     assert _images(cloud) == {}
 
@@ -327,7 +331,7 @@ def test_every_object_of_a_cluster_carries_its_uid(monkeypatch: pytest.MonkeyPat
 def test_pools_of_other_programs_carry_the_uid_that_join_has(
     monkeypatch: pytest.MonkeyPatch, exported: dict[str, str]
 ) -> None:
-    """That of 0.1.0 has none."""
+    """The `join` output of 0.1.0 has no uid."""
     monkeypatch.setattr(recording, "JOIN", {**recording.JOIN, **exported})
 
     def build() -> None:

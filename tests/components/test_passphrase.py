@@ -1,4 +1,4 @@
-"""The passphrase of encrypted volumes: what the cluster has is kept, and only a cluster without one gets a new one."""
+"""A cluster keeps its volume encryption passphrase. A new one is generated only if it has none."""
 
 import base64
 from typing import Any

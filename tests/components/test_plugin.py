@@ -1,4 +1,4 @@
-"""The provider plugin in a process of its own, asked as the engine asks it."""
+"""The provider plugin in a separate process, called as the engine calls it."""
 
 import socket
 import subprocess
@@ -91,7 +91,7 @@ _URN = "urn:pulumi:s::p::x:index:Parent$toy:index:Thing::thing"
 
 @contextmanager
 def _serving(*command: str) -> Iterator[provider_pb2_grpc.ResourceProviderStub]:
-    """A plugin whose engine is a port that listens."""
+    """A plugin whose engine is only a listening port."""
     with socket.create_server(("127.0.0.1", 0)) as engine:
         address = f"127.0.0.1:{engine.getsockname()[1]}"
         with subprocess.Popen(
@@ -125,7 +125,7 @@ def _create(provider: Any, size: str) -> Any:
 
 
 def _recorded(error: Any) -> provider_pb2.ErrorResourceInitFailed:
-    """What the engine is told to record."""
+    """The partial state that an error tells the engine to save."""
     status = status_pb2.Status.FromString(
         dict(error.trailing_metadata())["grpc-status-details-bin"]
     )
@@ -195,7 +195,7 @@ def test_a_refresh_finds_them_with_the_cluster(toy: Any) -> None:
     node = _struct(cluster_name="demo")
     reading = read("Node", node, node)
     read("Gate", _struct(cluster_name="other", kubeconfig="x", talosconfig="x"), node).result(30)
-    # What was renewed since the last update stands among the inputs alone.
+    # Credentials renewed since the last update are only in the inputs.
     renewed = _struct(cluster_name="demo", kubeconfig="new", talosconfig="t")
     read("Gate", renewed, _struct(cluster_name="demo", kubeconfig="old")).result(30)
     found = reading.result(30)
@@ -238,7 +238,7 @@ def test_a_refresh_starts_from_the_inputs_where_outputs_are_too_old(
 def test_an_interrupted_run_ends_its_waits() -> None:
     with _serving("-c", _TOY) as provider:
         request = provider_pb2.CreateRequest(urn=_URN, properties=_struct(size="slow"))
-        # A wait keeps nobody else from being served.
+        # A waiting request does not block other requests.
         slow: list[Any] = [provider.Create.future(request) for _ in range(12)]
         provider.Cancel(empty_pb2.Empty(), timeout=30)
 
@@ -303,7 +303,7 @@ def test_without_its_engine_the_plugin_ends_itself_and_every_talosctl() -> None:
 
 @pytest.mark.parametrize("resource", RESOURCES)
 def test_the_sdk_gives_programs_every_property_that_they_read(resource: type[Resource]) -> None:
-    # It makes no objects of the types that life cycles have, and ends the program at the first one.
+    # The SDK cannot construct the life cycles' types, and would abort the program at the first one.
     for name, kind in resource_types(resource).items():
         recorded_as = str(get_type_hints(resource.life_cycle.kind)[name])
         one = {"name": "prod-worker-1"} if "PlannedNode" in recorded_as else "text"

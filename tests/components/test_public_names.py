@@ -1,4 +1,4 @@
-"""What `oxide_components` exports: everything that a caller needs to write the arguments of what it exports."""
+"""`oxide_components` exports every type that callers need for the arguments of its exports."""
 
 import subprocess
 import sys
@@ -45,7 +45,7 @@ def test_the_import_leaves_the_garbage_collector_alone() -> None:
 
 
 def test_no_exported_name_is_a_module_of_the_package() -> None:
-    """Which of the two an import finds would hang on what was imported before."""
+    """Otherwise the result of an import would depend on the import order."""
     modules = {name.removeprefix("oxide_components.") for name in sys.modules}
 
     assert modules.isdisjoint(oxide_components.__all__)

@@ -1,7 +1,7 @@
 """
-What the state has after a change that succeeds, fails, and fails again, and what the next run makes of it.
+The state after a change that succeeds, fails or fails twice, and how the next run handles it.
 
-Each test goes through the plugin as the engine does: what one run records is all that the next one knows.
+Each test calls the plugin as the engine does, so the next run knows only the saved state.
 """
 
 from collections.abc import Iterator
@@ -43,7 +43,7 @@ def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> UnlikeNodes:
 
 
 def _fails(engine: Engine, wanted: dict[str, Any], reason: str) -> dict[str, Any]:
-    """What is recorded of a run that fails for this reason."""
+    """Return the state after a run that fails for this reason."""
     with pytest.raises(FailedError, match=reason):
         engine.up(wanted)
     return engine.outputs
@@ -57,7 +57,7 @@ def _node(living: Living, **changes: Any) -> dict[str, Any]:
 
 
 def test_an_upgrade_that_waits_is_still_to_come(living: Living, nodes: UnlikeNodes) -> None:
-    """Another change of the node is carried out meanwhile, and records what the node runs."""
+    """Another change to the node runs in the meantime, and records the running version."""
     engine = Engine(Node)
     engine.up(_node(living))
     paused = _node(living, talos_version=NEW, held="rollout.pause", server_type="cpx31")
@@ -119,7 +119,7 @@ def test_a_server_type_that_hetzner_refuses_twice_is_not_recorded(
         recorded = _fails(engine, _node(living, server_type="cpx31"), "not available")
         assert (recorded["server_type"], recorded["pending"]) == ("cpx21", True)
 
-    # Taken back, the node is looked at once more and runs as it did.
+    # After the revert, the node is checked once more and is unchanged.
     assert engine.up(_node(living))
     assert (engine.outputs["server_type"], engine.outputs["pending"]) == ("cpx21", False)
     assert server.status == "running"
@@ -166,7 +166,7 @@ def test_a_replaced_worker_loses_its_predecessors_taints_after_two_runs_that_fai
     assert engine.outputs["server_id"] == "11"
 
 
-# The version of Kubernetes
+# The Kubernetes version
 
 
 def _kubernetes(living: Living, version: str) -> dict[str, Any]:
@@ -176,7 +176,7 @@ def _kubernetes(living: Living, version: str) -> dict[str, Any]:
 def test_an_upgrade_of_kubernetes_that_fails_twice_is_not_recorded_as_reached(
     living: Living, nodes: UnlikeNodes
 ) -> None:
-    """With the new minor on record, the old one would be refused as a step back."""
+    """With the new minor version in the state, the old one would be rejected as a downgrade."""
     engine = Engine(KubernetesVersion)
     engine.up(_kubernetes(living, "1.35.4"))
     nodes.stuck = {"demo-cp-1"}
@@ -236,14 +236,14 @@ def test_nodes_that_could_not_be_replaced_twice_are_replaced_by_the_next_run(
     assert not engine.up(pool.props())
 
 
-# Nodes that leave
+# Node removal
 
 
 @pytest.fixture
 def leaving(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[tuple[FakeCluster, list[str]]]:
-    """A cluster that nodes leave, and the credentials that it was reached with."""
+    """A cluster for node removal, and the credentials that were used to reach it."""
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
     used: list[str] = []
 
@@ -281,7 +281,7 @@ def test_a_smaller_cluster_that_fails_twice_can_be_taken_back(
 
 
 def _pool(*names: str, talosconfig: str = "planted-talosconfig") -> dict[str, Any]:
-    """Workers of another program, which leave with their pool."""
+    """Another program's workers, which are removed with their pool."""
     props = roster_props(3, 3)
     pool = [node for node in props.pop("nodes") if node["name"] in names]
     return {**props, "nodes": [], "pool": pool, "talosconfig": talosconfig, "kubeconfig": "k"}

@@ -1,7 +1,8 @@
 """
-What releases have recorded, and the code of today.
+Compatibility of the current code with the state that releases have written.
 
-The names and kinds are those of real states. Whether nodes notice is shown in a lab, with the releases themselves: `tests/lab/test_released_clusters.py`.
+The property names and types come from real states. `tests/lab/test_released_clusters.py` uses the
+releases themselves to check the effect on nodes.
 """
 
 import json
@@ -24,17 +25,19 @@ from .recording import JOIN, Recorder, Registration, record, resolve
 THEN: Mapping[str, dict[str, Any]] = {
     version: json.loads(golden(version, "state").read_text()) for version in VERSIONS
 }
-"""What each release records, by the type of the resource."""
+"""Each release's state, by resource type."""
 
 RECORDED = [
     (version, kind) for version, then in THEN.items() for kind in sorted(then.keys() - {"outputs"})
 ]
 
 NO_LONGER = frozenset(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE)
-"""Recorded properties that nothing reads any more, as `oxide:index:Node.name`; what took the place of each stands beside it."""
+"""
+State properties that are no longer read, as `oxide:index:Node.name`, each with its replacement.
+"""
 
 ASKS_HETZNER = frozenset({"oxide:index:AutoscaledPool"})
-"""Types whose preview depends on what there is, which a lab shows."""
+"""Types whose preview depends on existing Hetzner objects. The lab tests cover them."""
 
 CHANGES_NODES = frozenset(
     f"oxide:index:{name}"
@@ -55,13 +58,15 @@ ALONE = frozenset({"oxide:index:ClusterIdentity"})
 """Types whose life cycle chooses values, and needs nothing but its inputs for that."""
 
 NEVER_GIVEN = frozenset({"oxide:index:Bootstrap.kubeconfig", "oxide:index:Roster.kubeconfig"})
-"""Recorded as the empty texts that the plugin puts in the place of what no program gives."""
+"""Properties that no program sets, which the plugin records as empty strings."""
 
 _VALUES: Mapping[str, Any] = {"boolean": False, "string": "planted", "number": 0, "null": None}
 
 
 def _then(values: Mapping[str, Any], kinds: Mapping[str, Any]) -> dict[str, Any]:
-    """Those properties that were recorded then. What only a life cycle records gets any value of its kind."""
+    """
+    The properties that the release recorded. Output-only ones get an arbitrary value of their type.
+    """
     return {
         key: values.get(key, _VALUES.get(kind) if isinstance(kind, str) else [])
         for key, kind in kinds.items()

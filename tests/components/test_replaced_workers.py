@@ -1,4 +1,4 @@
-"""Replaced workers leave after the others, before any server is deleted."""
+"""Replaced workers are removed after the other nodes, and before any server is deleted."""
 
 from pathlib import Path
 from typing import Any
@@ -70,7 +70,7 @@ def test_only_other_leavers_are_a_change(cluster: FakeCluster) -> None:
 
     assert provider.diff("demo", _props(1), {**_props(1), "talosconfig": "new"}).changes is False
     assert provider.diff("demo", _props(1), _props(2)).changes is True
-    # What the preview does not know yet.
+    # The value is unknown during the preview.
     assert provider.diff("demo", _props(), {**_props(), "nodes": Unknown()}).changes is True
 
 
@@ -87,7 +87,7 @@ def test_a_worker_that_cannot_leave_fails_before_servers_are_deleted(cluster: Fa
 
 
 def test_a_pool_does_not_go_while_one_of_its_servers_is_protected(cluster: LeavingCluster) -> None:
-    """Without the cluster's answer the others would go without a farewell."""
+    """With an unreachable cluster, the other servers would be deleted without a drain."""
     cluster.protected = frozenset({"demo-worker-2"})
     props = {**_props(), "pool": _props(1, 2)["nodes"]}
     for happening in (lambda: None, cluster.alive.clear):

@@ -1,4 +1,4 @@
-"""The roster, against a cluster of our own that stands in for talosctl and the Kubernetes API."""
+"""The roster, tested with a fake cluster in place of talosctl and the Kubernetes API."""
 
 import json
 from pathlib import Path
@@ -252,7 +252,7 @@ def test_a_machine_that_got_the_address_of_a_lost_worker_is_not_reset(
 
 
 def _lose(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, answers: int) -> None:
-    """Lose a worker's next answers about its boot."""
+    """Drop a worker's next responses to queries of its boot ID."""
     left = [None] * answers
 
     def lose() -> None:
@@ -267,7 +267,7 @@ def _lose(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, answers: int) -
 def test_a_worker_whose_answer_is_lost_once_is_drained_and_reset(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # By every control plane through which it is asked.
+    # Drop one response for each control plane that proxies the query.
     _lose(cluster, monkeypatch, 3)
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
@@ -433,7 +433,7 @@ def test_a_protected_server_that_somebody_has_renamed_keeps_its_node(
 def _thing(name: str, *, protected: bool = False, **fields: Any) -> Any:
     labels = {"cluster": "demo", **fields.pop("labels", {})}
     if "servers" not in fields:
-        # Placement groups know none.
+        # Placement groups have no protection.
         fields["protection"] = {"delete": protected}
     return SimpleNamespace(id=77, name=name, labels=labels, **fields)
 
@@ -444,7 +444,10 @@ def _address(index: int, **fields: Any) -> Any:
 
 
 def test_what_goes_with_a_node_is_asked_before_it_leaves(cluster: LeavingCluster) -> None:
-    """A protected primary IP was refused by Hetzner once two control planes had been wiped, and in every later run."""
+    """
+    Regression: Hetzner rejected the deletion of a protected primary IP after two control planes
+    were wiped, and in every later run.
+    """
     cluster.others = {"primary_ips": [_address(1, protected=True), _address(3, protected=True)]}
     (reason,) = _refusals(roster_props(3, 3), roster_props(1, 3))
     assert reason.startswith(
@@ -565,7 +568,10 @@ def test_destroying_makes_no_call(cluster: FakeCluster) -> None:
 
 
 def test_a_pool_beside_a_cluster_cannot_take_the_name_of_one_of_its_own() -> None:
-    """Its nodes would be taken for the cluster's: with another name, or none, those would leave."""
+    """
+    Its nodes would be mistaken for the cluster's, which renaming or deleting the pool would then
+    remove.
+    """
     node = {"name": "demo-worker-1", "role": "worker", "pool": "worker", "index": 1}
     news = {"nodes": [node], "taken_pools": ["worker", "db"]}
 
@@ -596,7 +602,10 @@ def test_a_preview_that_does_not_know_the_cluster_lets_no_node_leave(announced: 
 def test_a_node_that_its_reset_leaves_running_loses_its_power(
     cluster: FakeCluster, warnings: list[str], monkeypatch: pytest.MonkeyPatch, reset: str
 ) -> None:
-    """Another resource may fail before its server is deleted, and the node would register again, uncordoned."""
+    """
+    Another resource may fail before its server is deleted, and the node would register again,
+    uncordoned.
+    """
     run = cluster.run
 
     def without_reset(*args: str, **options: Any) -> str:

@@ -1,4 +1,4 @@
-"""Workers that others replace, nodes that stay after all, and locations that servers cannot change."""
+"""Worker replacement, reverted removals, and servers that cannot change their location."""
 
 import json
 from contextlib import nullcontext
@@ -70,7 +70,7 @@ def test_a_pool_that_moves_away_from_its_volumes_is_refused_in_the_preview(
     cluster: FakeCluster, location: str, is_refused: bool
 ) -> None:
     cluster.databases = {"demo-worker-1"}
-    # Other nodes of the old location take no pods.
+    # The other nodes in the old location accept no pods.
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
     olds = _generation(roster_props(3, 3), 1)
@@ -208,14 +208,14 @@ def test_workers_that_are_wanted_again_take_pods_again(cluster: FakeCluster) -> 
 
     outs = update_roster(second, first)
 
-    # The second is a person's.
+    # The second worker was cordoned by a user.
     assert cluster.cordoned() == ["demo-worker-2"]
     assert cluster.done == []
     assert _names(outs["superseded"]) == ["demo-worker-g2-1", "demo-worker-g2-2"]
 
 
 def _failed(olds: dict[str, Any], news: dict[str, Any], cluster: FakeCluster) -> dict[str, Any]:
-    """A run in which a worker cannot leave; what the engine records of it."""
+    """Return the state after a run in which a worker cannot be removed."""
     cluster.blocked = {"demo-worker-1"}
     with pytest.raises(OxideError, match="demo-worker-1: timed out waiting for the drain"):
         update_roster(olds, news)
@@ -359,7 +359,7 @@ def test_another_location_is_refused_with_the_generation_as_the_way() -> None:
 def test_a_worker_that_is_wanted_again_stays_where_its_server_is(cluster: FakeCluster) -> None:
     here, there = _generation(roster_props(3, 2), 1), _generation(roster_props(3, 2), 1, "nbg1")
     moved = update_roster(here, _generation(roster_props(3, 2), 2, "nbg1"))
-    # No server of the new generation could be made, and the generation alone was set back.
+    # No server of the new generation could be created, and only the generation was reverted.
     (reason,) = _refusals(moved, there)
 
     assert "cannot move to nbg1" in reason

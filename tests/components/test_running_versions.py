@@ -1,4 +1,4 @@
-"""The output `versions` tells what runs, and a cluster that is up to date is not asked."""
+"""The output `versions` shows the running versions, and an up-to-date cluster is not queried."""
 
 from typing import Any
 
@@ -25,7 +25,7 @@ class Runs:
         )
 
     def start(self, desired: dict[str, str]) -> dict[str, Any]:
-        """Return what the program learns before any node changes."""
+        """Return the versions that the program gets before any node changes."""
         self._plugin = RunningVersionsLifeCycle()
         self._props = RunningVersionsProps(
             desired=desired, nodes=["a", "b"], kubeconfig=kubeconfig(99)

@@ -1,4 +1,6 @@
-"""Another server type for a living node: emptied, shut down, changed with its disk kept, started, and back in service."""
+"""
+Changing a running node's server type: drain, shut down, resize with the same disk, start, uncordon.
+"""
 
 from typing import Any
 
@@ -81,7 +83,8 @@ def test_where_a_type_is_sold_out_the_node_goes_on_with_its_old_one(
     assert server.status == "running"
     assert server.server_type.name == "cpx21"
     assert living.cluster.cordoned() == []
-    # Taken back or kept, the change is open, and the preview tells it from where the node is.
+    # The change stays pending whether it is reverted or not. The preview starts from the node's
+    # actual type.
     assert outs["server_type"] == "cpx21"
     taken_back = living.props(NAME)
     assert living.preview(Owner(), outs, taken_back)
@@ -277,7 +280,7 @@ def test_a_preview_gives_a_control_plane_no_way_out_that_only_workers_have(
 def test_a_preview_asks_for_the_next_node_where_hetzner_has_refused_to_tell_of_one(
     living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Only silence is waited out for all of them."""
+    """Only a timeout skips the queries for the remaining nodes."""
     server.offers.available = False
     known, answers = server.get_by_id, [refused()]
 

@@ -1,4 +1,4 @@
-"""What Oxide sees of servers and gives back to them, with the official client on the emulated Hetzner."""
+"""How Oxide detects and repairs server drift, with the official client on the emulated Hetzner."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -31,7 +31,7 @@ LABELS = {"cluster": "demo", "role": "worker"}
 
 @pytest.fixture
 def cloud() -> Iterator[Client]:
-    """A Hetzner project that is the stack's."""
+    """The stack's Hetzner project."""
     with running(Settings(token=TOKEN, action_seconds=0.01)) as root:
         this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
         yield client(root)
@@ -45,7 +45,7 @@ def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
     server = new_server(cloud, "demo-worker-1", labels={"team": "web"}, firewalls=[others])
     said: list[str] = []
     subnet = f"{network.id}-10.0.0.0/24"
-    # As the engine hands numbers over.
+    # The engine passes numbers as floats.
     given = {"subnet_id": subnet, "labels": LABELS, "firewall_ids": [float(own.id)]}
     lacks = load(attachment.ServerDrift, given)
 
@@ -55,7 +55,7 @@ def test_a_server_gets_back_what_it_lacks_and_keeps_what_others_have_given_it(
 
     server.reload()
     assert [(link.network.id, link.ip) for link in server.private_net] == [(network.id, address)]
-    # Of its own accord, Hetzner takes the last subnet.
+    # By default, Hetzner would use the last subnet.
     assert address.startswith("10.0.0.")
     assert {one.firewall.id for one in server.public_net.firewalls} == {own.id, others.id}
     assert server.labels == {"team": "web", **LABELS}
@@ -176,7 +176,7 @@ def test_only_what_carries_the_label_is_seen_and_addresses_outlive_servers(cloud
 
 
 def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud: Client) -> None:
-    """Two have swapped their names; one has lost its labels, and is known where its id is."""
+    """Two have swapped names. One has lost its labels, and is recognized only by a recorded ID."""
     labels = [naming.labels("demo", pool="cp", index=index) for index in (1, 2)]
     first, second = (
         new_server(cloud, name, labels=one)
@@ -196,7 +196,7 @@ def test_renamed_servers_and_load_balancers_are_known_by_record_and_labels(cloud
         "demo-cp-2": str(second.id),
         "demo-cp-3": str(bare.id),
     }
-    # Whatever its labels say by now, a server on record is that of one node.
+    # A server in the state belongs to its node, regardless of its current labels.
     moved = ownership.by_node([first, second], {"demo": None}, {"demo-cp-3": str(first.id)})
     assert moved == {"demo-cp-3": first, "demo-cp-2": second}
     copy = new_server(cloud, "copy", labels=labels[0])
@@ -280,17 +280,17 @@ def test_a_server_that_has_lost_a_label_is_known_by_the_clusters_uid(cloud: Clie
 
     project = Project("demo", cloud, "ours")
     assert [one.id for one in project.servers()] == [server.id]
-    # Somebody has protected it, and taken its labels away: it is known as the node's by its name alone.
+    # A user has protected it and removed its labels, so only its name links it to the node.
     names = ["demo-worker-2", "demo-worker-3"]
     assert [one.id for one in project.servers(names)] == [server.id, bare.id]
     assert project.with_server(names) == {"demo-worker-3"}
     assert project.by_node()["demo-worker-1"].id == server.id
-    # Nobody knows whose it is by now: it keeps its power.
+    # Its owner is now unknown, so it is not powered off.
     assert not project.power("demo-worker-3", on=False)
 
 
 def test_a_server_outside_of_its_placement_group_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only one that is off can be put back."""
+    """Only a stopped server can be added to the group again."""
     said: list[str] = []
     monkeypatch.setattr("pulumi.log.info", lambda text, _resource: said.append(text))
     resource: Any = None

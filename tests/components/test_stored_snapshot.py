@@ -1,4 +1,4 @@
-"""A restore from an object storage: what is fetched, and what is refused before anything is touched."""
+"""A restore from object storage: which file is fetched, and the checks before anything changes."""
 
 import hashlib
 from collections.abc import Iterator
@@ -72,7 +72,7 @@ def test_it_lies_where_git_does_not_look_also_where_no_snapshots_are_kept(
 
 
 def test_it_is_fetched_once(storage: ObjectStorage) -> None:
-    """Each preview and each run asks for it."""
+    """Each preview and each run requests it."""
     for _ in range(2):
         _fetched(storage, "s3://backups/prod/old.snap.age")
 
@@ -96,7 +96,7 @@ def test_a_path_stays_what_it_is(storage: ObjectStorage) -> None:
 
 
 def test_the_latest_is_the_one_whose_name_says_so(storage: ObjectStorage) -> None:
-    """Backups that were copied to another bucket are as old as the copy, in any order."""
+    """Backups copied to another bucket have the copy's timestamps, in arbitrary order."""
     storage.put("backups", "copied/prod-2026-12-18T03:00:00Z.snap.age", ENCRYPTED)
     storage.put("backups", "copied/prod-20261201T030000Z.db.age", ENCRYPTED)
     storage.put("backups", "copied/prod-secrets.age", ENCRYPTED)

@@ -1,4 +1,4 @@
-"""Another Talos version for a living node: what is done in which order, and what is left behind when it fails."""
+"""A Talos upgrade of a running node: the order of its steps, and the state after a failure."""
 
 from typing import Any
 
@@ -19,14 +19,14 @@ NEW = {"talos_version": "v1.13.8"}
 
 @pytest.fixture(autouse=True)
 def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
-    """The server of demo-worker-1, which answers for all others, too."""
+    """The server of demo-worker-1, which also stands in for all others."""
     server = FakeServer(living.cluster, "demo-worker-1")
     monkeypatch.setattr(hetzner_api, "client", lambda *_: server)
     return server
 
 
 def _upgrade(living: Living, name: str, olds: dict[str, Any] | None = None, **news: Any) -> Any:
-    """What is recorded of the upgrade of a node."""
+    """Upgrade a node and return the resulting state."""
     update = Owner().update(name, olds or living.props(name), living.props(name, **news))
     return update.outs or {}
 
@@ -36,7 +36,7 @@ def _done(living: Living) -> list[str]:
 
 
 def _failed(living: Living, name: str, olds: dict[str, Any] | None = None, **news: Any) -> Any:
-    """What is recorded of an upgrade that fails, and the reason."""
+    """Return the state and the error after a failed upgrade."""
     with pytest.raises(OxideError):
         _upgrade(living, name, olds, **news)
     _, outs, reason = living.recorded[-1]
@@ -59,7 +59,7 @@ def test_a_node_is_out_of_service_while_it_is_upgraded(living: Living, name: str
 def test_a_pod_without_a_controller_is_named_and_not_evicted_for_a_restart(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An eviction would delete it for good."""
+    """An eviction would delete it permanently."""
     items = living.cluster.items
     evicted: list[str] = []
     pod = {"metadata": {"name": "debug", "namespace": "shop"}}
@@ -104,7 +104,7 @@ def test_a_config_that_only_the_new_talos_accepts_follows_the_boot(living: Livin
 
 
 def _killed_after_installation(living: Living, name: str) -> None:
-    """Leave the node as a run does that is killed between the installation and the reboot."""
+    """Simulate a run that is killed between the installation and the reboot."""
 
     class Killed(BaseException):
         pass
@@ -122,7 +122,7 @@ def _killed_after_installation(living: Living, name: str) -> None:
 def test_an_upgrade_that_is_taken_back_after_its_installation_never_starts(
     living: Living, held: str
 ) -> None:
-    """Ctrl-C has ended the run, and Talos has gone on."""
+    """Ctrl-C stopped the run, but Talos finished the installation."""
     name = "demo-worker-1"
     living.cluster.installed[name] = "v1.13.8"
     olds = living.props(name, pending=True, boots_other=True)
@@ -143,7 +143,7 @@ def test_a_node_of_which_nobody_knows_what_it_boots_next_stays_unfinished(living
 
 
 def test_a_node_that_runs_what_was_to_wait_is_recorded_as_it_is(living: Living) -> None:
-    """The new type was refused, and the server has started with the new Talos."""
+    """Hetzner rejected the new type, and the server booted the new Talos version."""
     name = "demo-worker-1"
     living.cluster.versions[name] = "v1.13.8"
     olds = living.props(name, pending=True)
@@ -171,7 +171,7 @@ def test_an_unfinished_node_is_looked_after_also_where_upgrades_wait(living: Liv
 def test_the_snapshot_of_etcd_comes_from_another_control_plane(
     living: Living, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The one under change may have no etcd, and then it is silent for ten minutes."""
+    """The node being changed may have no etcd, and then hangs for ten minutes."""
     asked: list[str] = []
 
     def take(_talosctl: Any, props: Any) -> None:
@@ -274,7 +274,7 @@ def test_an_installation_that_a_killed_run_has_begun_is_waited_for(living: Livin
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.8", False)
 
 
-# Versions of etcd
+# etcd versions
 
 CONTROL_PLANES = ("demo-cp-1", "demo-cp-2", "demo-cp-3")
 OLD, NEWER = {"talos_version": "v1.13.9"}, {"talos_version": "v1.14.8"}
@@ -350,7 +350,7 @@ def test_a_way_back_that_nobody_takes_any_more_is_given_up(newer: Living) -> Non
 
 
 def _dead(living: Living) -> dict[str, Any]:
-    """Inputs of the only control plane, which went back to a Talos with an older etcd."""
+    """Inputs of a single control plane that was downgraded to a Talos with an older etcd."""
     cluster = living.cluster
     for name in CONTROL_PLANES[1:]:
         del cluster.alive[cluster.addresses[name]]
@@ -453,7 +453,8 @@ def test_a_dead_node_that_has_failed_before_is_named_within_two_minutes(
 def test_a_node_whose_restart_outlasts_a_killed_run_is_waited_for(
     living: Living, name: str, pending: bool | None
 ) -> None:
-    # As a killed engine leaves it: cordoned and on its way. The state knows of it only after a refresh.
+    # A killed engine left the node cordoned and rebooting. The state shows that only after a
+    # refresh.
     living.cluster.set_unschedulable(name, True)
     living.cluster.installed[name] = "v1.13.8"
     living.cluster.boot_seconds = 200
@@ -477,7 +478,8 @@ def test_a_node_back_from_the_restart_of_a_killed_run_has_to_report_first(living
     name = "demo-worker-1"
     living.cluster.set_unschedulable(name, True)
     living.cluster.installed[name] = "v1.13.8"
-    # Its kubelet reports ten seconds after it answers; until then the Node object looks as Ready as before.
+    # Its kubelet reports ten seconds after the Talos API responds. Until then, the Node still looks
+    # Ready.
     living.cluster.boot_seconds = 0
     living.cluster.goes_down(name)
     living.cluster.clock.sleep(0)
@@ -490,13 +492,13 @@ def test_a_node_back_from_the_restart_of_a_killed_run_has_to_report_first(living
 def test_a_failed_node_that_is_skipped_stays_recorded_as_it_is(living: Living) -> None:
     living.cluster.falls_back.add("demo-cp-2")
     outs, _ = _failed(living, "demo-cp-2", **NEW)
-    # The engine updates whatever has failed, skipped or not.
+    # The engine updates every failed resource, even a skipped node.
     outs = _upgrade(living, "demo-cp-2", outs, skip_nodes=["demo-cp-2"], **NEW)
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
-# What a refresh finds after a run that was cut off
+# A refresh after an interrupted run
 
 
 def _refreshed(living: Living, name: str, **recorded: Any) -> dict[str, Any]:
@@ -509,7 +511,7 @@ def test_a_refresh_records_the_version_that_a_node_shows(living: Living) -> None
     outs = _refreshed(living, name)
 
     assert outs["talos_version"] == "v1.13.8"
-    # The setting that began the upgrade is taken back before anybody has recorded that it happened.
+    # The setting is reverted before the state shows that the upgrade happened.
     assert living.preview(Owner(), outs, living.props(name))
     assert living.said == ["Talos v1.13.8 -> v1.13.9 (drained and rebooted)"]
 
@@ -538,7 +540,10 @@ def test_where_a_refresh_learns_nothing_the_record_stays(living: Living, lack: s
 
 
 def test_who_waits_for_another_lets_that_one_pass(living: Living) -> None:
-    """A run that was cut off has left both workers' places to each other; whoever looks first, the other one has to act."""
+    """
+    After an interrupted run, two workers block each other. Whichever checks first, the other must
+    proceed.
+    """
     cluster = living.cluster
     for index in (1, 2, 3):
         taint = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}

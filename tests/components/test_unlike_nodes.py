@@ -1,4 +1,4 @@
-"""What only shows where nodes differ: one that is silent, alone with its view of etcd, made from another image, or half up."""
+"""Nodes that differ: unreachable, with their own view of etcd or image, or partly started."""
 
 from pathlib import Path
 from typing import Any
@@ -56,7 +56,7 @@ def test_a_node_that_falls_silent_before_its_reboot_takes_pods_again(
 def test_an_installation_that_is_reverted_brings_the_nodes_own_extensions_back(
     living: Living, nodes: UnlikeNodes
 ) -> None:
-    """The setting may name others already: they come with the upgrade."""
+    """The setting may already list other extensions, which only the upgrade installs."""
     name = "demo-cp-2"
     nodes.during["upgrade"] = lambda: nodes.alive.pop("10.0.0.13", None)
     before = living.props(name, schematic_id="made-for-demo-cp-2")
@@ -122,7 +122,10 @@ def test_a_rolling_update_stops_at_a_control_plane_whose_scheduler_is_not_ready(
 def test_a_control_plane_that_joins_etcd_again_while_it_leaves_is_no_member_afterwards(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its etcd may have been about to start. The member of a server that is deleted would count against the quorum for ever."""
+    """
+    Its etcd may have been about to start. A deleted server's member would count against the quorum
+    forever.
+    """
     cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=0)
 
     def joins() -> None:

@@ -1,4 +1,4 @@
-"""What a worker pool declares."""
+"""The resources that a worker pool declares."""
 
 import pulumi
 import pytest

@@ -1,4 +1,7 @@
-"""`make acceptance` with the lab's Hetzner in place of the real one: only endpoint, token and settings differ."""
+"""
+`make acceptance` with the lab's Hetzner in place of the real one: only endpoint, token and settings
+differ.
+"""
 
 import json
 import signal
@@ -19,7 +22,7 @@ from .talos_support import OLDER_KUBERNETES_VERSION
 
 @pytest.fixture(scope="module")
 def own_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """One that no other test has put anything into."""
+    """A fresh lab that no other test has used."""
     with running(tmp_path_factory.mktemp("acceptance")) as lab:
         yield lab
 

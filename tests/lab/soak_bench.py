@@ -1,4 +1,4 @@
-"""The measurements of whole lives, on a cluster that is as small as can be: they run to their end, and both programs make the same."""
+"""The benchmarks finish on a minimal cluster, and both programs create the same resources."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ def test_a_cluster_is_measured_against_a_flat_program(
 ) -> None:
     monkeypatch.setenv("LAB_BOOT_SECONDS", "1")
     monkeypatch.setenv("LAB_ACTION_SECONDS", "0.2")
-    # Whatever another lab of this process has set, the measurement brings its own.
+    # The benchmark must set up its own Vault, regardless of other labs in this process.
     monkeypatch.delenv("VAULT_SERVER_URL", raising=False)
     projects = tmp_path / "projects"
     projects.mkdir()

@@ -1,5 +1,5 @@
 """
-The lab's controllers of Hetzner treat nodes, volumes and load balancers as the official ones do.
+The lab's Hetzner controllers treat nodes, volumes and load balancers as the official ones do.
 
 The tests build on each other.
 """

@@ -1,4 +1,4 @@
-"""Servers that are gone or off, in the situations that take too long for every run."""
+"""Deleted or powered-off servers, in scenarios that are too slow for every test run."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -11,7 +11,7 @@ from .released_state import released_stack, use_checkout
 from .stacks import Stack
 
 _UNUSED = "cilium.values.hubble.ui.replicas"
-"""It restarts no agent. Helm would wait for the one on the missing node."""
+"""A value that restarts no agent. Otherwise Helm would wait for the agent on the missing node."""
 
 
 def _delete(stack: Stack, name: str) -> None:

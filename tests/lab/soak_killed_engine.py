@@ -1,7 +1,7 @@
 """
-An engine killed anywhere in a cluster's life: `recover` finishes what was begun, makes nothing twice and loses nothing.
+After the engine is killed at any point, `recover` finishes the run without duplicates or losses.
 
-`make test-all` has some chosen moments, in test_killed_engine.py.
+test_killed_engine.py covers some chosen points in `make test-all`.
 """
 
 import random
@@ -18,7 +18,7 @@ from .stacks import Stack
 
 @dataclass(frozen=True, kw_only=True)
 class Round:
-    """One cluster's life with three killed engines."""
+    """One cluster's lifecycle, with the engine killed in each of three runs."""
 
     create: Point
     grow: Point
@@ -48,7 +48,7 @@ def _rounds(number: int) -> list[Round]:
         choice.shuffle(points)
         return points
 
-    # The steps of a living cluster take longer than those of the engine.
+    # Steps on a running cluster take longer than the engine's own steps.
     return [
         Round(create=create, grow=grow, shrink=shrink)
         for create, grow, shrink in zip(spread(0.4), spread(1.5), spread(1.5), strict=True)
@@ -57,7 +57,7 @@ def _rounds(number: int) -> list[Round]:
 
 @pytest.fixture
 def new_cluster(new_stack: Callable[..., Stack]) -> Iterator[Callable[..., Stack]]:
-    """Makes stacks that have never been up and ends their servers."""
+    """Creates undeployed stacks, and deletes their servers afterwards."""
     made: list[Stack] = []
 
     def make(name: str, **settings: object) -> Stack:

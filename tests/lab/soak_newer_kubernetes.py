@@ -1,4 +1,6 @@
-"""Kubernetes one minor beyond what Oxide is tested with. Its control plane is built for `make soak` alone."""
+"""
+Kubernetes one minor version beyond the tested range. Only `make soak` builds its control plane.
+"""
 
 from collections.abc import Callable
 
@@ -27,6 +29,6 @@ def test_a_newer_kubernetes_is_refused_until_it_is_allowed_and_then_works(
     kubelets = {node["status"]["nodeInfo"]["kubeletVersion"] for node in stack.nodes().values()}
     assert kubelets == {f"v{version}"}
     assert stack.ready_nodes() == ["newer-cp-1", "newer-worker-1"]
-    # Kubernetes has no way back but this.
+    # This snapshot is the only way to revert a Kubernetes upgrade.
     assert len(list((stack.project / "etcd-snapshots").iterdir())) == 1
     stack.discard()

@@ -1,4 +1,4 @@
-"""A cluster of real nodes through all that takes long there. The tests build on each other."""
+"""The slow tests on a cluster of real nodes. The tests build on each other."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def real(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
 
 
 def _seen(stack: Stack, key: str) -> dict[str, str]:
-    """What each node says of itself."""
+    """One `nodeInfo` field of each node."""
     return {name: node["status"]["nodeInfo"][key] for name, node in stack.nodes().items()}
 
 

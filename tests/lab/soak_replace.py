@@ -1,4 +1,4 @@
-"""`oxide replace` while Hetzner has nothing to sell. The tests share one cluster."""
+"""`oxide replace` while Hetzner is sold out. The tests share one cluster."""
 
 import os
 import signal

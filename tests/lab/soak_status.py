@@ -96,7 +96,7 @@ def test_a_closed_firewall(prod: Stack) -> None:
 
 
 def _expire(stack: Stack) -> None:
-    """Sign both client certificates in the state again, with an end in the past."""
+    """Reissue both client certificates in the state with an expiry in the past."""
     outputs, state = stack.outputs(), stack.state(plain=True)
     for config, field, ca in (
         ("kubeconfig", "client-certificate-data", "k8s"),

@@ -1,4 +1,4 @@
-"""Clusters without public addresses, wholly or in part. tests/lab/matrix.py has them in networks that were there before."""
+"""Clusters with some or all nodes private. tests/lab/matrix.py covers them in existing networks."""
 
 from collections.abc import Callable, Iterator
 
@@ -48,7 +48,7 @@ def test_a_private_cluster_lives_behind_a_bastion(
     assert [(r.destination, r.gateway) for r in network.routes or []] == [("0.0.0.0/0", NAT)]
     assert len(stack.ready_nodes()) == 2
 
-    # Every way into the nodes is used: drain, reboot, gates, a new node, one that leaves.
+    # Exercise every kind of node access: drain, reboot, gates, adding a node and removing one.
     stack.set(
         "talos.patches.controlPlanes[0]", 'machine: {udev: {rules: ["SUBSYSTEM==\\"net\\""]}}'
     )
@@ -75,12 +75,12 @@ def test_nodes_without_a_way_to_the_internet_pull_no_images(
         rollout__nodeTimeout="20",
     )
 
-    # Nothing is at the gateway's address.
+    # No server has the gateway's IP address.
     failed = stack.run("up", "--yes", "--skip-preview")
     assert failed.code != 0
     assert "offline-worker-1 after 20 s" in failed.text
     assert {event.node for event in of_stack(stack, "join")} == {"offline-cp-1"}
-    # What else it waits for meanwhile depends on how fast the control plane is.
+    # The node's other waits depend on how fast the control plane starts.
     (pulls, *_) = [
         event.detail
         for event in of_stack(stack, "waits")
@@ -93,7 +93,7 @@ def test_nodes_without_a_way_to_the_internet_pull_no_images(
     stack.up()
     assert len(stack.agreed()) == 2
 
-    # What is there goes on without the route; what is new does not get anywhere.
+    # Existing nodes keep working without the route, but new nodes cannot start.
     route = NetworkRoute("0.0.0.0/0", NAT)
     finish(own_network(stack, 3).delete_route(route))
     stack.set("workers", "2")

@@ -1,7 +1,8 @@
 """
-Add-ons on the lab: Kubernetes' own cloud controllers make load balancers, claims get volumes, a destroy clears what they made.
+Add-ons in the lab: Services get load balancers, PVCs get volumes, and a destroy cleans up.
 
-The tests of the cluster with all of them build on each other.
+The load balancers come from Kubernetes' own cloud controllers. The tests on the cluster with all
+add-ons build on each other.
 """
 
 import base64
@@ -32,7 +33,7 @@ from .talos_support import eventually
 
 @pytest.fixture(scope="module")
 def make(new_stack: Callable[..., Stack]) -> Callable[..., Stack]:
-    """Makes clusters with add-ons."""
+    """Creates clusters with add-ons."""
 
     def new(name: str, *names: str) -> Stack:
         stack = new_stack(name, controlPlanes="1", workers="1")
@@ -75,7 +76,7 @@ def test_add_ons_work(addons: Stack) -> None:
     (volume,) = addons.cloud.volumes.get_all()
     assert volume.labels["cluster"] == "addons"
     assert volume.size == 12
-    # What a drain waits for.
+    # A drain waits for these volumes to detach.
     client = KubernetesApi(addons.outputs()["kubeconfig"])
     assert client.volumes_of(client.items("/api/v1/namespaces/default/pods")) == {volume.name}
     eventually(
@@ -124,7 +125,7 @@ def test_the_first_app_is_made_as_printed(addons: Stack) -> None:
     page = (ROOT / "docs" / "first-app.md").read_text()
     addons.set("cilium.gatewayApiManifest", str(gateway_manifest(addons.project)))
     (addons.project / "app.yaml").write_text(recipes.code(page, "yaml")[0])
-    # What the lab cannot have from the internet.
+    # Use local charts, because the lab cannot download them.
     for official, local in {
         "oci://quay.io/jetstack/charts/cert-manager": "./lab/charts/cert-manager",
         "cloudController true": "cloudController.chart " + ALL["cloudController"]["chart"],
@@ -219,7 +220,7 @@ def test_a_destroy_clears_load_balancers_and_keeps_volumes_and_what_is_protected
     assert addons.resources() == []
     kept, other = sorted(addons.cloud.load_balancers.get_all(), key=lambda found: found.id)
     assert (kept.id, other.id) == (balancer.id, stranger)
-    # DNS names go on leading to it.
+    # It keeps its IP address, so DNS records still point to it.
     assert kept.public_net.ipv4.ip == balancer.public_net.ipv4.ip
     assert kept.private_net == []
     assert f"it is kept with its address {kept.public_net.ipv4.ip}" in run.text
@@ -248,7 +249,7 @@ def test_a_dead_cluster_keeps_its_add_ons_and_loses_its_volumes_where_the_stack_
     stack.ok("up", "--yes", "--skip-preview", "--target", "**::cluster-cloud-cleanup")
     stack.destroy()
 
-    # What others have made stays.
+    # Objects that others created are kept.
     assert {volume.id for volume in stack.cloud.volumes.get_all()} == before
     assert {balancer.id for balancer in stack.cloud.load_balancers.get_all()} == balancers
 
@@ -262,7 +263,7 @@ def _assert_no_token(stack: Stack) -> None:
 
 
 def _protected(stack: Stack) -> BoundLoadBalancer:
-    """The load balancer of a second Service, protected at Hetzner as its users are told to."""
+    """The load balancer of a second Service, protected at Hetzner as the manual advises."""
     (first,) = stack.cloud.load_balancers.get_all()
     stack.kubectl("expose", "pod", "web", "--name=shop", "--type=LoadBalancer", "--port=80")
 

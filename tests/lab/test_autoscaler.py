@@ -1,8 +1,8 @@
 """
 Autoscaled pools on one cluster with one control plane. The tests build on each other.
 
-The autoscaler is a stand-in, whose module tells what that leaves unproven. Everything around it is real: its objects, their rights, the
-servers' machine config and image, their replacement, their removal.
+The autoscaler is a stand-in; its module describes what that leaves untested. Everything around it
+is real: its objects and RBAC, and the servers' machine config, image, replacement and removal.
 """
 
 import json
@@ -37,7 +37,7 @@ def scaled(new_stack: Callable[..., Stack]) -> Iterator[Stack]:
         kubernetesVersion=OLD_KUBERNETES,
     )
     _add_pool(stack)
-    # Oxide makes the images, so that new servers boot the version that is meant.
+    # Let Oxide build the images, so that new servers boot the configured version.
     stack.unset("talos.image")
     switch_on(stack, "cloudController")
     stack.up()
@@ -60,11 +60,11 @@ SELECTED = {
     "kubernetes.io/arch": "amd64",
     "topology.kubernetes.io/zone": "nbg1-dc3",
 }
-"""What pods may ask of a node: labels of the pool, of a patch, and those that every node has."""
+"""Labels that pods can select: the pool's, a patch's, and the standard ones."""
 
 
 def _run(stack: Stack, replicas: int) -> None:
-    """An application with one pod a node of the pool, of which one may be away."""
+    """Run an application with one pod per node of the pool, of which one may be unavailable."""
     labels = {"app": "web"}
     apart = {"labelSelector": {"matchLabels": labels}, "topologyKey": "kubernetes.io/hostname"}
     stack.apply(
@@ -110,7 +110,10 @@ def _scaled(stack: Stack) -> list[str]:
 
 
 def _settled(stack: Stack, count: int) -> bool:
-    """Whether the pool has that many nodes. Until a new one has all of its labels, the autoscaler may make one too many."""
+    """
+    Whether the pool has this many nodes. The autoscaler may add an extra node until a new one has
+    all its labels.
+    """
     servers = _scaled(stack)
     return len(servers) == count and stack.ready_nodes() == sorted(["scaled-cp-1", *servers])
 
@@ -152,7 +155,7 @@ def test_new_versions_replace_them_behind_the_gates(scaled: Stack) -> None:
     scaled.set("talosVersion", NEW)
     scaled.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
     planned = scaled.ok("preview").text
-    # The API is away while its only control plane reboots.
+    # The API is down while the only control plane reboots.
     with watched(scaled, budget=1, silence=PATIENCE) as seen:
         scaled.up()
 
@@ -167,7 +170,7 @@ def test_new_versions_replace_them_behind_the_gates(scaled: Stack) -> None:
     kubelets = {one["status"]["nodeInfo"]["kubeletVersion"] for one in scaled.nodes().values()}
     assert kubelets == {f"v{DEFAULT_KUBERNETES_VERSION}"}
     events = node_events.of_stack(scaled, after=start)
-    # Talos is not upgraded in place there, and one node is gone before the next is touched.
+    # Autoscaled nodes are replaced, not upgraded in place, and strictly one at a time.
     assert [event.node for event in events if event.kind == "upgrade-begin"] == ["scaled-cp-1"]
     emptied = [e.node for e in events if e.kind in ("cordon", "pod") and e.node in old]
     assert sorted(name for name, _ in groupby(emptied)) == old
@@ -194,7 +197,7 @@ def test_idle_nodes_go(scaled: Stack) -> None:
 
 
 def test_a_changed_label_replaces_the_only_node_and_its_pod_runs_again(scaled: Stack) -> None:
-    """The Node of the idle server is still there, and takes the pod for a while."""
+    """The idle server's Node still exists, and the pod is scheduled on it for a while."""
     old = _scaled(scaled)
     scaled.set("workerPools[0].labels.tier", "gold")
     scaled.up()
@@ -220,7 +223,7 @@ def test_a_node_stays_that_pods_need_as_it_is(scaled: Stack) -> None:
 
 
 def test_an_autoscaler_that_was_stopped_runs_again(scaled: Stack) -> None:
-    """As after a removal of its last pool that was cut off and is not wanted any more."""
+    """As after an interrupted removal of its last pool that was then reverted."""
     deployment = ("-n", "kube-system", "deployment/cluster-autoscaler")
     scaled.kubectl("scale", *deployment, "--replicas=0")
     scaled.ok("up", "--refresh", "--yes", "--skip-preview")

@@ -1,7 +1,7 @@
 """
-What Cilium's agents are configured with in every mode: the ConfigMap that the chart renders.
+The Cilium agents' ConfigMap as the chart renders it in every mode.
 
-OXIDE_CILIUM_CHART names another chart than the lab's, such as an unpacked official one.
+OXIDE_CILIUM_CHART selects a different chart than the lab's, such as an unpacked official one.
 """
 
 import json
@@ -94,7 +94,7 @@ def test_agents_are_configured_for_their_mode(modes: CiliumModes, expected: dict
 
     wanted = {**ALWAYS, **expected}
     assert {option: config.get(option) for option in wanted} == wanted
-    # What was not asked for is off.
+    # Features that were not requested are disabled.
     on = {option for option in SWITCHED if config.get(option, "false") != "false"}
     assert on == {option for option in SWITCHED if option in expected}
 
@@ -122,7 +122,7 @@ def test_a_job_renews_the_certificates_that_hubbles_relay_needs() -> None:
     # Helm starts it with everything else, because the relay waits for the certificates.
     assert "helm.sh/hook" not in job["metadata"].get("annotations", {})
     assert job["spec"]["template"]["spec"]["tolerations"] == [{"operator": "Exists"}]
-    # What the chart writes it never renews.
+    # The chart never renews certificates that it generates itself.
     assert not [name for kind, name in objects if kind == "Secret" and name.startswith("hubble")]
 
 

@@ -1,4 +1,6 @@
-"""Clones of one project with backends of their own: their stacks have the same full name, and each terminal stays with its cluster."""
+"""
+Clones of a project with separate backends share a stack name, but each shell keeps its cluster.
+"""
 
 import json
 import subprocess
@@ -12,11 +14,11 @@ from lab.instance import Lab
 from lab.program import copy_program
 
 KNOWN_PATH = "~/.oxide/organization/oxide/dev"
-"""What scripts know."""
+"""The stable path that scripts use."""
 
 
 def _state(cluster: str) -> str:
-    """What a stack has recorded that `oxide access` reads."""
+    """The part of a stack's state that `oxide access` reads."""
     urn = "urn:pulumi:dev::oxide::"
     config = {
         "apiVersion": "v1",

@@ -66,7 +66,7 @@ class Stack:
     def inputs(settings: dict[str, Any], secret_keys: tuple[str, ...] = ()) -> dict[str, Any]:
         values = raw({"adminCidrs": ["203.0.113.7/32"], **settings})
         with pytest.MonkeyPatch.context() as patch:
-            # As for a running cluster, whose settings only warn of what it may have already.
+            # Simulate a running cluster, for which possibly existing values only cause warnings.
             patch.setattr(
                 "oxide_components.settings.parsing.report.Report.problems",
                 lambda *_, **__: ([], []),

@@ -1,7 +1,8 @@
 """
-`pulumi destroy` without any other flag: whatever became of the cluster, nothing is left at Hetzner, and in bounded time.
+A plain `pulumi destroy` leaves nothing at Hetzner and ends in bounded time, in any cluster state.
 
-test_errors.py destroys a cluster whose API hangs, test_addons.py a dead one and one with a protected load balancer.
+test_errors.py destroys a cluster whose API hangs. test_addons.py destroys a dead cluster and one
+with a protected load balancer.
 """
 
 import os
@@ -18,7 +19,9 @@ from .stacks import DESTROYED_WITHIN, TRACEBACK, Stack
 
 @pytest.fixture
 def new_cluster(new_stack: Callable[..., Stack]) -> Iterator[Callable[[str, int], Stack]]:
-    """Makes stacks of one control plane and some workers that have never been up; faults are over afterwards."""
+    """
+    Creates undeployed stacks with one control plane and some workers, and clears faults afterwards.
+    """
     made: list[Stack] = []
 
     def make(name: str, workers: int) -> Stack:
@@ -54,7 +57,7 @@ def test_a_cluster_that_was_never_bootstrapped_is_destroyed(
         assert process.poll() is None, "the run ended before the servers were made"
         assert time.monotonic() < deadline, "the servers were never made"
         time.sleep(0.2)
-    # The first Ctrl-C lets the bootstrap wait on; the second gives up.
+    # The bootstrap keeps waiting after the first Ctrl-C. The second aborts it.
     for _ in range(2):
         os.killpg(process.pid, signal.SIGINT)
         time.sleep(2)

@@ -1,4 +1,4 @@
-"""What users see when something is wrong: short errors, nothing half-applied, no traceback."""
+"""Failures as users see them: short errors, no partial changes, no traceback."""
 
 import json
 import os
@@ -17,13 +17,13 @@ from .stacks import DESTROYED_WITHIN, TRACEBACK, Stack
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
-    """A stack that has never been up."""
+    """An undeployed stack."""
     return new_stack("faulty", controlPlanes="1", workers="0")
 
 
 @pytest.fixture
 def faults(stack: Stack) -> Iterator[Callable[[dict[str, Any]], None]]:
-    """Plans faults of the cloud; all are gone afterwards."""
+    """Injects Hetzner faults, and clears them afterwards."""
     address = f"{stack.lab.endpoint.removesuffix('/v1')}/_lab/faults"
 
     def plan(fault: dict[str, Any]) -> None:
@@ -195,7 +195,7 @@ def test_a_protected_cluster_whose_api_hangs_is_destroyed_without_asking_it(stac
     os.kill(api_server, signal.SIGSTOP)
     with pytest.raises(AssertionError):
         stack.kubectl("get", "--raw", "/readyz", "--request-timeout=3s")
-    # Another `pulumi up`, which lifts the protection as well, may be refused then.
+    # Unprotect directly: another `pulumi up` would also do it, but may be rejected by now.
     stack.ok("state", "unprotect", "--all", "--yes")
     started = time.monotonic()
     stack.destroy()

@@ -1,7 +1,7 @@
 """
-What Talos has given up is started again, and what it carries on with after Ctrl-C is resumed.
+Failed Talos services are restarted, and operations that Talos continues after Ctrl-C are resumed.
 
-The tests follow the life of one cluster and build on each other.
+The tests share one cluster and build on each other.
 """
 
 import os
@@ -22,12 +22,12 @@ NODE = "pulls-cp-2"
 
 @pytest.fixture(scope="module")
 def pulls(new_stack: Callable[..., Stack]) -> Stack:
-    """Three control planes that are yet to be made."""
+    """An undeployed stack with three control planes."""
     return new_stack("pulls", controlPlanes="3", workers="0")
 
 
 def test_services_whose_images_no_registry_had_are_started_again(pulls: Stack) -> None:
-    # Of etcd and the kubelet, on most control planes.
+    # Fail the image pulls of etcd and the kubelet on most control planes.
     api.plan_fault(pulls.lab, {"kind": "service_image_not_found", "server": "*", "count": 6})
     text = pulls.up().text
 

@@ -1,4 +1,4 @@
-"""The Hetzner emulator: a load balancer that is deleted keeps its place in the network until its action is done."""
+"""The Hetzner emulator: a deleted load balancer stays attached until its action finishes."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from tests.lab.hetzner_support import client, finish, refusal
 pytest_plugins = ["tests.lab.hetzner_fixtures"]
 
 SLOW = 2.0
-"""Seconds of a server creation with which a deletion is seen running."""
+"""An action duration that is long enough to observe a running deletion."""
 
 
 @pytest.fixture
 def slow_cloud() -> Iterator[Client]:
-    """The official client on an emulator that takes its time."""
+    """The official client on an emulator with slow actions."""
     with running(Settings(token=TOKEN, action_seconds=SLOW)) as root:
         yield client(root)
 

@@ -1,4 +1,6 @@
-"""The Hetzner emulator, seen with the official client: what a destroy, leaving nodes and new ones find in their way."""
+"""
+Obstacles to a destroy, a node removal or a new node, with the official client on the emulator.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,7 @@ _PLACE = Location("nbg1")
 
 
 class Cluster:
-    """One control plane with all that Oxide gives it, and a server of others."""
+    """One control plane with all its Hetzner objects, and an unrelated server."""
 
     def __init__(self, cloud: Client) -> None:
         self.cloud = cloud
@@ -51,7 +53,7 @@ class Cluster:
         self.shop: BoundServer = new_server(cloud, "shop", labels={"team": "web"})
 
     def obstacles(self, **changes: Any) -> str:
-        """All that would stop a destroy, as one text."""
+        """Everything that would block a destroy, as one string."""
         props = {
             "cluster_name": "demo",
             "network_id": str(self.network.id),
@@ -116,7 +118,7 @@ def test_a_node_does_not_leave_without_its_address(cluster: Cluster) -> None:
 
     assert refusal("demo-cp-1") is None
     finish(cluster.address.change_protection(delete=True))
-    # Names are people's.
+    # Users may rename objects.
     cluster.address.update(name="office")
     assert "hcloud primary-ip disable-protection office delete" in str(refusal("demo-cp-1"))
     assert refusal("demo-cp-2", pools=["burst"], load_balancer=True) is None

@@ -1,4 +1,7 @@
-"""The real engine runs Python programs through the lab's language host, and life cycles in a plugin made like Oxide's own."""
+"""
+The real engine runs Python programs through the lab's language host, and life cycles in a plugin
+made like Oxide's own.
+"""
 
 import json
 import os
@@ -216,7 +219,7 @@ def test_the_host_names_the_plugins_of_the_installed_sdks() -> None:
 
 
 def things(pulumi: Pulumi) -> list[tuple[str, list[str]]]:
-    """Recorded size and errors of each thing."""
+    """The size and errors of each resource in the state."""
     exported = json.loads(pulumi("stack", "export").stdout)["deployment"]
     return [
         (resource["outputs"]["size"], resource.get("initErrors", []))

@@ -1,4 +1,8 @@
-"""Talos snapshots that Oxide makes: one per architecture, gone with the cluster, whatever happens on the way. The tests build on each other."""
+"""
+Oxide builds one Talos snapshot per architecture and deletes it with the cluster, despite faults.
+
+The tests build on each other.
+"""
 
 from collections.abc import Callable
 
@@ -30,7 +34,7 @@ def _servers(stack: Stack) -> set[int]:
 
 
 def _helpers(stack: Stack) -> list[str]:
-    """Servers and SSH keys that are there for the making of a snapshot only."""
+    """Temporary servers and SSH keys that exist only to build a snapshot."""
     cloud, selector = stack.cloud, "talos-image"
     found = [
         *cloud.servers.get_all(label_selector=selector),
@@ -115,7 +119,7 @@ def test_another_version_an_extension_and_another_architecture_get_their_own_ima
 
     assert sorted(_snapshots(stack).values()) == ["v1.14.8", "v1.14.8"]
     assert _snapshots(stack).keys().isdisjoint(images)
-    # The living node is upgraded where it is.
+    # The existing node is upgraded in place.
     assert len(servers & _servers(stack)) == 1
     running = {node["status"]["nodeInfo"]["osImage"] for node in stack.nodes().values()}
     assert running == {"Talos (v1.14.8)"}

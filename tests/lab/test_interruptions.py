@@ -1,4 +1,4 @@
-"""Runs that end before they are done: the next one finishes what they began. The tests build on each other."""
+"""The next run finishes the work of an interrupted run. The tests build on each other."""
 
 import json
 import os
@@ -28,7 +28,7 @@ EXPECTED = {
 
 @pytest.fixture(scope="module")
 def halt(new_stack: Callable[..., Stack]) -> Stack:
-    """A stack that has never been up: one control plane, two workers."""
+    """An undeployed stack with one control plane and two workers."""
     return new_stack("halt", controlPlanes="1", workers="2", cilium__timeout="180")
 
 
@@ -45,7 +45,7 @@ def test_after_ctrl_c_the_next_up_finishes_the_cluster_even_a_smaller_one(halt: 
     assert process.returncode != 0
     assert TRACEBACK not in text
     assert halt.own_helpers_left(within=10) == []
-    # Nobody has bootstrapped the cluster that the second worker is to leave.
+    # The second worker is removed from a cluster that was never bootstrapped.
     halt.set("workers", "1")
     halt.up()
     assert halt.cloud_objects() == EXPECTED

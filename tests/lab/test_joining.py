@@ -1,4 +1,4 @@
-"""The installed package in projects of somebody else's: a cluster of the last release, the package of today, and pools that join it."""
+"""The installed package in users' projects: upgrading from the last release, and joining pools."""
 
 import re
 import shutil
@@ -24,7 +24,9 @@ PROJECTS = Path(__file__).parent / "joining"
 
 @pytest.fixture(scope="module")
 def cluster(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
-    """The project that `pulumi new` makes of the template, with the wheel of Oxide's last release."""
+    """
+    The project that `pulumi new` creates from the template, with the wheel of Oxide's last release.
+    """
     folder = tmp_path_factory.mktemp("installed")
     template = shutil.copytree(ROOT / "template", folder / "template")
     requirements = template / "requirements.txt"
@@ -35,13 +37,13 @@ def cluster(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     stack = Stack(lab, folder / "cluster", "demo")
     stack.project.mkdir()
     with pytest.MonkeyPatch.context() as patch:
-        # What Oxide depends on comes from the virtualenv of these tests.
+        # Oxide's dependencies come from the tests' virtualenv.
         patch.setenv("PIP_NO_DEPS", "1")
         answers = ("--name=joining", "--stack=demo", "--config=controlPlanes=1")
         stack.ok("new", str(template), "--yes", "--offline", *answers, "--config=workers=1")
     (site,) = stack.project.glob(".venv/lib/python*/site-packages")
     (others,) = (ROOT / ".venv").glob("lib/python*/site-packages")
-    # A path in such a file comes last, and installs nothing of the checkout.
+    # A path in a .pth file comes last on sys.path, and does not expose the checkout.
     (site / "dependencies.pth").write_text(str(others))
 
     charts = ROOT / "lab" / "charts"
@@ -60,7 +62,7 @@ def cluster(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
 
 @pytest.fixture(scope="module")
 def virtualenv(cluster: Stack) -> Path:
-    """What Oxide is installed in."""
+    """The virtualenv in which Oxide is installed."""
     return cluster.project / ".venv"
 
 
@@ -97,10 +99,10 @@ def test_a_newer_oxide_touches_no_node_of_a_running_cluster(
     package = f"oxide-components @ git+{git_repository(copied_package(tmp_path)).as_uri()}"
     new = ("--no-deps", "--reinstall-package=oxide-components")
     uv("pip", "install", *new, "--python", virtualenv / "bin" / "python", package)
-    # The cluster's stack still exports what the release has given.
+    # The cluster's stack still has the release's outputs.
     assert pool.planned()["create", SERVER] == 2
     with untouched_nodes(cluster):
-        # Labels and resources may be added, and what Oxide records of a cluster may grow.
+        # Labels, resources and state properties may be added.
         assert cluster.up().changes.keys() <= {"updated", "created"}
 
     assert cluster.up().changes == {}
@@ -127,7 +129,7 @@ def test_a_pool_of_another_program_joins_shrinks_and_leaves(cluster: Stack, pool
     pool.set("count", 1)
     assert pool.planned()["delete", SERVER] == 1
     run_application(cluster, replicas=8, budget=8)
-    # The engine goes on with deletions then, whatever has failed before them.
+    # With this flag, the engine continues with deletions after any failure.
     blocked = pool.run("up", "--yes", "--skip-preview", "--continue-on-error")
     assert (
         "demo-batch-2 has not been removed from the cluster, so its server was not deleted"
@@ -186,7 +188,7 @@ def _west(stack: Stack) -> list[str]:
 
 
 def _made_in_python() -> list[str]:
-    """URNs of what the same program in Python declares."""
+    """The URNs that the equivalent Python program declares."""
 
     def build() -> None:
         Cluster("west", {"control_planes": 1, "workers": 0, "admin_cidrs": ["127.0.0.0/8"]})

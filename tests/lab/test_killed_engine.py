@@ -1,8 +1,10 @@
 """
-`recover` after an engine was killed at chosen moments of a cluster's life: while parts of other objects are made, such as routes and a
-load balancer's targets, while the cluster grows and shrinks, while a server is replaced. The tests build on each other.
+`recover` after the engine was killed at chosen points. The tests build on each other.
 
-`make soak` kills it at every kind of part, and in soak_killed_engine.py anywhere.
+It is killed while it creates subresources such as routes and load balancer targets, while the
+cluster scales up and down, and while a server is replaced.
+
+`make soak` kills it at every kind of subresource, and at random points in soak_killed_engine.py.
 """
 
 import sys
@@ -23,7 +25,7 @@ NAT = "10.0.2.2"
 
 @pytest.fixture(scope="module")
 def parts(new_stack: Callable[..., Stack]) -> Stack:
-    """A stack that has never been up, with all those parts."""
+    """An undeployed stack with all those subresources."""
     return new_stack(
         "parts",
         controlPlanes="1",
@@ -63,11 +65,11 @@ PARTS = {
     **({"cluster-api-network": _attached, "cluster-api-service": _serving} if SOAK else {}),
     "cluster-cp-1-target": _targeted,
 }
-"""Name of the resource and when it exists, in the order in which a first run makes them."""
+"""Each resource's name and a check that it exists, in creation order."""
 
 
 def _delay_actions(stack: Stack) -> None:
-    """Whoever waits for the end of an action has not told the engine of it yet."""
+    """Delay action polls, so that objects exist before the provider reports them to the engine."""
     api.plan_fault(
         stack.lab,
         {"kind": "delay", "method": "GET", "path": "/actions", "seconds": 0.5, "count": 0},

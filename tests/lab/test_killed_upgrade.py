@@ -1,9 +1,10 @@
 """
-An engine killed in the middle of a node's upgrade: `recover` finishes it, and no node restarts twice or is left out of service.
+`recover` finishes a killed upgrade, and no node reboots twice or stays out of service.
 
-Each upgrade leads over a minor of etcd, back or forward.
+Each upgrade crosses an etcd minor version, up or down.
 
-`make soak` kills it at every point of every node, `make test-all` at one of a control plane.
+`make soak` kills the engine at every point of every node, and `make test-all` at one point of a
+control plane.
 """
 
 import signal
@@ -27,18 +28,21 @@ POOLS = {
     for pool, size in {"cp": 3, "worker": 2}.items()
 }
 MOMENTS = {"installs": "upgrade-begin", "has gone down": "power-off", "is back": "reboot-end"}
-"""What a node does when the engine is killed -> the event that tells."""
+"""Maps the node's activity at the kill to the event that signals it."""
 
 GONE_WITHIN = 30.0
-"""Seconds in which our own helpers notice that their engine is gone: they look every second, on an idle machine."""
+"""
+Seconds within which Oxide's helpers notice that the engine died. They poll every second on an idle
+machine.
+"""
 
 AWAY = 15.0
-"""Seconds that the boot takes longer, so that `recover` meets a node that is away."""
+"""Extra boot time in seconds, so that the node is still down when `recover` runs."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Point:
-    """When an engine is killed."""
+    """The point at which the engine is killed."""
 
     pool: str
     """Pool that is upgraded."""
@@ -88,7 +92,8 @@ def test_recover_finishes_the_upgrade_that_a_killed_engine_began(cut: Stack, poi
     assert TRACEBACK not in run.text
     assert cut.helpers_left(within=GONE_WITHIN) == []
     begun = [e.node for e in node_events.of_stack(cut, "upgrade-begin", after=start)]
-    # Before what was installed and not yet booted is installed once more, the running system gets its slot back.
+    # Before an unbooted version is installed again, the running version is reinstalled to regain
+    # its boot slot.
     assert begun.count(point.node) in ((3,) if point.moment == "installs" else (1, 2))
     assert [node for node, _ in groupby(begun)] == nodes
     events = node_events.of_stack(cut, after=start)
@@ -124,7 +129,7 @@ def test_a_system_that_does_not_boot_after_a_killed_run_leaves_the_old_one(cut: 
 
 
 def _kill_when(stack: Stack, point: Point, start: int) -> None:
-    """Run `up`, and kill it when the node is where the point says; its installer goes on."""
+    """Run `up` and kill it when the node reaches the point. The node's installer keeps running."""
     plan_fault(stack.lab, {"kind": "slow_install", "server": point.node, "seconds": 5, "count": 1})
     output = stack.project / "killed.log"
     with output.open("w") as stream:

@@ -1,4 +1,8 @@
-"""A cluster's life with the real engine: created in a checkout, left alone, looked at, grown, destroyed. The tests build on each other."""
+"""
+A cluster's lifecycle with the real engine: create, no-op update, inspect, scale up, destroy.
+
+The tests build on each other.
+"""
 
 import base64
 import gzip
@@ -27,14 +31,16 @@ NODES = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-worker-1", "prod-worker-2"
 
 @pytest.fixture(scope="module")
 def life(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
-    """The cluster of a new stack in a checkout, made with the commands of its first releases."""
+    """
+    The cluster of a new stack in a checkout, created with the commands of Oxide's first releases.
+    """
     home = tmp_path_factory.mktemp("checkout")
     project = home / "oxide"
     project.mkdir()
     copy_program(project)
     settings = {
         **{"hcloud:endpoint": lab.endpoint, "cilium.chart": "./lab/charts/cilium"},
-        # The lab asks nobody for a public address, and the last test destroys the cluster.
+        # Avoid the public IP lookup, and let the last test destroy the cluster.
         **{"adminCidrs[0]": "127.0.0.0/8", "deletionProtection": "false"},
     }
     for_the_lab = " ".join(f"'--plaintext={key}={value}'" for key, value in settings.items())
@@ -50,7 +56,7 @@ def life(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     stack = Stack(lab, project, "prod")
     stack.log += done.stdout
     assert done.returncode == 0, stack.log
-    # With the passphrase, every further command would compute for a second to get the key.
+    # With the passphrase, every further command would spend a second deriving the key.
     stack.ok("stack", "change-secrets-provider", vault.KEY)
     assert ready_rows(done.stdout) == len(NODES)
     modes = {file.stat().st_mode & 0o777 for file in (home / ".oxide").rglob("*config")}
@@ -161,7 +167,7 @@ def test_no_changed_setting_replaces_or_updates_a_server(life: Stack) -> None:
         for key in changes:
             life.unset(key)
 
-    # All of them are seen: three control planes get another type, and two workers the rest.
+    # All nodes are updated: three control planes get a new type, and two workers the other changes.
     assert planned["update", NODE] == len(NODES)
     assert [step for step in planned if step[1] == SERVER] == []
 
@@ -195,7 +201,7 @@ def test_five_workers_add_exactly_three_servers_and_their_nodes(life: Stack) -> 
     # The roster and the repairs have the list of nodes.
     assert run.changes == {"created": 12, "updated": 2}
     assert len(life.ready_nodes()) == 8
-    # The plan has said so.
+    # The plan predicted this.
     steps = [(one["node"], one["effect"]) for one in json.loads(planned.stdout)["nodes"]]
     assert planned.returncode == 2
     assert steps == [(f"prod-worker-{i}", "created") for i in (3, 4, 5)]
@@ -211,7 +217,7 @@ def test_a_kubeconfig_is_made_anew_without_anything_else(life: Stack) -> None:
     after = credentials(life.outputs()["kubeconfig"])
     assert after.client_certificate != credentials(before).client_certificate
     assert after.certificate_authority == credentials(before).certificate_authority
-    # The Kubernetes provider takes the new one; servers and nodes stay untouched.
+    # Only the Kubernetes provider gets the new kubeconfig. Servers and nodes are unchanged.
     assert run.changes == {"replaced": 1, "updated": 1}
 
 
@@ -221,7 +227,7 @@ def test_documented_commands_work_as_they_stand_there(life: Stack) -> None:
     life.kubectl("create", "namespace", "storage")
     places = {c: at for c, at in documented().items() if not any(re.match(n, c) for n in NOT_RUN)}
     failures = []
-    # Settings come late, and the preview that judges all of them comes last.
+    # Run the settings late, and last the preview that validates them all.
     for command in sorted(
         places, key=lambda c: (c == "pulumi preview", bool(SETTING.fullmatch(c)))
     ):
@@ -267,7 +273,10 @@ def test_nothing_that_was_printed_in_this_life_is_a_traceback(life: Stack) -> No
 
 
 def _planted(plain: dict[str, Any]) -> dict[str, str]:
-    """The cluster's real secrets by name, out of the decrypted state: whole values and the bodies of keys."""
+    """
+    The cluster's real secrets by name, out of the decrypted state: whole values and the bodies of
+    keys.
+    """
     resources = plain["deployment"]["resources"]
     (secrets,) = (r for r in resources if r["type"] == "talos:machine/secrets:Secrets")
     outputs = {name: _reveal(value) for name, value in secrets["outputs"].items()}
@@ -289,7 +298,7 @@ def _planted(plain: dict[str, Any]) -> dict[str, str]:
     found["kubeconfig key"] = kubeconfig["users"][0]["user"]["client-key-data"]
     talosconfig = yaml.safe_load(_reveal(stack["outputs"]["talosconfig"]))
     found["talosconfig key"] = next(iter(talosconfig["contexts"].values()))["key"]
-    # Packed, none of the above would be seen in them.
+    # Unpack these values, or the secrets above would not be found in them.
     packed = {
         f"{key} of {resource['urn']}": text
         for resource in resources

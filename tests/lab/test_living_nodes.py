@@ -1,4 +1,8 @@
-"""Changes of living nodes: in order, behind gates, only where they concern. The tests build on each other."""
+"""
+Running nodes are changed in order, behind gates, and only if affected.
+
+The tests build on each other.
+"""
 
 import json
 import re
@@ -26,7 +30,9 @@ NODES = ["live-cp-1", *WORKERS, "live-extra-1"]
 
 @pytest.fixture(scope="module")
 def live(new_stack: Callable[..., Stack]) -> Stack:
-    """One control plane, three workers and one of another pool, and an application that has a budget for disruptions."""
+    """
+    One control plane, three workers, one worker of another pool, and an application with a PDB.
+    """
     stack = new_stack("live", controlPlanes="1", workers="3", rollout__nodeTimeout="120")
     for key, value in {"name": "extra", "count": "1", "labels.tier": "one"}.items():
         stack.set(f"workerPools[0].{key}", value)
@@ -74,7 +80,7 @@ def test_a_change_that_needs_a_reboot_is_rolled_one_by_one_and_pods_keep_their_b
     live.kubectl("wait", "pod/lone", "--for=condition=Ready", "--timeout=60s")
     lone = live.kubectl("get", "pod/lone", "-o", "jsonpath={.metadata.uid}")
     before = node_events.last_order(live.lab)
-    # The API is away while its only control plane reboots.
+    # The API is down while the only control plane reboots.
     with watched(live, BUDGET, silence=PATIENCE) as seen:
         run = live.up()
 
@@ -89,7 +95,7 @@ def test_a_change_that_needs_a_reboot_is_rolled_one_by_one_and_pods_keep_their_b
     assert seen.answers > 50
     assert seen.shortages == []
     assert not any(node["spec"].get("unschedulable") for node in live.nodes().values())
-    # Nothing makes it anew, so its log and its status stay.
+    # No controller recreates it, so its log and status are kept.
     shown = "jsonpath={.metadata.uid} {.status.phase}"
     assert live.kubectl("get", "pod/lone", "-o", shown) == f"{lone} Succeeded"
     assert "default/lone will be lost in the restart" in re.sub(r"\s+", " ", run.text)
@@ -103,7 +109,7 @@ def test_labels_and_taints_of_one_pool_reach_its_nodes_and_nobody_else(live: Sta
     live.set("workerPools[0].taints[0].effect", "NoSchedule")
     run = live.up()
 
-    # Nothing was left to do by the run before.
+    # The previous run left no pending work.
     assert run.changes == {"updated": 2}
     node = live.nodes()["live-extra-1"]
     assert (node["metadata"]["labels"]["tier"], node["metadata"]["labels"]["more"]) == (
@@ -249,7 +255,7 @@ def test_a_pool_moves_by_a_new_generation_whose_workers_come_first(live: Stack) 
 
 
 def test_a_pool_does_not_move_away_from_its_volumes(live: Stack) -> None:
-    """Until the operator lets the pods wait, as the message says."""
+    """The move is rejected until the operator allows pending pods, as the message advises."""
     pool = {"location": "hel1", "generation": 2}
     live.set_all({f"workerPools[0].{key}": value for key, value in pool.items()})
     live.up()
@@ -332,6 +338,6 @@ def _run_database(stack: Stack, location: str) -> None:
 
 
 def _applied(stack: Stack, after: int) -> list[str]:
-    """Names of the nodes that took a config, in order."""
+    """Names of the nodes that accepted a config, in order."""
     events = node_events.of_stack(stack, "apply", after=after)
     return [event.node for event in events if "refused" not in event.detail]

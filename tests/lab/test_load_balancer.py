@@ -1,4 +1,8 @@
-"""The API's load balancer: on a new cluster, on a living one, and while control planes go down. The tests build on each other."""
+"""
+The API's load balancer on a new cluster, on a running one, and while control planes go down.
+
+The tests build on each other.
+"""
 
 import time
 from collections.abc import Callable, Iterator
@@ -20,7 +24,10 @@ NEEDS_REBOOT = 'machine: {udev: {rules: ["SUBSYSTEM==\\"block\\""]}}'
 STRANGERS = 'cluster: {apiServer: {extraArgs: {anonymous-auth: "true"}}}'
 NAMES = ["edge-cp-1", "edge-cp-2", "edge-cp-3"]
 LEADERLESS = 40.0
-"""Seconds without an answer that no single control plane may cost: the load balancer's checks and etcd's election, on a busy machine."""
+"""
+The longest allowed outage when one control plane fails, in seconds. It covers the load balancer's
+health checks and an etcd election on a busy machine.
+"""
 
 PAUSE = 0.5
 
@@ -41,7 +48,7 @@ def edge(new_stack: Callable[..., Stack]) -> Stack:
 
 
 def _api(stack: Stack, context: str) -> KubernetesApi:
-    """Client of one address of the API alone."""
+    """A client for only one API endpoint."""
     parsed = yaml.safe_load(stack.outputs()["kubeconfig"])
     chosen = next(one for one in parsed["contexts"] if one["name"] == context)
     clusters = [one for one in parsed["clusters"] if one["name"] == chosen["context"]["cluster"]]
@@ -50,7 +57,7 @@ def _api(stack: Stack, context: str) -> KubernetesApi:
 
 @contextmanager
 def _asked(api: KubernetesApi) -> Iterator[list[float]]:
-    """Asks again and again; the seconds between one answer and the next, the longest of which is the outage."""
+    """Poll the API and collect the seconds between responses. The longest gap is the outage."""
     gaps: list[float] = []
     last = time.monotonic()
 
@@ -76,7 +83,10 @@ def test_a_cluster_behind_a_load_balancer_is_complete(edge: Stack) -> None:
 
 
 def test_control_planes_leave_before_they_reboot_and_clients_go_on(edge: Stack) -> None:
-    """The first one does not return, so that a run fails with it left out, and the next one goes on."""
+    """
+    The first control plane does not return, so a run fails while it is removed. The next run
+    resumes.
+    """
     first = edge.cloud.servers.get_by_name(NAMES[0])
     assert first is not None
     plan_fault(edge.lab, {"kind": "reboot_never_returns", "server": first.name, "count": 1})
@@ -100,7 +110,7 @@ def test_control_planes_leave_before_they_reboot_and_clients_go_on(edge: Stack) 
     print(f"rolling reboots: longest gap {max(gaps):.1f} s of {len(gaps)} answers")
 
 
-# The first is the one that people's kubeconfigs name first.
+# The first control plane is the first endpoint in users' kubeconfigs.
 @pytest.mark.parametrize("lost", NAMES if SOAK else NAMES[:1])
 def test_losing_any_control_plane_leaves_clients_their_api(edge: Stack, lost: str) -> None:
     direct = [f"admin@{name}" for name in NAMES if name != lost]
@@ -146,7 +156,7 @@ def test_it_can_be_taken_away_and_set_up_again_on_a_living_cluster(edge: Stack) 
     edge.up()
     assert balancer_targets(edge) == NAMES
     assert len(_api(edge, "admin@edge-api").items("/api/v1/nodes")) == 4
-    # Another address of the API is no reason to restart anything.
+    # A new API endpoint does not restart anything.
     assert node_events.spans(node_events.of_stack(edge, after=before), "reboot") == []
 
 

@@ -1,4 +1,4 @@
-"""Machine configs before Talos' own judge: `talosctl validate --mode cloud`."""
+"""Machine configs checked by Talos itself, with `talosctl validate --mode cloud`."""
 
 import json
 import os
@@ -95,7 +95,10 @@ def test_talos_accepts_the_patches_of_all_recipes_together(generated: Path, tmp_
 
 
 def test_talos_reads_the_texts_that_were_typed(generated: Path) -> None:
-    """Where any value may stand, such as the value of a worker's taint, its parser decides what a plain text is."""
+    """
+    In untyped fields, such as a worker's taint value, the Talos parser decides the type of an
+    unquoted string.
+    """
     draw = random.Random(20261220)  # noqa: S311
     drawn = {
         "".join(draw.choices("0178xobXBeEfTZn_.+-: ~", k=draw.randint(1, 7))) for _ in range(600)

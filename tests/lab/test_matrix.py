@@ -1,7 +1,7 @@
 """
-Stacks that combine what a cluster can be: each comes up as promised, a second `up` is empty, a destroy leaves nothing.
+Each combination of settings deploys correctly, has no second diff, and is destroyed completely.
 
-`make soak` takes every row of the matrix, `make test-all` two.
+`make soak` runs every row of the matrix, and `make test-all` two.
 """
 
 import time
@@ -36,7 +36,9 @@ def row(request: pytest.FixtureRequest) -> Row:
 
 @pytest.fixture
 def stack(row: Row, new_stack: Callable[..., Stack]) -> Iterator[Stack]:
-    """The row's stack before its first `up`, in its network if that was there before, for somebody who reaches its API."""
+    """
+    The row's undeployed stack, with its existing network if it has one, and with access to its API.
+    """
     stack = new_stack(row["id"])
     network_id = _given_network(stack, row) if row["network"] == "given" else None
     values = matrix.settings(row, network_id, gateway_manifest(stack.project))
@@ -48,7 +50,7 @@ def stack(row: Row, new_stack: Callable[..., Stack]) -> Iterator[Stack]:
     yield stack
     vpn.disconnect(stack.lab)
     stack.discard()
-    # Load balancers that are left would hold addresses that the next cluster has, too.
+    # Leftover load balancers would hold IP addresses that the next cluster needs.
     for left in (*stack.cloud.load_balancers.get_all(), *stack.cloud.volumes.get_all()):
         left.delete()
 
@@ -63,7 +65,7 @@ def test_a_stack_comes_up_as_promised_stays_as_it_is_and_leaves_nothing(
     else:
         seconds = {"up": _timed(stack.up)}
     if row["hostname"] == "yes":
-        # Its DNS entry has yet to be made.
+        # The API's hostname has no DNS record yet.
         stack.kubectl("config", "use-context", f"admin@{stack.name}-cp-1")
 
     assert stack.agreed() == matrix.nodes(row)
@@ -93,7 +95,7 @@ def test_a_stack_comes_up_as_promised_stays_as_it_is_and_leaves_nothing(
 
 
 def _given_network(stack: Stack, row: Row) -> int:
-    """Id of a company's network with something of its own in it."""
+    """ID of an existing network with unrelated contents."""
     network = stack.cloud.networks.create(
         name=matrix.network_name(row),
         ip_range=matrix.network_range(row),
@@ -108,7 +110,7 @@ def _given_network(stack: Stack, row: Row) -> int:
 
 
 def _everything(cloud: Client) -> set[str]:
-    """Whatever there is in the project, whoever made it."""
+    """Every object in the project, regardless of its owner."""
     found = {
         f"{kind} {one.id} {one.name}"
         for kind, listing in kinds(cloud).items()

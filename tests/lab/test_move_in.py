@@ -1,4 +1,6 @@
-"""Clusters that Oxide did not create, or created before its first release, move in with the commands that `oxide move-in` prints."""
+"""
+Migrating other clusters, and those of pre-release Oxide, with the commands of `oxide move-in`.
+"""
 
 import io
 import json
@@ -29,7 +31,7 @@ from .talos_support import KUBERNETES_VERSION, eventually
 ROOT = Path(__file__).parents[2]
 
 BEFORE_RELEASES = "a1f6fb3"
-"""Commit whose stacks no later code reads: it had no provider `oxide` yet."""
+"""A commit whose stacks later code cannot read, because it had no `oxide` provider yet."""
 
 ADD_ONS = ("cloudController", "csi")
 
@@ -79,7 +81,7 @@ _STORE = (
 
 
 class OldCluster:
-    """A running cluster as its owner knows it: by its credentials."""
+    """A running cluster, accessed only through its owner's credentials."""
 
     def __init__(self, lab: Lab, directory: Path, prefix: str) -> None:
         self.lab, self.directory, self.prefix = lab, directory, prefix
@@ -120,7 +122,7 @@ class OldCluster:
         self.run("kubectl", "rollout", "status", f"deployment/{APPLICATION}", "--timeout=180s")
 
     def switch_off(self) -> None:
-        """What `hcloud server poweroff` does."""
+        """Power off the servers, like `hcloud server poweroff`."""
         cloud = Client(token=self.lab.token, api_endpoint=self.lab.endpoint)
         for server in cloud.servers.get_all():
             if server.name.startswith(self.prefix):
@@ -128,7 +130,9 @@ class OldCluster:
 
 
 def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
-    """A control plane and a worker with what Talos brings along: Flannel and kube-proxy, no private network."""
+    """
+    A control plane and a worker with Talos' defaults: Flannel, kube-proxy, no private network.
+    """
     cluster = OldCluster(lab, directory, "other-")
     cloud = Client(token=lab.token, api_endpoint=lab.endpoint)
     place = Location("nbg1")
@@ -164,7 +168,9 @@ def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
 
 
 class _FormerStack(Stack):
-    """A stack of that commit, whose provider runs in a plugin of Pulumi's SDK. The lab's Pulumi comes without it."""
+    """
+    A stack of that commit. Its provider runs in a Pulumi SDK plugin that the lab's Pulumi lacks.
+    """
 
     @property
     def env(self) -> dict[str, str]:
@@ -174,7 +180,7 @@ class _FormerStack(Stack):
 
 
 def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
-    """The same with the program of that commit."""
+    """A cluster created by the program of that commit."""
     command = ["git", "archive", BEFORE_RELEASES, "Pulumi.yaml", "__main__.py", "oxide_components"]
     archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
     if archive.returncode != 0:
@@ -213,12 +219,12 @@ def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
 
 @pytest.fixture(params=[by_talosctl, by_former_oxide])
 def old(request: pytest.FixtureRequest, lab: Lab, tmp_path: Path) -> Iterator[OldCluster]:
-    """An old cluster, and the Talos image that it had in its time."""
+    """An old cluster, and the Talos image of its time."""
     cloud = Client(token=lab.token, api_endpoint=lab.endpoint)
     (image,) = cloud.images.get_all(label_selector="os=talos", architecture="x86")
     labels = dict(image.labels or {})
     if request.param is by_former_oxide:
-        # Its nodes would go back from a newer Talos, which breaks their etcd.
+        # With a newer image, its nodes would be downgraded, which breaks their etcd.
         image.update(labels={**labels, "version": "v1.13.9"})
     yield request.param(lab, tmp_path)
     image.update(labels=labels)
@@ -240,7 +246,7 @@ def test_a_cluster_moves_in_with_all_its_objects(
     assert [file.stat().st_mode & 0o777 for file in saved] == [0o600, 0o600]
     assert typed(lab, stack.project, done.stdout).returncode == 0
     if old.add_ons:
-        # Their official charts cannot be had everywhere.
+        # Their official charts are not available everywhere.
         stack.unset("addons")
         switch_on(stack, *old.add_ons)
 
@@ -256,7 +262,8 @@ def test_a_cluster_moves_in_with_all_its_objects(
     assert {key: found.get(key) for key in kept} == kept
     # A manual upgrade prunes what the inventory lists and the new machine configs lack.
     assert NAMESPACE_KEY not in inventory(stack.kubectl)
-    # New pods, because recorded ones would look the same in a cluster in which nothing runs.
+    # Restart the pods, because restored Pod objects would look the same in a cluster that runs
+    # nothing.
     stack.kubectl("rollout", "restart", f"deployment/{APPLICATION}")
     stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=180s")
 
@@ -287,7 +294,7 @@ def _at_hetzner(stack: Stack) -> Mapping[str, str]:
 
 
 def _objects(run: Callable[..., str], kinds: str) -> Mapping[tuple[str, str, str], Any]:
-    """Ids of objects outside of kube-system, whose programs are Oxide's now."""
+    """IDs of the objects outside of kube-system, whose workloads Oxide now manages."""
     items = json.loads(run("kubectl", "get", kinds, "-A", "-o", "json"))["items"]
     return {
         (one["kind"], one["metadata"].get("namespace", ""), one["metadata"]["name"]): one[

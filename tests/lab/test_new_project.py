@@ -1,4 +1,4 @@
-"""A project of somebody's own, as README makes it. The tests build on each other."""
+"""A user's project, created as the README describes. The tests build on each other."""
 
 import os
 import pty
@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def _without_gnu_tools(folder: Path) -> str:
-    """A shell line after which the tools fail that behave differently on macOS."""
+    """A shell line that makes the tools fail that behave differently on macOS."""
     stubs = folder.parent / "stubs"
     stubs.mkdir(exist_ok=True)
     for name in ("sed", "realpath"):
@@ -35,7 +35,7 @@ def _without_gnu_tools(folder: Path) -> str:
 
 
 def _dependencies(folder: Path) -> Path:
-    """A directory with what Oxide depends on, from the virtualenv of these tests."""
+    """A directory with Oxide's dependencies, from the tests' virtualenv."""
     (site,) = (ROOT / ".venv").glob("lib/python*/site-packages")
     links = folder.parent / "dependencies"
     links.mkdir()
@@ -57,7 +57,7 @@ def _at_terminal(lab: Lab, folder: Path, script: str, answers: list[tuple[str, s
     with subprocess.Popen(command, cwd=folder, env=env, start_new_session=True, **streams) as shell:
         os.close(terminal)
         screen, answered = "", 0
-        # Linux ends a terminal with an error.
+        # On Linux, reading a closed terminal raises an error.
         with suppress(OSError):
             while chunk := os.read(keyboard, 4096):
                 screen += chunk.decode(errors="replace")

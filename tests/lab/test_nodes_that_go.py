@@ -1,8 +1,8 @@
 """
-Nodes that a protected cluster loses: some vanish or break and come back, others leave for good. Pods keep their budget, and the
-quorum holds. The tests build on each other.
+A protected cluster loses nodes, temporarily or permanently, and keeps its PDB and quorum.
 
-Each time the run that lets nodes leave is interrupted first, and the next one goes on.
+Each run that removes nodes is interrupted first, and the next run resumes it. The tests build on
+each other.
 """
 
 import os
@@ -32,7 +32,7 @@ SETTINGS = {
 
 @pytest.fixture(scope="module")
 def down(new_stack: Callable[..., Stack]) -> Stack:
-    """Three control planes, three workers and an idle one, with an application that has a budget for disruptions."""
+    """Three control planes, three workers, an idle worker, and an application with a PDB."""
     stack = new_stack("down", controlPlanes="3", workers="3", **SETTINGS)
     stack.up()
     run_application(stack, replicas=REPLICAS, budget=REPLICAS)
@@ -51,7 +51,7 @@ def test_control_planes_and_their_addresses_are_spread_over_the_locations(down: 
 def test_a_preview_refuses_and_announces_beside_new_control_planes_and_credentials(
     down: Stack,
 ) -> None:
-    """What a run has yet to make may not blind the preview of it."""
+    """Resources that the run has yet to create must not disable the preview's checks."""
     preview = ("preview", "--replace", "**Kubeconfig::cluster-cp-kubeconfig")
     changes = {"controlPlanes": "5", "talosVersion": "v1.14.7", "podCidr": "10.8.0.0/16"}
     for key, value in changes.items():
@@ -71,7 +71,9 @@ def test_a_preview_refuses_and_announces_beside_new_control_planes_and_credentia
 
 
 def test_beside_a_control_plane_that_is_gone_no_other_is_replaced(down: Stack) -> None:
-    """`up --refresh` creates it again, and skips no change although the provider had its address."""
+    """
+    `up --refresh` creates it again, and skips no change although the provider had its address.
+    """
     gone = down.cloud.servers.get_by_name("down-cp-1")
     assert gone is not None
     gone.delete().wait_until_finished()
@@ -91,7 +93,7 @@ def test_beside_a_control_plane_that_is_gone_no_other_is_replaced(down: Stack) -
 
 
 def test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster(down: Stack) -> None:
-    # The one that has founded the cluster.
+    # The control plane that bootstrapped the cluster.
     name = "down-cp-1"
     broken = down.cloud.servers.get_by_name(name)
     assert broken is not None
@@ -108,7 +110,7 @@ def test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster(down: Sta
 
 
 def test_no_run_replaces_all_control_planes(down: Stack) -> None:
-    """The first one goes, as in any replacement; the quorum stays."""
+    """The first is replaced as usual, and the quorum is kept."""
     down.kubectl("create", "configmap", "kept")
     replace = [
         argument
@@ -131,7 +133,7 @@ def test_no_run_replaces_all_control_planes(down: Stack) -> None:
 
 
 def _refuse(down: Stack, *texts: str) -> None:
-    """Preview and run say this, and no node has left."""
+    """Assert that the preview and the run fail with this message, and that no node was removed."""
     for command in (["preview"], ["up", "--yes", "--skip-preview"]):
         run = down.run(*command)
         assert run.code != 0
@@ -177,7 +179,7 @@ def test_a_protected_worker_is_named_before_anything_is_touched(down: Stack) -> 
         "hcloud server disable-protection down-worker-3 delete rebuild",
     )
 
-    # The other tests go on as the message says.
+    # Follow the message's advice for the remaining tests.
     worker.change_protection(delete=False, rebuild=False).wait_until_finished()
 
 
@@ -214,7 +216,8 @@ def test_a_budget_that_cannot_be_met_fails_the_run_and_costs_no_server(down: Sta
 def test_with_the_budget_met_the_next_run_goes_on_and_keeps_it(down: Stack) -> None:
     down.apply(disruption_budget(BUDGET))
     with watched(down, BUDGET) as seen:
-        # The first of two workers is being wiped then; Ctrl-C reaches all that the terminal has started.
+        # At this point, the first of two workers is being wiped. Ctrl-C reaches the whole process
+        # group.
         assert interrupt(down, lambda pid: os.killpg(pid, signal.SIGINT), 2) != 0
         assert down.own_helpers_left(within=10) == []
         down.up()
@@ -232,7 +235,7 @@ def test_control_planes_and_a_pool_that_died_leave_while_the_api_serves(down: St
     down.set("controlPlanes", "1")
     started = time.monotonic()
     with watched(down, BUDGET) as seen:
-        # The dead worker has left, and the first of two control planes is being wiped.
+        # The dead worker has been removed, and the first of two control planes is being wiped.
         assert interrupt(down, lambda pid: os.kill(pid, signal.SIGTERM), 3) != 0
         assert down.own_helpers_left(within=10) == []
         down.up()

@@ -1,8 +1,8 @@
 """
-What Hetzner leaves half done, and what people do beside Oxide: at Hetzner, in Kubernetes, in the state. `diagnose` names it, `up` and
-`recover` go on, and no server is made anew or restarted without need.
+Half-finished Hetzner operations, and manual changes at Hetzner, in Kubernetes and in the state.
 
-The tests build on each other. test_restore.py loses a quorum.
+`diagnose` reports them, `up` and `recover` continue, and no server is recreated or restarted
+needlessly. The tests build on each other. test_restore.py covers a lost quorum.
 """
 
 import json
@@ -49,13 +49,13 @@ WorkerPool("batch", {"join": join, "count": 1, "server_type": "cx33"})
 
 @pytest.fixture(scope="module")
 def hands(new_stack: Callable[..., Stack]) -> Stack:
-    """A stack that has never been up."""
+    """An undeployed stack."""
     return new_stack("hands", controlPlanes="1", workers="1", api__loadBalancer="private")
 
 
 @pytest.fixture
 def untouched(hands: Stack) -> Iterator[None]:
-    """Whatever the test does, the cluster is as it was at its end, and a run has nothing to do."""
+    """Assert that the cluster is unchanged after the test, and that `up` has nothing to do."""
     objects, servers, events = hands.cloud_objects(), server_ids(hands), last_order(hands.lab)
     yield
     assert hands.up().changes == {}
@@ -65,7 +65,9 @@ def untouched(hands: Stack) -> Iterator[None]:
 
 
 def _after_a_refresh(stack: Stack) -> Run:
-    """`pulumi up --refresh` in two commands, whose first would count what it has learnt as updates."""
+    """
+    `pulumi up --refresh` as two commands, so that the refresh's changes are not counted as updates.
+    """
     stack.ok("refresh", "--yes", "--skip-preview")
     return stack.up()
 
@@ -110,7 +112,7 @@ def test_servers_whose_attachment_failed_are_attached_by_the_next_up(hands: Stac
     for name in NODES:
         assert f"{name} is not in the cluster's network" in hands.log
     assert hands.agreed() == NODES
-    # The state never learns of it, and nothing is to be done all the same.
+    # The state never records it, but there is still no diff.
     assert hands.up().changes == {}
     assert _after_a_refresh(hands).changes == {}
     assert all(node["privateAddress"] for node in hands.outputs()["nodes"])
@@ -351,7 +353,7 @@ def _shown(stack: Stack) -> dict[str, Any]:
         "protection": server.protection,
         "networks": sorted(link.network.id for link in server.private_net),
         "firewalls": sorted(one.firewall.id for one in server.public_net.firewalls),
-        # The provider alone knows the uid, and only new servers get it.
+        # Only the provider knows the uid, and only new servers get it.
         "labels": {key: value for key, value in server.labels.items() if key != "cluster-uid"},
     }
 
@@ -384,7 +386,7 @@ def test_another_architecture_is_refused_in_the_preview_and_taken_back(hands: St
             assert run.code != 0
             assert fix in run.text
         hands.unset(key)
-    # Only the look for broken nodes follows the setting.
+    # Only the check for broken nodes depends on the setting.
     assert hands.planned() == {("update", "oxide:index:Repairs"): 1}
     hands.up()
     assert of_stack(hands, "cordon", after=before) == []
@@ -438,7 +440,7 @@ def test_all_that_stands_in_the_way_of_a_destroy_is_named_before_anything_is_gon
     assert network is not None
     worker = _server(hands, WORKER)
     assert worker.protection == {"delete": True, "rebuild": True}
-    # Hetzner puts it into the last subnet, where nobody asks for another one.
+    # By default, Hetzner puts it into the last subnet.
     image = Image(name="ubuntu-24.04")
     bastion = new_server(hands.cloud, "bastion", image=image, labels={}, networks=[network])
     front = hands.cloud.load_balancers.create(

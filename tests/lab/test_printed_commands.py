@@ -44,11 +44,11 @@ MORE: list[dict[str, Any]] = [
 ]
 
 ASKED = "etcd"
-"""What a person types where a command asks for a value."""
+"""The user's input when a command prompts for a value."""
 
 
 class Stack:
-    """A stack of which nothing but the settings is used."""
+    """A stack that is used only for its settings."""
 
     def __init__(self, directory: Path) -> None:
         (directory / "Pulumi.yaml").write_text("name: oxide\nruntime: yaml\n")
@@ -67,7 +67,7 @@ class Stack:
         self.run("pulumi stack init paste")
 
     def run(self, command: str) -> str:
-        """What a command prints that a shell runs."""
+        """Run a command in a shell and return its output."""
         return subprocess.run(  # noqa: S602
             command,
             shell=True,
@@ -90,7 +90,7 @@ def stack(tmp_path_factory: pytest.TempPathFactory) -> Stack:
 
 
 def _said(values: dict[str, str], secret_keys: Iterable[str] = ()) -> tuple[str, ...]:
-    """Problems, or warnings where there are none."""
+    """The problems, or the warnings if there are no problems."""
     try:
         return ClusterConfig.parse(values, secret_keys=list(secret_keys)).warnings
     except ConfigError as error:

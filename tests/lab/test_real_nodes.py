@@ -1,4 +1,8 @@
-"""The life of a small cluster of real nodes. The tests build on each other; `soak_real_nodes.py` has more of them."""
+"""
+The lifecycle of a small cluster of real nodes. `soak_real_nodes.py` has more tests.
+
+The tests build on each other.
+"""
 
 import json
 import re
@@ -59,7 +63,7 @@ def test_a_pod_reaches_another_by_a_service(real: Stack) -> None:
 
 
 def test_pods_do_not_reach_what_the_policy_of_the_metadata_service_forbids(real: Stack) -> None:
-    # The rule for an address of the lab's own: nothing is ever sent to the real one.
+    # Test the rule with a lab address. Nothing is ever sent to the real metadata address.
     url = f"http://{ROUTER}:{MOCK_PORT}/"
     with mock(real.lab):
         assert eventually("an answer", lambda: get(real, url)) == "mock"
@@ -78,7 +82,7 @@ def test_pods_do_not_reach_what_the_policy_of_the_metadata_service_forbids(real:
 
 
 def test_talosctl_does_what_the_manual_prints(real: Stack) -> None:
-    # Those that emulated nodes do not know.
+    # The commands that emulated nodes do not support.
     calls = re.compile(r"talosctl -n \S+ (.*(config new|disarm|list /var/log|--namespace cri).*)")
     found = [call[1] for call in map(calls.fullmatch, documented()) if call]
 

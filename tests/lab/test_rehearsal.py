@@ -1,4 +1,4 @@
-"""The rehearsal of an upgrade tells what the upgrade then does."""
+"""A rehearsal predicts the result of the real upgrade."""
 
 import re
 import subprocess
@@ -20,9 +20,9 @@ REPLICAS = 2
 
 @pytest.fixture(scope="module")
 def real(new_stack: Callable[..., Stack]) -> Stack:
-    """A cluster that somebody runs. A budget holds every pod of its application."""
+    """A user's cluster, with a PDB that blocks the eviction of every application pod."""
     stack = new_stack("real", controlPlanes="1", workers="2", talosVersion="v1.14.7")
-    # New servers run the Talos of their image.
+    # New servers run the Talos version of their image.
     stack.unset("talos.image")
     stack.up()
     run_application(stack, replicas=REPLICAS, budget=REPLICAS)
@@ -38,7 +38,7 @@ def test_the_rehearsal_names_the_pod_at_which_the_upgrade_ends(real: Stack, kind
     real.set("talosVersion", "v1.14.8")
     before = node_events.last_order(real.lab)
     command = [sys.executable, "-m", "lab", "rehearse", real.project, "--objects", objects]
-    # Whoever rehearses needs no secret of the stack.
+    # A rehearsal needs none of the stack's secrets.
     env = {name: value for name, value in real.env.items() if not name.startswith("VAULT_")}
     env["LAB_NODES"] = kind.removeprefix("emulated")
     done = subprocess.run(

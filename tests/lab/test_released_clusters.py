@@ -1,4 +1,6 @@
-"""Clusters that releases have made, with a resource of every type, continue with the code of today."""
+"""
+Clusters that releases created, with a resource of every type, keep working with the current code.
+"""
 
 import json
 import os
@@ -39,7 +41,10 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
 def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
     lab: Lab, tmp_path: Path
 ) -> None:
-    """On Talos 1.14, it refuses the flag that these releases set. Without it, drained pods do not come back."""
+    """
+    On Talos 1.14, the controller manager rejects the flag that these releases set. Without the
+    controller manager, drained pods are not recreated.
+    """
     stack = released_stack(lab, tmp_path, WITH_OLD_FLAG[-1], "half-way")
     file = stack.project / "cluster.json"
     newer = {"talos_version": DEFAULT_TALOS_VERSION}

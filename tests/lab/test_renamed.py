@@ -1,5 +1,5 @@
 """
-People give everything at Hetzner other names, or a control plane a different address: Oxide knows its own all the same.
+Oxide recognizes its Hetzner objects after users rename them or change a control plane's IP.
 
 The tests build on each other.
 """
@@ -47,7 +47,7 @@ def _workers(stack: Stack) -> dict[int, BoundServer]:
 
 
 def _agreed(stack: Stack) -> list[str]:
-    # The state learns with a refresh alone that names are set back.
+    # Only a refresh tells the state that the names were reverted.
     stack.ok("refresh", "--yes", "--skip-preview")
     return stack.agreed()
 
@@ -93,7 +93,9 @@ def test_the_right_worker_leaves(names: Stack) -> None:
 
 
 def _readdressed(stack: Stack, index: int) -> str:
-    """Give a control plane a different public address, as where the old one is blocked."""
+    """
+    Give a control plane a different public IP address, as a user would if the old one is blocked.
+    """
     cloud, events = stack.cloud, last_order(stack.lab)
     selector = f"cluster={stack.name},role=control-plane,index={index}"
     (server,) = cloud.servers.get_all(label_selector=selector)
@@ -119,7 +121,7 @@ def test_control_planes_keep_the_addresses_that_they_have_got_at_hetzner(names: 
     assert f"names-cp-2 has {second} at Hetzner instead of" in refused.text
     assert all(one.assignee_id for one in names.cloud.primary_ips.get_all())
 
-    # All of the stack's credentials go through this one.
+    # All the stack's credentials use this control plane as their endpoint.
     first = _readdressed(names, 1)
     said = names.diagnose().stdout
     assert first in said

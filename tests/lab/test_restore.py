@@ -1,4 +1,8 @@
-"""The restore drill, with the commands of docs/backups.md as they stand there. The tests build on each other."""
+"""
+The restore drill, with the commands of docs/backups.md as printed.
+
+The tests build on each other.
+"""
 
 import base64
 import json
@@ -29,12 +33,12 @@ KEY = pyrage.x25519.Identity.generate()
 
 @dataclass(frozen=True)
 class Seen:
-    """What tells a node from another one, and a cluster from another one."""
+    """The values that identify a cluster and its nodes."""
 
     servers: dict[str, int]
     """Ids at Hetzner."""
     boots: dict[str, str]
-    """What the kubelets report."""
+    """The boot IDs that the kubelets report."""
     secrets: object
     """Machine secrets with all certificate authorities."""
 
@@ -160,7 +164,7 @@ def test_a_backup_that_fails_is_reported_with_its_reason(
 def test_control_planes_that_took_the_quorum_with_them_are_not_made_anew(restore: Stack) -> None:
     _delete(restore, {"restore-cp-1", "restore-cp-3"})
     assert "etcd: has lost its quorum: restore-cp-1, restore-cp-3" in restore.diagnose().stdout
-    # etcd gives no snapshot any more, but its data file can be had.
+    # etcd can no longer create a snapshot, but its data file can still be read.
     command = ("talosctl", "-n", "10.0.0.12", "read", "/var/lib/etcd/member/snap/db")
     restore.talosctl("config", "info")  # leaves the credentials in the project
     environment = {**restore.env, "TALOSCONFIG": str(restore.project / "talosconfig.secret")}
@@ -214,7 +218,7 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
     restore: Stack, before: Seen
 ) -> None:
     restore.kubectl("create", "configmap", "lost", "--from-literal=text=after")
-    # What a member without a quorum still has: its data file, without the checksum that etcd sends.
+    # A member without a quorum only has its data file, which lacks the checksum of a snapshot.
     snapshot = restore.project / SNAPSHOT
     snapshot.write_bytes(snapshot.read_bytes()[:-32])
     wiped = _seen(restore)
@@ -223,7 +227,8 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
 
     assert "etcd was restored from ./etcd.db" in said
     deadline = time.monotonic() + 120
-    # Nothing of this run waits for the kubelets. Until they report, the snapshot's nodes are seen: Ready, in the boots of then.
+    # This run does not wait for the kubelets. Until they report, the Nodes show the snapshot's
+    # status: Ready, with old boot IDs.
     while any(_rebooted(_seen(restore), then) != CONTROL_PLANES for then in (before, wiped)):
         assert time.monotonic() < deadline
         time.sleep(1)
@@ -241,7 +246,7 @@ def test_what_watches_the_cluster_starts_anew_with_the_documented_commands(resto
         perform(restore, command)
 
     restore.kubectl("-n", "kube-system", "rollout", "status", "daemonset/cilium", "--timeout=180s")
-    # Younger than the snapshot.
+    # The CronJob is newer than the snapshot.
     restore.kubectl("-n", "kube-system", "get", "cronjob", "etcd-backup")
     assert _seen(restore) == before
 
@@ -254,7 +259,7 @@ def test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost(
         command, cwd=restore.project, env=restore.env, capture_output=True, text=True, check=True
     )
     lost, passphrase = _seen(restore).secrets, _passphrase(restore)
-    # The lab tells clusters apart by their authorities.
+    # The lab distinguishes clusters by their CAs.
     restore.discard()
     heir = new_stack(
         "heir",
@@ -279,7 +284,7 @@ def test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost(
     heir.unset("backup.restoreFrom")
     assert "replaced" not in heir.up().changes
 
-    # Without --plaintext, Pulumi takes the name for that of a secret.
+    # Without --plaintext, Pulumi assumes from the key's name that the value is a secret.
     file = ("--path", "backup.secretsFile", "./secrets.yaml")
     heir.ok("config", "set", "--plaintext", *file)
     run = heir.run("preview")
@@ -352,6 +357,7 @@ def _assert_restored(stack: Stack) -> None:
     assert "lost" not in found
     secret = json.loads(stack.kubectl("get", "secret", "kept", "-o", "json"))["data"]
     assert base64.b64decode(secret["text"]) == b"before"
-    # New pods, because recorded ones would look the same in a cluster in which nothing runs.
+    # Restart the pods, because restored Pod objects would look the same in a cluster that runs
+    # nothing.
     stack.kubectl("rollout", "restart", f"deployment/{APPLICATION}")
     _wait_for_application(stack)

@@ -1,8 +1,9 @@
 """
-The way of a living cluster from the defaults of autumn 2026 to today's, by changed settings alone. The tests build on each other.
+Upgrades a running cluster from the defaults of autumn 2026 to the current ones, by settings only.
 
-On the way an upgrade goes wrong on the second control plane, in three ways one after another: nobody else is touched, the cluster
-serves, the state tells the truth, and after the repair `up` goes on with exactly the rest.
+One upgrade fails on the second control plane in three different ways. Each time, no other node is
+changed, the cluster keeps serving, the state is accurate, and after the repair `up` resumes with
+exactly the remaining nodes. The tests build on each other.
 """
 
 import json
@@ -44,7 +45,7 @@ from .versions_seen import (
 
 BUDGET = 2
 GRACE = 50
-"""Seconds of silence after which Kubernetes calls a node not Ready (`--node-monitor-grace-period`)."""
+"""Seconds without a heartbeat until a node is NotReady (`--node-monitor-grace-period`)."""
 
 CANARY = "up-spare-1"
 FIRST, SECOND, *REST = ["up-cp-1", "up-cp-2", "up-cp-3", "up-worker-1", "up-worker-2"]
@@ -56,7 +57,7 @@ KUBERNETES_MOVES = f"Kubernetes {OLD_KUBERNETES} -> {DEFAULT_KUBERNETES_VERSION}
 STOPPED = dict.fromkeys([CANARY, FIRST], DEFAULT_TALOS_VERSION) | dict.fromkeys(
     [SECOND, *REST], OLD_TALOS
 )
-"""Versions where the upgrade does not get past the second control plane."""
+"""The node versions after the upgrade has stopped at the second control plane."""
 
 PASSWORD = "only-in-the-manifest"
 SECRET = {
@@ -79,7 +80,10 @@ def storage() -> Iterator[ObjectStorage]:
 def up(
     new_stack: Callable[..., Stack], tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Stack]:
-    """Three control planes, two workers and an idle one on older versions, and an application that has a budget for disruptions."""
+    """
+    Three control planes, two workers and an idle one on old versions, and an application with a
+    PDB.
+    """
     folder: Path = tmp_path_factory.mktemp("charts")
     with chart_repository(folder, OLD_CILIUM, DEFAULT_CILIUM_VERSION) as repository:
         stack = new_stack(
@@ -100,7 +104,7 @@ def up(
                 "talos.patches.controlPlanes[1]": NAMESPACE_PATCH,
             },
         )
-        # New servers run the Talos of their image.
+        # New servers run the Talos version of their image.
         stack.unset("talos.image")
         stack.up()
         run_application(stack, replicas=BUDGET + 1, budget=BUDGET)
@@ -155,7 +159,7 @@ def test_a_pause_lets_every_upgrade_wait(up: Stack) -> None:
     assert rebooted(up, before) == []
     assert recorded(up) == running(up) == dict.fromkeys(NODES, OLD_TALOS)
     assert _kubelets(up) == {f"v{OLD_KUBERNETES}"}
-    # What has only waited can be taken back.
+    # An upgrade that was only paused can be reverted.
     up.set("kubernetesVersion", OLD_KUBERNETES)
     up.ok("preview")
     up.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
@@ -243,7 +247,7 @@ def test_a_system_that_falls_back_leaves_the_node_in_service(up: Stack) -> None:
 def test_a_node_that_never_returns_stays_out_of_service_and_the_cluster_serves(up: Stack) -> None:
     clear_faults(up.lab)
     plan_fault(up.lab, {"kind": "reboot_never_returns", "server": SECOND, "count": 1})
-    # No node has to be back in this time: the first one that is touched hangs.
+    # The timeout can be short, because the first node to be upgraded hangs anyway.
     up.set("rollout.nodeTimeout", "15")
     before = node_events.last_order(up.lab)
     with watched(up, BUDGET) as seen:
@@ -279,7 +283,8 @@ def test_after_the_repair_talos_and_then_kubernetes_move_in_one_run_while_the_ap
     assert server is not None
     server.reset().wait_until_finished()
     up.set("rollout.nodeTimeout", "300")
-    # So long that Kubernetes taints the node, and goes on so for seconds after it is Ready: the next one has pods for it.
+    # The boot is so slow that Kubernetes taints the node until seconds after it is Ready. The next
+    # node's pods need it.
     slow = {"kind": "slow_boot", "server": "up-worker-1", "seconds": GRACE + 10, "count": 1}
     plan_fault(up.lab, slow)
     before = node_events.last_order(up.lab)
@@ -301,7 +306,7 @@ def test_after_the_repair_talos_and_then_kubernetes_move_in_one_run_while_the_ap
     assert last < first
     assert recorded(up) == running(up) == dict.fromkeys(NODES, DEFAULT_TALOS_VERSION)
     assert _kubelets(up) == {f"v{DEFAULT_KUBERNETES_VERSION}"}
-    # An upgrade makes no certificate authority anew.
+    # An upgrade recreates no CA.
     assert _authorities(up) == authorities
     assert unfinished(up) == []
     assert up.agreed() == NODES
@@ -319,7 +324,7 @@ def test_the_upgrade_has_applied_the_manifests_without_pruning_or_printing_them(
 def test_runs_that_upgrade_control_planes_keep_a_snapshot(
     up: Stack, storage: ObjectStorage
 ) -> None:
-    # The first is that of the run whose bucket did not take it.
+    # The first snapshot is from the run whose upload the bucket rejected.
     _, *snapshots = sorted((up.project / "etcd-snapshots").iterdir())
 
     for snapshot in snapshots:
@@ -371,7 +376,7 @@ def _kubelets(stack: Stack) -> set[str]:
 
 
 def _authorities(stack: Stack) -> object:
-    """All certificate authorities and tokens: those of the state, and those that each control plane really runs with."""
+    """All CAs and tokens, from the state and from each control plane's running config."""
     resources = json.loads(stack.state(plain=True))["deployment"]["resources"]
     (secrets,) = (r for r in resources if r["type"] == "talos:machine/secrets:Secrets")
     running = []

@@ -1,4 +1,4 @@
-"""What a run says at its end, and what it says of a cluster whose outputs are lost."""
+"""The closing message of a run, including that for a cluster whose outputs are lost."""
 
 import pulumi
 import pytest

@@ -1,4 +1,6 @@
-"""The program as a whole: which resources a stack consists of, and how it ends on a bad configuration."""
+"""
+The program as a whole: which resources a stack consists of, and how it ends on a bad configuration.
+"""
 
 import asyncio
 import json
@@ -62,7 +64,7 @@ def _run(settings: dict[str, str], folder: Path = ROOT) -> Recorder:
 @pytest.fixture(autouse=True)
 def _leave_no_traces(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr("signal.signal", lambda *_: None)
-    # Nobody's real account is asked, nor Hetzner about a planted token.
+    # Do not use a real account, and do not send the fake token to Hetzner.
     monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
     monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     yield
@@ -73,10 +75,10 @@ def _leave_no_traces(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 @pytest.mark.parametrize("topology", TOPOLOGIES)
 def test_a_stack_consists_of_these_resources(topology: str) -> None:
     """
-    A changed URN replaces what people run.
+    A changed URN replaces a resource in users' clusters.
 
-    It needs an alias in the same commit as the changed golden file. Under mocks the stack's own type leads each URN;
-    everything after it is what a real stack has.
+    It needs an alias in the same commit as the changed golden file. Under mocks, each URN starts
+    with the stack's own type; the rest matches a real stack.
     """
     urns = sorted(r.urn.split("::", 2)[2] for r in _run(TOPOLOGIES[topology]).registrations)
 
@@ -107,7 +109,7 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
     two, five = inputs(2), inputs(5)
 
     changed = {urn.rsplit("::", 1)[-1] for urn in two if five[urn] != two[urn]}
-    # The list of nodes, so that the new ones can leave properly one day.
+    # These have the list of nodes, which is needed to remove the new nodes cleanly later.
     assert changed == {"cluster-cp-roster", "cluster-repairs", "cluster-running-versions"}
     # A server, its deletion, the node on it and the node's config, three times.
     assert len(five.keys() - two.keys()) == 12
@@ -126,7 +128,7 @@ def test_only_what_its_owner_takes_along_is_not_deleted_by_itself() -> None:
     # Their `Deletion` deletes them at Hetzner.
     assert own == {"hcloud:index/server:Server", "hcloud:index/placementGroup:PlacementGroup"}
     assert carriers == {
-        # The engine hands it down to the component's children: the release and the policy.
+        # The engine passes it down to the component's children: the release and the policy.
         "oxide:index:CiliumRelease": "cluster-identity",
         # Hetzner deletes them with it.
         "hcloud:index/networkSubnet:NetworkSubnet": "cluster-network",
@@ -149,7 +151,7 @@ def test_deletion_protection_covers_what_neither_scaling_nor_replacing_removes()
         "cluster-network",
         "cluster-secrets",
         "cluster-cp-1-ipv4",
-        # Is deleted first, so that all that is not protected waits for it.
+        # It is deleted first, so that all unprotected resources wait for it.
         "cluster-destroy-guard",
     }
     assert not any(r.protect for r in _run({"deletionProtection": "false"}).registrations)
@@ -188,7 +190,7 @@ def test_a_bad_configuration_ends_the_program_before_any_resource() -> None:
     with pytest.raises(SystemExit) as ended:
         runpy.run_path(str(ROOT / "__main__.py"))
 
-    # What tells Pulumi's host that the user has been told.
+    # This exit code tells Pulumi's host that the error was already reported.
     assert ended.value.code == 32
     assert recorder.registrations == []
 
@@ -217,7 +219,8 @@ def test_credentials_leave_the_stack_as_secrets_only(monkeypatch: pytest.MonkeyP
     _run({})
 
     component = package_schema("0")["resources"]["oxide:index:Cluster"]
-    # Programs in other languages get no command of this one's.
+    # Programs in other languages do not get `whatNext`, whose commands are specific to this
+    # program.
     assert exported.keys() - {"whatNext"} == component["properties"].keys()
     secrets = {"kubeconfig", "talosconfig", "join"}
     for name in secrets:
@@ -233,7 +236,7 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
 
     recorder = record(lambda: exec(compile(example, "components.md", "exec"), {}))  # noqa: S102
 
-    # Nothing that the cluster's own program has made already.
+    # No resource that the cluster's own program has already created.
     assert {r.type for r in recorder.registrations} == {
         "pulumi:providers:oxide",
         "oxide:index:WorkerPool",
@@ -254,7 +257,7 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
     assert (server.inputs["image"], server.inputs["firewallIds"]) == ("4711", [79])
     (config, _) = (a for t, a in recorder.invokes if "getConfiguration" in t)
     assert config["machineSecrets"]["trustdinfo"] == {"token": "planted-trustd-token"}
-    # Previews show what is made, and credentials stay secret.
+    # Previews show the new resources, and credentials stay secret.
     assert "userData" in server.secret_inputs
     assert "name" not in server.secret_inputs
 
@@ -271,7 +274,9 @@ def _with_addons() -> Recorder:
 
 
 def _waits_for(recorder: Recorder, name: str) -> set[str]:
-    """Names of everything that a resource waits for, directly or not; a component and its main child share one name."""
+    """
+    Names of a resource's transitive dependencies. A component and its main child share one name.
+    """
     edges: dict[str, set[str]] = {}
     for r in recorder.registrations:
         edges.setdefault(r.name, set()).update(r.dependencies)
@@ -304,12 +309,15 @@ def test_the_clearing_is_deleted_after_the_servers_and_before_the_subnets() -> N
         assert "cluster-cloud-cleanup" in _waits_for(recorder, name), name
     kept = {"cluster-network-control", "cluster-network-worker", "cluster-identity"}
     assert kept <= _waits_for(recorder, "cluster-cloud-cleanup")
-    # With the identity it would be skipped when everything is destroyed.
+    # With `deleted_with` set to the identity, a destroy would skip it.
     assert recorder.named("cluster-cloud-cleanup").deleted_with == ""
 
 
 def test_a_destroy_deletes_all_servers_at_once() -> None:
-    """The engine deletes in steps, by the longest way from a resource to one that needs no other (`ScheduleDeletes`)."""
+    """
+    The engine deletes in batches, by the longest dependency path of each resource
+    (`ScheduleDeletes`).
+    """
     steps: dict[str, int] = {}
     servers = set()
     for one in _run({}).registrations:
@@ -327,7 +335,7 @@ def test_everything_inside_the_cluster_goes_with_it_whatever_becomes_of_its_api(
         r.name for r in _with_addons().registrations if r.deleted_with == "cluster-identity"
     }
 
-    # The engine hands it down to what the components are made of.
+    # The engine passes it down to the components' children.
     assert carriers >= {
         *("cluster-hcloud", "cluster-cloud-controller", "cluster-csi", "cluster-metrics-server"),
         *("cluster-certificate-approver-deployment", "cluster-cilium"),
@@ -354,7 +362,7 @@ def test_two_clusters_of_one_program_share_nothing() -> None:
     urns = [resource.urn for resource in registered]
     assert len(set(urns)) == len(urns)
     assert {r.name for r in registered if r.type == "oxide:index:Cluster"} == {"one", "two"}
-    # The stack and the plugin are there once.
+    # The stack and the plugin's provider exist only once.
     own = [r for r in registered if not r.type.startswith("pulumi:") or "kubernetes" in r.type]
     assert all(r.name.startswith(("one", "two")) for r in own)
     servers = {r.inputs["name"]: r.inputs for r in registered if r.type.endswith(":Server")}
@@ -396,7 +404,10 @@ def test_a_cluster_waits_for_what_its_options_name() -> None:
 
 
 def test_the_sdk_finds_a_request_to_wait_for_at_the_end_of_a_program() -> None:
-    """Without one it looks at all outputs after each answer: with a hundred nodes longer than all the rest takes."""
+    """
+    Without one, it scans all outputs after each response, which dominates the run time with a
+    hundred nodes.
+    """
     found = []
 
     def program() -> None:
@@ -410,7 +421,10 @@ def test_the_sdk_finds_a_request_to_wait_for_at_the_end_of_a_program() -> None:
 
 
 def test_a_worker_adds_few_outputs_to_a_program(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The SDK makes one of each entry of each value that runs through `Output.all`; a hundred nodes took seconds by that."""
+    """
+    The SDK creates an output for each entry of each value in `Output.all`, which took seconds with
+    a hundred nodes.
+    """
     made = []
     track = pulumi.Output._track
     monkeypatch.setattr(pulumi.Output, "_track", lambda output: (made.append(1), track(output)))

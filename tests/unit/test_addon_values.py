@@ -1,4 +1,4 @@
-"""Helm values of the add-ons: what live clusters depend on."""
+"""The add-ons' Helm values that running clusters depend on."""
 
 from dataclasses import replace
 from typing import Any, cast
@@ -17,7 +17,7 @@ from oxide_components.settings.checks.helm_values import weaknesses
 from oxide_components.settings.cluster_config import ClusterConfig
 
 CREDENTIALS = Credentials(cast(Any, "hcloud"), cast(Any, "abc"))
-"""What is known of them once the Secret exists."""
+"""The credentials as they resolve once the Secret exists."""
 
 
 @pytest.fixture(autouse=True)

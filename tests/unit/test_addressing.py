@@ -1,4 +1,4 @@
-"""The address plan: fixed addresses, capacities and proofs hold for every set of ranges."""
+"""The address plan: fixed IP addresses, capacities and invariants hold for every set of CIDRs."""
 
 from ipaddress import IPv4Address, IPv4Network
 from itertools import pairwise
@@ -30,7 +30,7 @@ def plan(**ranges: Any) -> AddressPlan:
 
 @st.composite
 def networks(draw: st.DrawFn, shortest: int = 8, longest: int = 28) -> IPv4Network:
-    """Ranges inside 10.0.0.0/8."""
+    """CIDRs inside 10.0.0.0/8."""
     prefix = draw(st.integers(shortest, longest))
     index = draw(st.integers(0, 2 ** (prefix - 8) - 1))
     return IPv4Network(((10 << 24) + (index << (32 - prefix)), prefix))

@@ -73,7 +73,7 @@ def test_no_usable_answer_is_an_error_that_names_the_setting(answer: str | None)
 def test_a_preview_without_a_recorded_address_says_nothing(
     recwarn: pytest.WarningsRecorder,
 ) -> None:
-    """It comes once `adminCidrs` is removed from a stack."""
+    """This happens when `adminCidrs` is removed from a stack."""
     record(lambda: warn_of_new_address(pulumi.Output.from_input([])))
 
     assert [str(one.message) for one in recwarn] == []

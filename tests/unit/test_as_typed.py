@@ -1,4 +1,4 @@
-"""Settings as people type them mean what their clean form means, in a stack and as arguments of a program."""
+"""Settings as users type them equal their canonical form, in a stack and as program arguments."""
 
 import json
 import re
@@ -25,19 +25,19 @@ RULE = {"protocol": "tcp", "port": "8000-8100", "sourceCidrs": ["203.0.113.0/24"
 
 
 def blanks(text: str) -> Iterator[str]:
-    """What comes along when a text is copied or piped."""
+    """Variants with the whitespace that copying or piping adds."""
     for blank in (" ", "\t", "\n", "\r\n", "\u00a0", "\u2003", "\u3000", "\u200b", "\ufeff"):
         yield from (blank + text, text + blank)
 
 
 def letters(text: str) -> Iterator[Any]:
-    """Forms of a word that has one spelling."""
+    """Variants of a word in case, quoting and whitespace."""
     yield from blanks(text)
     yield from (text.upper(), text.title(), f"'{text}'", f'"{text}"', f"\u201c{text}\u201d", [text])
 
 
 def words(text: str) -> Iterator[Any]:
-    """Forms of a choice that several words name."""
+    """Spellings of a multi-word choice."""
     yield from letters(text)
     for mark in ("-", "_", " "):
         yield re.sub(r"(?<=[a-z])(?=[A-Z])", mark, text).lower()
@@ -271,7 +271,7 @@ def test_an_object_that_stands_for_no_value_is_refused(value: Any, said: str) ->
     "value", [1.1, 1.5e21, 2**70, "2026-12-20 00:00:00 +0000 UTC"], ids=lambda value: str(value)
 )
 def test_a_label_that_is_no_text_any_more_is_refused(value: Any) -> None:
-    """As a number it may have lost a zero or digits, and a date its form."""
+    """A number may have lost a zero or digits, and a date its format."""
     (problem,) = _problems({"workerPools": [pool(labels={"example.com/release": value})]})
     assert problem.startswith('oxide:workerPools[0].labels["example.com/release"]: ')
 

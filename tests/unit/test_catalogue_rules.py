@@ -1,4 +1,4 @@
-"""A stack against what Hetzner offers: unknown, retired and absent things are refused, living nodes are not."""
+"""Unknown, retired or missing Hetzner offerings are rejected, except for existing nodes."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -269,7 +269,7 @@ def test_a_fallback_type_that_has_lost_its_use_gets_a_warning(
 
 
 def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None:
-    """The workers are as the control planes, which exist."""
+    """The workers have the same type as the existing control planes."""
     names = frozenset({"oxide-cp-1", "oxide-cp-2", "oxide-cp-3", "oxide-worker-1"})
     offers = replace(OFFERS, servers=names, sold_out=frozenset({("cx33", "nbg1")}))
     assert any("sold out" in warning for warning in _config({"workers": 2}, offers).warnings)
@@ -289,7 +289,7 @@ def test_a_sold_out_type_stops_no_other_change_of_a_cluster_that_lives() -> None
 def test_no_way_out_restarts_the_nodes_that_there_are(values: dict[str, Any], fix: str) -> None:
     names = {f"oxide-{one}" for one in ("cp-1", "cp-2", "cp-3", "worker-1", "worker-2")}
     living = replace(OFFERS, servers=frozenset(names), sold_out=frozenset({("cx33", "nbg1")}))
-    # No type can stand in.
+    # No fallback type is suitable.
     living = replace(living, memory={"cx33": 8, "cpx41": 4})
     (warning,) = [one for one in _config(values, living).warnings if "sold out" in one]
     assert "; wait, or " in warning
@@ -320,7 +320,7 @@ def test_all_problems_come_together_whatever_they_were_found_by() -> None:
 
 
 def test_what_hetzner_or_the_network_would_refuse_later_is_refused_at_once() -> None:
-    """Everything in one configuration, and so in one error of the preview."""
+    """All the problems are in one configuration, so the preview reports them in one error."""
     rule = {"protocol": "tcp", "sourceCidrs": ["203.0.113.7/32"]}
     problems = _problems(
         {
@@ -354,7 +354,10 @@ def test_what_hetzner_or_the_network_would_refuse_later_is_refused_at_once() -> 
 
 
 def test_eleven_servers_of_a_pool_are_split_into_two_placement_groups() -> None:
-    """Hetzner takes ten in one; the only limit left is that of the groups in a project."""
+    """
+    Hetzner allows ten servers per group. The only remaining limit is the number of groups per
+    project.
+    """
     assert _config({"workers": 11}).workers == 11
     assert naming.group_count(11) == 2
 
@@ -493,7 +496,7 @@ def test_native_routing_shares_no_range_with_the_rest_of_the_network(
 
 
 def test_a_living_cluster_is_warned_of_what_was_put_into_its_ranges() -> None:
-    """They are fixed: refused, it could not even be taken down."""
+    """The CIDRs are immutable. If they were rejected, the cluster could not even be destroyed."""
     taken = {**OWN, IPv4Network("10.0.20.0/24"): "eu-central"}
     config = _config(NATIVE, _in(replace(NETWORK, subnets=taken, begun=True), FOUNDED))
 
@@ -710,7 +713,10 @@ def test_nothing_is_named_where_no_name_is_wanted(values: Mapping[str, Any]) -> 
 
 
 def test_an_existing_cluster_is_warned_about_settings_that_new_ones_are_refused() -> None:
-    """Its last release took them. What is new of them is refused by whoever knows what the cluster has."""
+    """
+    Its last release accepted them. New values are rejected by the resource that knows the cluster's
+    state.
+    """
     values = {"talos.patches.workers": ["machine: {nodeLabels: {node-role.kubernetes.io/db: ''}}"]}
     exists = replace(OFFERS, servers=frozenset({"oxide-cp-1"}))
 

@@ -1,4 +1,4 @@
-"""Cilium: values that fit Talos at Hetzner, and the user's over them."""
+"""Cilium's Helm values for Talos at Hetzner, and the user's overrides."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Cordoning: Oxide puts back what it has taken out, and nothing else."""
+"""Oxide uncordons only the nodes that it has cordoned."""
 
 from collections.abc import Mapping
 from typing import Any

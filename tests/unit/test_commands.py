@@ -1,4 +1,6 @@
-"""The command `oxide` before it reaches any cluster: which one is meant, and what a shell gets from a call that fails."""
+"""
+The command `oxide` before it reaches a cluster: cluster selection, and shell output on failure.
+"""
 
 import os
 import shutil
@@ -62,7 +64,7 @@ def test_a_cluster_that_cannot_be_told_is_refused_with_the_fix(
 @pytest.mark.parametrize("arguments", ["access", "access --stak prod"])
 def test_a_shell_fails_with_the_access_that_it_evaluates(arguments: str, tmp_path: Path) -> None:
     script = f'eval "$("{ROOT}/bin/oxide" {arguments})"; echo "$? $KUBECONFIG $TALOSCONFIG"'
-    # No pulumi is there to be asked.
+    # pulumi is not on PATH.
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(tmp_path), "KUBECONFIG": "of-yesterday"}
     done = subprocess.run(
         ["sh", "-c", script], env=environment, cwd=tmp_path, capture_output=True, text=True

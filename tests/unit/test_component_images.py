@@ -74,7 +74,7 @@ def test_an_image_without_a_tag_and_a_port_are_not_taken_for_a_version() -> None
 
 
 def test_a_config_whose_versions_run_is_the_very_same_text() -> None:
-    # Comments and all: another text would be another config to nobody's use.
+    # The text is unchanged, including comments. Reformatting would cause a needless config change.
     config = "# kept\n" + _config({"kubelet": "ghcr.io/siderolabs/kubelet:v1.35.4"})
 
     assert with_versions_of(config, config) is config
@@ -119,7 +119,7 @@ def test_only_versions_come_from_the_running_config(
     for component, (name, tag) in wanted.items():
         running = live[component][1] if component in live else tag
         assert _image(found, component) == f"{name}:{running}"
-    # Nothing else has changed, and a second look changes nothing more.
+    # Nothing else has changed, and a second call changes nothing.
     allowed = {f"{SECTIONS[component]}.{component}.image" for component in wanted}
     assert set(changed_keys(text, found)) <= allowed
     assert with_versions_of(_config(_tagged(live)), found) == found

@@ -1,4 +1,4 @@
-"""Good configurations: what a stack says is what a ClusterConfig holds."""
+"""Valid settings are parsed into the expected ClusterConfig."""
 
 import hashlib
 import json
@@ -48,7 +48,10 @@ def test_a_stack_without_any_setting_is_a_cluster_of_three_and_two() -> None:
 
 
 def test_empty_texts_are_not_set() -> None:
-    """Pulumi.yaml declares optional texts with an empty default, because a key without one is required."""
+    """
+    Pulumi.yaml gives optional strings an empty default, because a key without a default is
+    required.
+    """
     optional = [key for key, s in SETTINGS_BY_KEY.items() if s.kind == "string" and not s.default]
     assert ClusterConfig.parse(dict.fromkeys(optional, "")) == ClusterConfig.parse({})
 
@@ -245,12 +248,12 @@ def test_nodes_are_public_and_the_api_has_no_load_balancer_unless_the_stack_says
 
 
 def test_a_private_cluster_has_no_public_workers_and_looks_for_no_administrator() -> None:
-    # As the project file hands its defaults over.
+    # The defaults as the project file passes them.
     declared = {"firewall.rules": [], "firewall.workerPorts": [80, 443], "network.rdns": ""}
     config = parse(network__publicNodes="none", network__natGateway="10.0.2.2", **declared)
     assert not config.network.public_control_planes
     assert not config.network.public_workers
-    # None would have the operator's public address looked up.
+    # None would trigger a lookup of the operator's public IP address.
     assert config.admin_cidrs == ()
 
 
@@ -267,7 +270,7 @@ def test_workers_alone_can_be_private_in_an_existing_network_that_has_a_route() 
     [
         (2, [80, 443]),
         (2, []),
-        # They are the control planes' then.
+        # Without workers, the ports are opened on the control planes.
         (0, [8080]),
     ],
 )
@@ -572,7 +575,7 @@ def test_a_stack_name_that_is_no_host_name_asks_for_a_cluster_name() -> None:
 def test_a_nat_gateway_whose_address_may_become_somebody_elses_is_warned_of(
     address: str, danger: str
 ) -> None:
-    """A living cluster needs it while it moves, and its ranges are fixed."""
+    """A running cluster needs it during a migration, and its CIDRs are immutable."""
     config = parse(
         network__publicNodes="none",
         network__natGateway=address,

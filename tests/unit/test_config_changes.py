@@ -28,7 +28,7 @@ keys = st.one_of(
     st.sampled_from(["machine", "cluster", "nodeLabels", "oxide/pool", "net.ipv4.ip_forward", "a"]),
     st.text(st.characters(codec="ascii", categories=["L", "N", "P", "Z"]), max_size=6),
 )
-# Values that no key can be part of, so that a leak is seen.
+# Values that cannot occur in a key, so that a leak is detected.
 scalars = st.one_of(
     st.none(),
     st.booleans(),
@@ -105,7 +105,9 @@ def test_a_changed_value_is_found_and_nothing_else(config: list[Any], data: st.D
 
 
 def leaves(value: dict[str, Any]) -> list[tuple[str, ...]]:
-    """Paths of everything in a document that is no mapping, but for what names the document."""
+    """
+    Paths of all non-mapping values in a document, except the fields that identify the document.
+    """
     return [
         (key, *rest)
         for key, item in value.items()
@@ -182,7 +184,7 @@ def test_other_values_are_no_missing_keys(value: Any) -> None:
     [("true", "1"), ("1", '"1"'), ("1", "1.0"), ("true", '"true"'), ("no", "false"), ("a", "A")],
 )
 def test_values_of_different_types_differ(old: str, new: str) -> None:
-    """A kubelet refuses text for a number, so quotes matter in its extraConfig."""
+    """A kubelet rejects a string in place of a number, so quotes matter in its extraConfig."""
     assert changed_keys(f"machine: {{a: {old}}}", f"machine: {{a: {new}}}") == ["machine.a"]
 
 

@@ -34,7 +34,7 @@ def test_plain_patches_lose_their_secrets_and_keep_their_keys(config: str) -> No
 @pytest.mark.parametrize(
     ("path", "value"),
     [
-        # What Talos generates, and each field that its `Redact` methods cover.
+        # The secrets that Talos generates, and each field that its `Redact` methods cover.
         ("machine.token", "planted"),
         ("machine.ca.key", "planted"),
         ("cluster.id", "planted"),

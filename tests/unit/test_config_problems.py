@@ -1,4 +1,4 @@
-"""Bad configurations: each is one ConfigError that names the key, the value, the reason and the way out."""
+"""Each invalid configuration raises one ConfigError with the key, value, reason and fix."""
 
 import os
 import random
@@ -44,13 +44,13 @@ def scaled(count: int | None = None, **limits: int) -> dict[str, Any]:
 
 
 def tainted(*effects: str, **settings: Any) -> dict[str, Any]:
-    """No worker but those of one pool, with taints of these effects."""
+    """Settings whose only workers are in one pool, with taints of these effects."""
     taints = [{"key": f"t{n}", "effect": effect} for n, effect in enumerate(effects)]
     return {"workers": 0, **pools(taints=taints), **settings}
 
 
 def rules(*entries: dict[str, Any], **settings: Any) -> dict[str, Any]:
-    """Firewall rules, each TCP 22 from one range but for what it says; None removes a key."""
+    """Firewall rules that default to TCP 22 from one CIDR. None removes a key."""
     usual = {"protocol": "tcp", "port": "22", "sourceCidrs": ["203.0.113.7/32"]}
     filled = [{**usual, **entry} for entry in entries]
     kept = [{key: value for key, value in e.items() if value is not None} for e in filled]
@@ -78,7 +78,7 @@ def patch(text: Any) -> dict[str, Any]:
 
 
 NOISE = "".join(random.Random(1).choices(string.ascii_letters + string.digits, k=40_000))  # noqa: S311
-"""No packing shortens it by much."""
+"""Data that barely compresses."""
 
 _RANGES = [f"203.0.{number}.7/32" for number in range(100)]
 
@@ -171,7 +171,7 @@ BAD = [
         "50",
         "fewer pools",
     ),
-    # places and machines
+    # locations and server types
     Bad({"location": "nbg2"}, "location", "nbg2", "not a location", "fsn1, hel1"),
     Bad({"location": "nbg 2"}, "location", "nbg2", "not a location", "fsn1, hel1"),
     Bad({"location": "Falkenstein 2"}, "location", "Falkenstein 2", "not a location", "fsn1, hel1"),
@@ -399,7 +399,7 @@ BAD = [
         "is not a patch",
         "write the part of the config to change,",
     ),
-    # ranges
+    # CIDRs
     Bad({"network.cidr": "ten"}, "network.cidr", "ten", "not an IPv4 CIDR", "10.0.0.0/21"),
     Bad({"network.cidr": "fd00::/48"}, "network.cidr", "fd00::/48", "IPv6", "10.0.0.0/21"),
     Bad({"podCidr": "10.0.16.0"}, "podCidr", "10.0.16.0", "no prefix length", "10.0.16.0/20"),
@@ -494,7 +494,7 @@ BAD = [
         "use a /24",
     ),
     Bad({"workers": 30}, "podCidr", "10.0.16.0/20", "32 nodes at /25", "larger podCidr"),
-    # roll-outs
+    # rollouts
     Bad({"rollout.maxUnavailable": 0}, "rollout.maxUnavailable", "0", "less than 1", "1 to 10"),
     Bad({"rollout.maxUnavailable": 11}, "rollout.maxUnavailable", "11", "more than 10", "1 to 10"),
     Bad(
@@ -746,7 +746,7 @@ BAD = [
         "cannot be read",
         "path of a file",
     ),
-    # Where the size is wrong, the names that follow from it are no second mistake.
+    # If the count is invalid, the node names that depend on it cause no second error.
     Bad(
         {"workers": "9x", "rollout.skipNodes": ["oxide-worker-9"]},
         "workers",
@@ -826,7 +826,7 @@ BAD = [
     ),
     # versions
     *(
-        # Never another minor than the one that was typed.
+        # The suggestion keeps the minor version that was typed.
         Bad({"talosVersion": text}, "talosVersion", text[:10], "not a full version", right)
         for text, right in (
             ("v1.13.09", "write v1.13.9"),
@@ -1153,7 +1153,7 @@ BAD = [
         "hubble.enabled",
         "set cilium.hubble",
     ),
-    # What undoes a protection.
+    # Values that disable a protection.
     *(
         Bad(cilium(path, value), f"cilium.values.{path}", shown, reason, "remove it")
         for path, value, shown, reason in (
@@ -1832,7 +1832,7 @@ BAD = [
         "whole namespaces",
     ),
     Bad(
-        # 4 rules of 100 ranges, both APIs for 50 administrators, and one more.
+        # 4 rules with 100 CIDRs, both APIs for 50 administrators, and one more.
         rules(
             *(
                 {"role": "controlPlane", "port": str(port), "sourceCidrs": _RANGES[:count]}
@@ -2043,7 +2043,7 @@ BAD = [
             fix,
         )
         for place, text, path, value, reason, fix in (
-            # One label that a kubelet may not set costs a worker all of them.
+            # If a kubelet may not set one label, the worker gets none of them.
             (
                 "workers",
                 "machine: {nodeLabels: {node-role.kubernetes.io/worker: ''}}",
@@ -2166,7 +2166,7 @@ def test_every_problem_is_one_short_line(bad: Bad) -> None:
 
 
 def test_one_mistake_is_one_problem() -> None:
-    """A mistake that drags others along hides the one line that helps."""
+    """Follow-up errors would hide the one helpful line."""
     dragging = [
         found
         for bad in BAD
@@ -2277,7 +2277,7 @@ def test_a_flat_name_of_what_stands_in_an_object_leads_there(key: str, place: st
 
 
 def test_a_way_out_with_one_right_value_is_a_whole_command() -> None:
-    # A number has lost the zero at its end.
+    # YAML has parsed 1.20 as a number and dropped the zero.
     (problem,) = _problems({"cilium.version": 1.2})
     assert problem == (
         "oxide:cilium.version: 1.2 is not a full version; write 1.20.5: `pulumi config set --path 'cilium.version' 1.20.5`"
@@ -2344,7 +2344,7 @@ def _problems(values: dict[str, Any], secret_keys: list[str] | None = None) -> t
             "workers",
             "machine: {kubelet: {extraArgs: {register-with-taints: 'a=b:NoSchedule,c:NoExecute'}}}",
         ),
-        # What every node has, and many guides write.
+        # Values that every node already has and many guides set.
         ("all", "machine: {install: {disk: /dev/sda, wipe: false}}"),
         ("all", "machine: {kubelet: {extraArgs: {register-node: true}}}"),
     ],
@@ -2354,7 +2354,7 @@ def test_a_patch_that_a_node_can_take_is_accepted(place: str, text: str) -> None
 
 
 def test_a_long_patch_counts_as_hetzner_gets_it() -> None:
-    """Oxide packs what is too long, and most files of a patch become a third of what they are."""
+    """Oxide compresses oversized user data, and most patch files shrink to a third."""
     certificates = NOISE[:18_000]
     for content in ("x" * 20_000, "server=1.example.com\n" * 10_000, certificates):
         ClusterConfig.parse(raw(patch({"machine": {"files": [{"content": content}]}})))

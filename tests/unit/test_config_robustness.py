@@ -1,4 +1,4 @@
-"""Whatever a stack file holds, the answer is a configuration or one ConfigError, never a traceback."""
+"""Any stack file yields a configuration or one ConfigError, never a traceback."""
 
 import json
 import time
@@ -124,7 +124,10 @@ def test_any_stack_ends_in_a_configuration_or_one_clean_error(stack: dict[str, A
 def _with_each_value_broken(
     whole: dict[str, Any], part: Any, path: str = ""
 ) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Paths of all single values below `part` of a stack, each with a copy of the whole in which nobody can read that one."""
+    """
+    For each scalar below `part`, yield its path and a copy of the stack in which only it is
+    invalid.
+    """
     for key, value in [*(part.items() if isinstance(part, dict) else enumerate(part))]:
         place = f"{path}[{key}]" if isinstance(part, list) else inside(path, key)
         if isinstance(value, dict | list):
@@ -136,7 +139,7 @@ def _with_each_value_broken(
 
 
 def test_one_value_that_cannot_be_read_is_one_problem() -> None:
-    """Checks that need it stay silent, and all others go on."""
+    """Checks that need the value are skipped, and all others run."""
     stack = {key.removeprefix("prod:"): value for key, value in EXAMPLE["config"].items()}
     assert error_of(raw(stack)) is None
     for path, broken in _with_each_value_broken(stack, stack):
@@ -151,12 +154,12 @@ def test_many_wrong_values_are_told_soon() -> None:
 
     assert error is not None
     assert len(error.problems) == 8000
-    # A tenth of that; comparing each with all others takes 9 s.
+    # It normally takes a tenth of this. Comparing all pairs takes 9 s.
     assert time.thread_time() - begin < 4
 
 
 MARKS = [*"_.-+eExX:/%,;#&*'\"@\0 \t[]{}09\u00b2\u0665\uff15\u200b", "__", "nan", "inf", "9" * 5000]
-"""What parsers of numbers, addresses and YAML take differently."""
+"""Characters that number, address and YAML parsers treat differently."""
 
 
 @given(

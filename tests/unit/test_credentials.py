@@ -1,4 +1,4 @@
-"""`oxide access`: no cluster's credentials take the place of another one's, whatever their stacks are called."""
+"""`oxide access` never overwrites another cluster's credentials, regardless of the stack names."""
 
 import json
 import os
@@ -12,7 +12,7 @@ from oxide_components.commands.access import access
 from oxide_components.commands.stack import PulumiCli
 
 KNOWN_PATH = ".oxide/organization/oxide/dev"
-"""What scripts know, below the home directory."""
+"""The stable path that scripts use, relative to the home directory."""
 
 
 PULUMI = """#!/bin/sh
@@ -70,7 +70,7 @@ def opened(stack: Stack, option: str | None = None) -> Path:
 
 
 def known(home: Path) -> str:
-    """What scripts find."""
+    """The kubeconfig at the stable path."""
     return (home / KNOWN_PATH / "kubeconfig").read_text()
 
 
@@ -86,7 +86,7 @@ def test_clones_with_their_own_backends_have_their_own_credentials(
     assert terminal.read_text() == one.text
     for stack in (one, other):
         opened(stack, option)
-        # Which of the two a script means cannot be known.
+        # It is ambiguous which of the two clusters a script means.
         assert "use the path that `oxide access` prints" in known(home)
 
 

@@ -1,4 +1,4 @@
-"""Objects whose kind a program in the cluster defines wait for it."""
+"""Custom resources wait for the CRDs that an operator in the cluster installs."""
 
 import asyncio
 import itertools
@@ -20,7 +20,9 @@ SERVED = {"status": {"conditions": [{"type": "Established", "status": "True"}]}}
 
 @pytest.fixture
 def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
-    """What the engine calls before it creates Cilium's policy, with the cluster's answers in turn: returns what was asked for."""
+    """
+    Run the hook before Cilium's policy is created, with scripted responses. Return the requests.
+    """
 
     def create(*answers: Any) -> list[str]:
         hooks, asked = {}, []

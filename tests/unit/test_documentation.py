@@ -1,4 +1,7 @@
-"""docs/configuration.md, Pulumi.yaml and the program name the same settings with the same types and defaults."""
+"""
+docs/configuration.md, Pulumi.yaml and the program name the same settings with the same types and
+defaults.
+"""
 
 import re
 from collections.abc import Callable
@@ -40,7 +43,9 @@ SAID_ELSEWHERE = (
         if addon.key != "csi"
     ),
 )
-"""The row above names the keys of a taint, and every add-on has those of the chart of `addons.csi`."""
+"""
+Settings without their own row: taint keys, and the chart keys that are shown for `addons.csi`.
+"""
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Every command of the documents is run by a test, or there is a reason why not."""
+"""Every documented command is run by a test or has a stated reason why not."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Draining: what goes, what stays, and what is said about pods that do not."""
+"""Draining: which pods are evicted, which stay, and the messages about blocked pods."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ from tests.components.clock import Clock
 
 @pytest.fixture(autouse=True)
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
-    """Time that only passes in pauses."""
+    """A clock that advances only during sleeps."""
     clock = Clock()
     monkeypatch.setattr("time.sleep", clock.sleep)
     monkeypatch.setattr("time.monotonic", lambda: clock.now)
@@ -27,7 +27,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 
 @pytest.fixture(autouse=True)
 def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What was shown meanwhile."""
+    """The progress messages that were shown."""
     texts: list[str] = []
     monkeypatch.setattr(progress, "_log", lambda _urn, text, **_: texts.append(text))
     return texts
@@ -55,7 +55,7 @@ def _node(name: str, *, ready: bool = True, **spec: Any) -> dict[str, Any]:
 
 
 class FakeApi(KubernetesApi):
-    """Pods of one node. An evicted pod is gone in the next round, unless a budget holds it."""
+    """Pods of one node. An evicted pod is gone in the next round, unless a PDB blocks it."""
 
     def __init__(self, *pods: Any, held: dict[str, str] | None = None) -> None:
         self.pods = {pod["metadata"]["name"]: pod for pod in pods}
@@ -66,7 +66,7 @@ class FakeApi(KubernetesApi):
         self.ready = True
         self.volumes: set[str] = set()
         self.attached: list[set[str] | None] = []
-        """What each look at the node's volumes shows; None for no answer."""
+        """The node's attached volumes at each poll. None means no response."""
 
     def items(self, path: str) -> list[Any]:
         if self.silent:
@@ -238,7 +238,7 @@ def test_an_api_that_is_silent_for_a_while_does_not_end_a_drain(said: list[str])
 def test_volumes_of_the_pods_are_detached_before_a_drain_has_ended(said: list[str]) -> None:
     api = FakeApi(_pod("one"))
     api.volumes = {"pv-1", "pv-2"}
-    # The one of a pod that stays is never detached.
+    # The volume of a pod that stays is never detached.
     api.attached = [{"pv-1", "pv-2", "pv-9"}, {"pv-2", "pv-9"}, {"pv-9"}, {"pv-9"}]
     _drain(api)
 

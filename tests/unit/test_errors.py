@@ -1,4 +1,4 @@
-"""What is shown of Talos' own words about a machine config."""
+"""Which parts of Talos' error messages about a machine config are shown."""
 
 import asyncio
 

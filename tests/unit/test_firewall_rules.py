@@ -1,4 +1,4 @@
-"""Firewall rules: the APIs for administrators, ingress for everybody, nothing else."""
+"""Firewall rules: the APIs for administrators, ingress for the internet, and nothing else."""
 
 import pytest
 from hypothesis import given
@@ -58,7 +58,7 @@ cidrs = st.lists(
 
 @given(cidrs)
 def test_the_order_and_repetition_of_ranges_change_nothing(given_cidrs: list[str]) -> None:
-    """Else a reordered setting would show up as a changed firewall."""
+    """Otherwise a reordered setting would show up as a firewall change."""
     expected = rules_for("worker", given_cidrs, [80, 443])
     assert rules_for("worker", [*reversed(given_cidrs), *given_cidrs], [443, 80, 80]) == expected
     assert normalise(normalise(given_cidrs)) == normalise(given_cidrs)
@@ -89,7 +89,7 @@ def test_ranges_that_add_up_to_everybody_are_public(ranges: list[str], public: b
 
 
 def test_a_firewall_takes_500_effective_rules_and_no_more() -> None:
-    """Each rule counts once for each of its ranges, Oxide's own among them."""
+    """Each rule, including Oxide's own, counts once for each of its CIDRs."""
 
     def extra(ranges: int) -> list[Rule]:
         sources = tuple(f"198.51.{number}.0/24" for number in range(100))
@@ -98,7 +98,7 @@ def test_a_firewall_takes_500_effective_rules_and_no_more() -> None:
             Rule("in", "tcp", str(8000 + n), sources[:count], "") for n, count in enumerate(counts)
         ]
 
-    # Both APIs for two ranges, and port 80 for everybody.
+    # Both APIs for two CIDRs, and port 80 for the internet.
     rules = rules_for("controlPlane", ADMINS, [80], extra(94))
     assert len(rules) == 8
     assert not list(too_many("controlPlane", rules))

@@ -1,4 +1,4 @@
-"""The Gateway API's definitions: only pinned files are taken, and nothing in the cluster is made older."""
+"""The Gateway API CRDs: only pinned files are accepted, and installed CRDs are never downgraded."""
 
 import hashlib
 from pathlib import Path
@@ -28,7 +28,7 @@ def test_every_cilium_has_a_version_whose_files_are_pinned() -> None:
     assert CILIUM_GATEWAY_API.keys() == CILIUM_KUBERNETES.keys()
     for version in CILIUM_GATEWAY_API.values():
         kinds = {path.split("/")[1] for path in gateway_api._CHECKSUMS[version]}
-        # What Cilium's operator asks for before it serves Gateways, and TLSRoute, which it can do without.
+        # The CRDs that Cilium's operator requires for Gateways, and the optional TLSRoute.
         assert kinds >= {
             "gatewayclasses",
             "gateways",
@@ -68,14 +68,14 @@ def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
 
 
 def test_the_preview_has_the_files_that_the_run_applies(tmp_path: Path) -> None:
-    """Their download failed once four workers were wiped."""
+    """Regression: their download failed after four workers had been wiped."""
     file = tmp_path / "crds.yaml"
     file.write_text(DEFINITION)
     checksum = hashlib.sha256(DEFINITION.encode()).hexdigest()
     address = f"{file.as_uri()}#sha256={checksum}"
     news = {"version": "v1.4.1", "manifest": address, "kubeconfig": Unknown()}
     assert _refusals({}, news) == []
-    # The run needs no second answer, and neither does a change of something else.
+    # Neither the run nor an unrelated change downloads the file again.
     file.unlink()
     assert definitions("v1.4.1", address, None)
     gone = {**news, "manifest": f"{file.as_uri()}#sha256={'0' * 64}"}

@@ -1,4 +1,4 @@
-"""Texts stay texts on their way to Talos, Kubernetes and Helm."""
+"""Strings stay strings on their way to Talos, Kubernetes and Helm."""
 
 import string
 from pathlib import Path
@@ -18,7 +18,7 @@ TAKEN_FOR_OTHERS = [
     *("yes", "No", "on", "OFF", "y", "N", "true", "~", "null", "", ".inf", "-.INF", ".nan", "<<"),
     *("=", "-", "?", "a: b", "a #b", " a", "a ", "\u00a0", "\ufeff", "\t", "a\r\nb\n", "'", '"'),
 ]
-"""Plain texts that a parser of YAML 1.1 or of 1.2 takes for something else."""
+"""Unquoted strings that a YAML 1.1 or 1.2 parser reads as another type."""
 
 texts = st.one_of(
     st.sampled_from(TAKEN_FOR_OTHERS),
@@ -40,7 +40,7 @@ def test_a_text_is_read_as_the_same_text(found: list[str]) -> None:
 
 @pytest.mark.parametrize("text", ["y", "n", "Y", "N"])
 def test_kubernetes_reads_no_switch_for_a_letter(text: str) -> None:
-    """Its parser does so with the plain letter, and no loader of PyYAML."""
+    """Its parser reads the unquoted letter as a boolean, unlike PyYAML's loaders."""
     assert go_yaml.dump({"a": text}) == f"a: '{text}'\n"
 
 
@@ -48,7 +48,7 @@ def test_kubernetes_reads_no_switch_for_a_letter(text: str) -> None:
     "file", sorted(GOLDEN.glob("machine-config-*.yaml")), ids=lambda one: one.stem
 )
 def test_what_was_read_rightly_is_written_as_before(file: Path) -> None:
-    """Released stacks have such texts on record."""
+    """Released stacks have such strings in their state."""
     documents = go_yaml.load_all(file.read_text())
 
     assert go_yaml.dump_all(documents) == yaml.safe_dump_all(documents, sort_keys=False)

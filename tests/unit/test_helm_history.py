@@ -1,4 +1,6 @@
-"""Helm's history is brought into a state from which the next operation works, and nobody's running operation is touched."""
+"""
+Helm's history is repaired so that the next operation works. Running operations are left alone.
+"""
 
 import base64
 import copy

@@ -1,4 +1,7 @@
-"""What a Helm release does before it is asked for: new values that undo a protection, Secrets that others write."""
+"""
+The checks before a Helm operation: values that disable a protection, and externally written
+Secrets.
+"""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -45,7 +48,7 @@ def test_a_cluster_that_does_not_answer_refuses_nothing(monkeypatch: pytest.Monk
 
 
 def _upgrades(monkeypatch: pytest.MonkeyPatch, storage: Storage) -> None:
-    """What the engine calls before it has Helm upgrade Cilium."""
+    """The hook that the engine calls before Helm upgrades Cilium."""
     hooks = {}
 
     class Hook(pulumi.ResourceHook):

@@ -1,4 +1,4 @@
-"""What the client of Hetzner's API asks again, and for how long."""
+"""Which requests the Hetzner client retries, and for how long."""
 
 import json
 import time
@@ -19,7 +19,7 @@ TOKEN = "planted"
 
 
 class Hetzner:
-    """Answers each request with the next of its answers, and the last one for ever."""
+    """Returns its responses in order, and then repeats the last one."""
 
     def __init__(self, *answers: tuple[int, Any]) -> None:
         self.answers = list(answers)
@@ -35,7 +35,7 @@ class Hetzner:
 
 @contextmanager
 def asked(hetzner: Hetzner, token: str = TOKEN, **options: Any) -> Iterator[Client]:
-    """A client of a server on loopback that answers so."""
+    """A client of a loopback server with these responses."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:

@@ -1,4 +1,4 @@
-"""Schematics and addresses of Talos' Image Factory."""
+"""Schematics and URLs of the Talos Image Factory."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Kubeconfigs for people."""
+"""Kubeconfigs for users."""
 
 import pytest
 import yaml

@@ -1,4 +1,4 @@
-"""The client of the Kubernetes API: which server of several is asked, and whose answer counts."""
+"""Failover in the Kubernetes API client: which server is queried, and whose response counts."""
 
 from collections.abc import Mapping
 from http.client import RemoteDisconnected
@@ -13,7 +13,7 @@ _Answer = tuple[int, bytes] | Exception
 
 
 class _Api(KubernetesApi):
-    """The real client; servers answer what they are told to."""
+    """The real client with scripted server responses."""
 
     def __init__(self, answers: Mapping[str, _Answer]) -> None:
         self.servers = list(answers)

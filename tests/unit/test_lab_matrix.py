@@ -1,4 +1,4 @@
-"""The lab's matrix holds what it promises, and its stacks are legal."""
+"""The lab's matrix covers all pairs, and its stacks are valid."""
 
 from pathlib import Path
 

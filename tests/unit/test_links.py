@@ -1,4 +1,4 @@
-"""Links between the documents, and what messages and docstrings say of them, lead to headings that exist."""
+"""Links in documents, messages and docstrings point to headings that exist."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,7 @@ _PYTHON = sorted((ROOT / "oxide_components").rglob("*.py"))
 
 
 def _text(file: Path) -> str:
-    """Without code, where brackets and # mean something else."""
+    """Return the text without code, in which brackets and # have other meanings."""
     text = re.sub(r"^```.*?^```", "", file.read_text(), flags=re.DOTALL | re.MULTILINE)
     return re.sub(r"^ {4}.*", "", text, flags=re.MULTILINE)
 
@@ -22,7 +22,7 @@ def _headings(file: Path) -> list[str]:
 
 
 def _anchors(file: Path) -> list[str]:
-    """Those that stand there, and those that GitHub makes of headings."""
+    """Return the explicit anchors and those that GitHub generates from headings."""
     headings = [re.sub(r"[^\w\- ]", "", one.lower()).replace(" ", "-") for one in _headings(file)]
     return [*headings, *re.findall(r'<a id="([^"]+)"', file.read_text())]
 
@@ -46,7 +46,7 @@ def test_messages_name_pages_and_headings_that_exist() -> None:
     headings = {file.name: _headings(file) for file in DOCUMENTS}
     broken = []
     for file in _PYTHON:
-        # Long texts go on in the next line.
+        # Join string literals that continue on the next line.
         text = re.sub(r'"\s*\n\s*f?"', "", file.read_text())
         for page, heading in re.findall(r"\bdocs/([\w-]+\.md)(?:, '?([A-Z][^')]+)[')])?", text):
             if page not in headings or (heading and heading not in headings[page]):

@@ -69,7 +69,8 @@ def test_who_waits_for_one_cluster_holds_up_no_change_of_another(holder: IO[str]
     threads = [threading.Thread(target=one) for one in (work, wait)]
     for thread in threads:
         thread.start()
-    # Nothing tells when the second thread has begun to wait for the other process.
+    # Use a delay: there is no signal that the second thread has started to wait for the other
+    # process.
     threading.Timer(0.3, waits.set).start()
     try:
         assert ended.wait(timeout=5)
@@ -93,7 +94,7 @@ def test_one_that_never_lets_go_is_an_error(monkeypatch: pytest.MonkeyPatch) -> 
         (("10.0.0.11", "10.0.0.11"), ("a", "b"), 2),
         (("10.0.0.11", "10.0.0.11"), ("a", "a"), 1),
         (("192.0.2.1", "192.0.2.2"), ("a", "a"), 2),
-        # Releases that know the address alone wait for this one too.
+        # Releases that lock by address only also wait for this lock.
         (("192.0.2.1", "192.0.2.1"), ("a", "b"), 1),
     ],
 )

@@ -1,4 +1,4 @@
-"""Which objects of a Hetzner project are a cluster's, where its state has lost them."""
+"""Finds a cluster's Hetzner objects after its state has lost them."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -88,7 +88,7 @@ def test_a_project_without_any_object_of_the_state_is_another_one() -> None:
 
     assert View([recorded], other).is_elsewhere
     assert not View([recorded], CLUSTER).is_elsewhere
-    # A refresh with the wrong token has forgotten the server, and the node still tells of it.
+    # A refresh with the wrong token has dropped the server, but the node still refers to it.
     assert View([IDENTITY, NODE], other).is_elsewhere
     assert not View([IDENTITY, NODE], CLUSTER).is_elsewhere
 
@@ -104,7 +104,9 @@ def test_all_that_a_node_hangs_on_is_found_again() -> None:
 
 
 def test_a_cluster_of_the_same_name_loses_nothing_to_this_one() -> None:
-    """A second stack has made what the first one does not have, and then failed on a name."""
+    """
+    A second stack has created objects that the first lacks, and then failed on a name conflict.
+    """
     group = {"type": GROUP, "id": "99", "inputs": {"labels": {"cluster": "demo"}}}
 
     assert View([IDENTITY, group], CLUSTER).lost(ALL) == {}
@@ -151,7 +153,7 @@ def test_the_address_of_another_clusters_server_is_never_taken_over() -> None:
 
 
 def test_renamed_objects_are_found_by_their_labels() -> None:
-    """People have swapped the names of two servers, and given all others new ones."""
+    """Users have swapped the names of two servers, and renamed all other objects."""
     places = [{"role": "worker", "pool": "worker", "index": index} for index in (1, 2)]
     group = {"role": "worker", "pool": "worker"}
     project = _project(
@@ -190,7 +192,7 @@ def test_renamed_objects_are_found_by_their_labels() -> None:
     expected = {all_[place].urn: id_ for id_, place in ids.items()}
 
     assert View([IDENTITY], project).lost(all_) == expected
-    # What a killed engine had begun is known by the same.
+    # A killed engine's pending creations are matched in the same way.
     assert existing_ids(all_, project) == expected
     assert existing_ids(all_, project, [(SERVER, "1")]).keys() == expected.keys() - {all_[4].urn}
 

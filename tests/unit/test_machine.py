@@ -1,4 +1,4 @@
-"""One node's Talos API: the way to it, and what of its answers may be told."""
+"""One node's Talos API: how it is reached, and which parts of its responses may be shown."""
 
 import contextlib
 from collections.abc import Iterator

@@ -91,7 +91,7 @@ def test_no_lease_can_take_the_place_of_the_metadata_route() -> None:
 def test_the_load_balancers_addresses_are_added_to_the_certificate() -> None:
     patch = yaml.safe_load(api_certificate_patch(["10.0.0.254", "203.0.113.9"]))
 
-    # Talos appends lists of names, so the others stay.
+    # Talos appends to lists of names, so the other names are kept.
     assert patch == {"cluster": {"apiServer": {"certSANs": ["10.0.0.254", "203.0.113.9"]}}}
 
 
@@ -123,7 +123,7 @@ def test_worker_taints_are_given_at_registration_because_kubelets_may_not_add_th
 
 
 def test_the_cloud_provider_and_the_serving_certificates_are_settings_of_every_node() -> None:
-    """Off, they leave the configs as they are; the golden files hold that."""
+    """When disabled, they leave the configs unchanged, as the golden files verify."""
     switched_on = ClusterFacts(
         **CLUSTER, external_cloud_provider=True, kubelet_serving_certificates=True
     )

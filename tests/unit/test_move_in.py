@@ -1,4 +1,4 @@
-"""What is said of a cluster before it moves in, and the files that are kept of it."""
+"""The report on a cluster before its migration, and the files that are saved from it."""
 
 from pathlib import Path
 from typing import Any, cast

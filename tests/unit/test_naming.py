@@ -1,4 +1,4 @@
-"""Names and labels: fixed, because servers, state files and people hold on to them."""
+"""Names and labels must not change, because servers, state files and users depend on them."""
 
 import pytest
 from hypothesis import given

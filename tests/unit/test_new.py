@@ -35,7 +35,7 @@ def project(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def new(project: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> New:
-    """Runs the script with nothing but `pulumi` on PATH, and returns the calls of that."""
+    """Runs the script with only `pulumi` on PATH, and returns the pulumi calls."""
     pulumi = tmp_path / "pulumi"
     pulumi.with_suffix(".py").write_text(PULUMI)
     pulumi.write_text(f'#!/bin/sh\nexec "{sys.executable}" "$0.py" "$@"\n')

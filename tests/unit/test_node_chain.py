@@ -1,4 +1,4 @@
-"""The order in which living nodes are changed, played through for every pace that nodes may have."""
+"""The update order of running nodes, simulated for every possible node timing."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Which node a server carries, whatever people call the server."""
+"""Maps a server to its node, even after a user has renamed the server."""
 
 import pytest
 

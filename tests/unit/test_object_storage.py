@@ -1,4 +1,4 @@
-"""Keeping a file in an object storage: what arrives, and what is told when it does not."""
+"""Uploads to object storage: the stored file, and the error if the upload fails."""
 
 import http.client
 from collections.abc import Iterator
@@ -110,7 +110,9 @@ def test_a_file_that_is_gone_is_an_error(storage: ObjectStorage, tmp_path: Path)
 def test_the_storage_takes_what_talos_backup_sends(
     storage: ObjectStorage, sent: bytes, status: int
 ) -> None:
-    """A recorded upload of its library, minio-go 7.0.84, which signs a body in chunks where there is no TLS."""
+    """
+    A recorded upload from its library, minio-go 7.0.84, which signs the body in chunks without TLS.
+    """
     headers = {
         "Host": "127.0.0.1:7171",
         "Authorization": f"AWS4-HMAC-SHA256 Credential={ACCESS_KEY}/20261218/{REGION}/s3/aws4_request,"

@@ -43,7 +43,7 @@ def test_a_long_path_does_not_hide_a_plugin(monkeypatch: pytest.MonkeyPatch) -> 
         stdout=subprocess.PIPE,
     ) as process:
         assert process.stdout is not None
-        # Only then does it run: a process that is just being started shows no command yet.
+        # Wait until it runs: a process that is still starting has no command line yet.
         process.stdout.readline()
         assert long in orphans.processes()
         process.communicate(b"\n")

@@ -1,4 +1,4 @@
-"""A project that does not name Oxide's plugin is told how to."""
+"""A project that does not declare Oxide's plugin gets instructions for adding it."""
 
 from pathlib import Path
 

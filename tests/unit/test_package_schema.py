@@ -9,7 +9,7 @@ from scripts.package_schema import GOLDEN, SCHEMA, without_texts
 
 
 def test_what_other_languages_can_write_changes_on_purpose_only() -> None:
-    """A property that goes, or gets another type, breaks their programs."""
+    """Removing a property or changing its type breaks their programs."""
     assert without_texts(SCHEMA) == json.loads(GOLDEN.read_text()), "see scripts/package_schema.py"
 
 

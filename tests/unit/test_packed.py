@@ -1,4 +1,4 @@
-"""Texts that are recorded many times."""
+"""Compression of strings that the state stores many times."""
 
 from hypothesis import given
 from hypothesis import strategies as st

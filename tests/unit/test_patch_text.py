@@ -1,4 +1,6 @@
-"""Patches as editors, Windows and web pages leave them: read as they are meant, or refused with the cause."""
+"""
+Patches mangled by editors, Windows or web pages are read as intended, or rejected with the cause.
+"""
 
 import json
 
@@ -52,7 +54,7 @@ def test_what_can_only_mean_one_thing_means_that(saved: str) -> None:
     ],
 )
 def test_a_date_is_the_text_that_it_looks_like(value: str, meant: str) -> None:
-    """Talos refuses a plain date where a text has to stand."""
+    """Talos rejects an unquoted date in a string field."""
     text = patch_text(f"machine:\n  nodeLabels:\n    \u00e4: \u00e4\n    a: {value}\n") or ""
 
     assert go_yaml.load(text)["machine"]["nodeLabels"]["a"] == meant
@@ -113,7 +115,7 @@ def test_what_talos_refuses_is_refused_with_the_cause(text: str, line: str, reas
     ],
 )
 def test_what_talos_takes_and_nobody_means_is_told(value: str, reason: str) -> None:
-    """Clusters that exist may have it, so it is no problem of the patch itself."""
+    """Existing clusters may have it, so it does not make the patch invalid."""
     text = PATCH.replace('"1"', value)
     (found,) = ineffective_patch(text, worker=True)
 

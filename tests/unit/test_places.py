@@ -1,4 +1,4 @@
-"""Which pods would find no node: what binds them, as the scheduler reads it."""
+"""Which pods would be unschedulable, according to the constraints that the scheduler reads."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -51,7 +51,7 @@ def _volume(claim: str, location: str = "nbg1", phase: str = "Bound") -> dict[st
 
 
 class Api(KubernetesApi):
-    """A cluster whose worker in Nuremberg is to leave."""
+    """A cluster whose worker in Nuremberg is being removed."""
 
     def __init__(self, pods: list[Any], nodes: list[Any], volumes: list[Any] | None = None) -> None:
         self.answers: Mapping[str, list[Any]] = {
@@ -87,7 +87,7 @@ def _answer(api: Api, change: Change | None = None, *, comes_back: bool = False)
         ([_node("demo-worker-1", "nbg1")], None),
         ([_node("demo-worker-1")], f"PVC data needs {LOCATION}=nbg1"),
         ([_node("demo-worker-1"), _node("demo-cp-1", "nbg1", "cp")], "PVC data"),
-        # Without workers, control planes take pods at the end of the run.
+        # Without workers, control planes become schedulable at the end of the run.
         ([_node("demo-cp-1", "nbg1", "cp")], None),
         ([_node("demo-cp-1", "fsn1", "cp")], "PVC data"),
     ],
@@ -215,7 +215,7 @@ def test_one_node_has_to_have_all_that_binds_a_pod() -> None:
 
 
 def test_a_node_on_which_the_storage_driver_has_yet_to_start_is_a_place() -> None:
-    """The cloud controller has told its location by then."""
+    """The cloud controller has set its location by then."""
     new = _node("demo-worker-1", "nbg1")
     del new["metadata"]["labels"][LOCATION]
 

@@ -1,4 +1,4 @@
-"""What `oxide plan` reads out of previews that a real run has given, and what it says of them."""
+"""How `oxide plan` interprets and reports previews from real runs."""
 
 import json
 from pathlib import Path
@@ -22,7 +22,7 @@ def _plan(name: str) -> Plan:
 
 
 def _rows(name: str) -> list[tuple[str, str, str, str]]:
-    """Node, effect, the nodes before and the votes of every step."""
+    """The node, effect, predecessors and etcd votes of every step."""
     return [(one.node, one.effect, ", ".join(one.after), one.etcd) for one in _plan(name).nodes]
 
 
@@ -139,7 +139,7 @@ def test_the_text_alone_says_what_will_happen(name: str) -> None:
 
     for part in said[name].split("|"):
         assert part in text
-    # Pulumi's own frame comes before each refusal.
+    # Pulumi's own prefix, which precedes each error, is removed.
     assert "has a problem" not in text
 
 
@@ -166,7 +166,7 @@ class _Pulumi(PulumiCli):
         ("scale", 0, ["--detailed-exitcode"], 2),
         ("refused", 255, [], 1),
         ("refused", 255, ["--detailed-exitcode", "--json"], 1),
-        # Without a reason in the preview, nothing of it counts.
+        # A preview that failed without a reason is not used at all.
         ("scale", 255, ["--json"], 1),
         ("", 255, [], 1),
     ],

@@ -1,4 +1,4 @@
-"""A package version without an internal that Oxide uses is reported in one sentence."""
+"""A dependency that lacks a private name that Oxide uses is reported in one sentence."""
 
 import asyncio
 from typing import Any

@@ -1,4 +1,4 @@
-"""The way of connections to the Kubernetes API: direct, or through the proxy of the environment."""
+"""Connections to the Kubernetes API are direct, or use the environment's proxy."""
 
 import ssl
 
@@ -15,7 +15,7 @@ def _no_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def _proxy(host: str = "10.0.0.11") -> tuple[str | None, int | None, str | None]:
-    """Host and port of the proxy that carries connections, and what it gets as credentials."""
+    """Host, port and credentials of the proxy that connections use."""
     pool = pool_for(f"https://{host}:6443", ssl.create_default_context())
     if not isinstance(pool, ProxyManager):
         return None, None, None

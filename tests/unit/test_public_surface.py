@@ -1,4 +1,4 @@
-"""What releases offer goes on working."""
+"""The public surface of each release keeps working."""
 
 import json
 from typing import Any

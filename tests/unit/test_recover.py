@@ -1,4 +1,4 @@
-"""What the recovery command takes over, forgets and leaves alone."""
+"""Which objects the recovery command imports, drops from the state, and leaves alone."""
 
 import json
 import re
@@ -38,7 +38,7 @@ from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER
 
 
 class _Listing:
-    """Objects with their id, their name, and the cluster's name, which is followed by its uid where there is one."""
+    """Objects given as ID, name, and cluster name, optionally followed by the cluster's uid."""
 
     def __init__(self, *found: tuple[int, str, str]) -> None:
         self._found = found
@@ -215,7 +215,7 @@ def test_every_kind_of_object_that_oxide_makes_at_hetzner_is_known() -> None:
     sources = "".join(file.read_text() for file in root.glob("oxide_components/**/*.py"))
     made = {kind for kind in re.findall(r"\bhcloud\.([A-Z]\w+)\(", sources) if kind[-4:] != "Args"}
 
-    # No stack of the golden files leaves one out.
+    # The golden files' stacks contain every type.
     assert {kind.split(":")[-1] for kind in declared} == made
     assert declared == {*KINDS, *PARTS, *SAFE_TO_RECREATE}
 
@@ -266,7 +266,10 @@ def test_what_exists_becomes_a_resource_and_the_rest_stays_pending() -> None:
 def test_an_address_that_a_control_plane_has_got_at_hetzner_takes_the_place_of_its_old_one() -> (
     None
 ):
-    """The old one was blocked. Its recorded credentials follow, because a refresh goes by them."""
+    """
+    The old IP address was blocked. The credentials in the state are updated too, because a refresh
+    uses them.
+    """
     labels = naming.labels("demo", role="control-plane", pool="cp", index=1)
     address = {"urn": "ip", "type": PRIMARY_IP, "id": "30", "inputs": {"labels": labels}}
     places = {"public_address": "192.0.2.1", "private_address": "10.0.0.11"}
@@ -305,13 +308,13 @@ def test_an_address_that_a_control_plane_has_got_at_hetzner_takes_the_place_of_i
     assert found["inputs"]["public_address"] == "198.51.100.9"
     assert api["inputs"]["kubeconfig"]["plaintext"] == "https://198.51.100.9:6443 192.0.2.11"
     assert renamed == ["demo-cp-1-ipv4-30"]
-    # A refresh has forgotten the old one, and a run would make a third.
+    # A refresh has dropped the old IP, and a run would create a third.
     planned = PendingCreate(urn="ip", type=PRIMARY_IP, inputs={"labels": labels})
     assert View(resources[1:], client).lost([planned]) == {"ip": "31"}
 
 
 class _RestartingApi:
-    """A control plane that serves after some answers."""
+    """A control plane that starts serving after some failed requests."""
 
     servers = ("https://192.0.2.1:6443", "https://192.0.2.2:6443")
 
@@ -326,7 +329,7 @@ class _RestartingApi:
 
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """Time that passes in sleep alone; its only entry is now."""
+    """A clock that advances only during sleeps. The list's only item is the current time."""
     now = [0.0]
 
     def sleep(seconds: float) -> None:
@@ -436,10 +439,12 @@ def test_a_server_that_comes_before_the_old_one_goes_stands_beside_it() -> None:
 
 
 class _Commands:
-    """A stack with these resources, a program that would make others, and what Pulumi is told to do with it."""
+    """
+    A fake Pulumi with these resources and a program that would create others. It records commands.
+    """
 
     refuses = False
-    """Whether each preview fails, after it has shown what it would make."""
+    """Whether each preview fails after it has shown its steps."""
 
     def __init__(self, *resources: dict[str, Any], wanted: Sequence[dict[str, Any]] = ()) -> None:
         self.deployment: dict[str, Any] = {"deployment": {"resources": list(resources)}}

@@ -1,4 +1,4 @@
-"""The recovery command changes the cluster only after the state shows what there is."""
+"""The recovery command changes the cluster only after the state has been refreshed."""
 
 import json
 from types import SimpleNamespace
@@ -11,7 +11,7 @@ from oxide_components.hetzner import api
 
 
 class _Pulumi:
-    """A stack without anything unfinished, whose refresh ends with this code."""
+    """A stack without pending operations, whose refresh exits with this code."""
 
     def __init__(self, refresh: int) -> None:
         self._refresh = refresh

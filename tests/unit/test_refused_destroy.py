@@ -1,4 +1,4 @@
-"""When a plugin says how to destroy a protected cluster."""
+"""When the plugin explains how to destroy a protected cluster."""
 
 import subprocess
 import sys
@@ -57,7 +57,7 @@ def test_the_words_of_the_parent_count_and_the_way_out_comes_first(
             engine.stdout.readline()
             monkeypatch.setattr("os.getppid", lambda pid=engine.pid: pid)
             command = refused_destroy._words(engine.pid)
-            # Python's own option takes the program, as Pulumi's take their values.
+            # Python's -c consumes the program text, just as Pulumi's options consume their values.
             assert command[3:-1] == words
             explain_protection()
             engine.communicate(b"\n")

@@ -1,4 +1,4 @@
-"""A stack of a release means to this code what it meant to the release."""
+"""The current code parses a release's settings as that release did."""
 
 import json
 from typing import Any
@@ -56,7 +56,7 @@ CORRECTED: list[tuple[str, str, Any, Any]] = [
     ),
     ("no bucket has an empty name", "backup.restoreFrom", "s3:///b/x", "s3://b/x"),
 ]
-"""What a release misread: the reason, the setting, its value and what that means now."""
+"""Values that a release misread: the reason, the setting, the value, and its current meaning."""
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_a_setting_means_what_it_meant(
 
 
 def _read(value: Any) -> Any:
-    """A value as those read it who get it: patches as Talos does, and no text with blanks around it."""
+    """Normalize a value as its consumer does: parse patches like Talos, and strip whitespace."""
     if isinstance(value, dict):
         return {key: _read(one) for key, one in value.items()}
     if isinstance(value, list):

@@ -1,4 +1,4 @@
-"""What is taken for a snapshot of etcd."""
+"""Which files are accepted as an etcd snapshot."""
 
 import hashlib
 import struct
@@ -19,7 +19,7 @@ def _data(pages: int = 3) -> bytes:
 
 
 def _snapshot(pages: int = 3) -> bytes:
-    """As etcd sends it: a data file, then its SHA-256."""
+    """A snapshot as etcd sends it: a data file, then its SHA-256."""
     return _data(pages) + hashlib.sha256(_data(pages)).digest()
 
 

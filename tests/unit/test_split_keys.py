@@ -1,4 +1,8 @@
-"""`pulumi config set --path` takes the dots of a key for a path. The message has the whole key, and the commands that set it."""
+"""
+`pulumi config set --path` splits a key at its dots.
+
+The error shows the whole key and the commands that set it.
+"""
 
 import re
 from collections.abc import Mapping
@@ -18,7 +22,7 @@ PATCH = {"talos.patches.all": [{"machine": {}}]}
 
 
 def put(values: Any, path: str, value: object) -> None:
-    """As Pulumi sets a value at a path."""
+    """Set a value at a path, as Pulumi does."""
     *above, last = re.findall(r'\["(.*?)"\]|\[(\d+)\]|([^.\[]+)', path)
     for quoted, index, name in above:
         values = values[int(index)] if index else values.setdefault(quoted or name, {})
@@ -79,7 +83,7 @@ def test_the_host_of_a_registry_is_a_key_too() -> None:
 
 
 def test_a_cluster_that_runs_with_a_split_helm_value_is_warned() -> None:
-    """Charts write such a value as a text of their own, and nothing fails."""
+    """Charts render such a value as some string, and nothing fails."""
     from oxide_components.settings.checks.addons import addon_problems
     from oxide_components.settings.parsing.reader import Reader
 

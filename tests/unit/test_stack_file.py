@@ -1,4 +1,6 @@
-"""What a stack's file says and Pulumi drops or changes. test_printed_commands.py asks Pulumi."""
+"""
+Values in a stack's file that Pulumi drops or changes. test_printed_commands.py uses real Pulumi.
+"""
 
 import json
 from collections.abc import Callable, Iterator
@@ -19,7 +21,9 @@ Load = Callable[..., tuple[str, ...]]
 
 @pytest.fixture
 def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
-    """Problems or warnings of the stack `staging` of the project `prod`, from the text of its file."""
+    """
+    Problems or warnings of the stack `staging` of the project `prod`, from the text of its file.
+    """
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("HCLOUD_TOKEN", raising=False)
     monkeypatch.setattr(pulumi, "get_stack", lambda: "staging")

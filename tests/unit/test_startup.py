@@ -1,4 +1,4 @@
-"""Why a node or its API server has not started, as Talos reports it."""
+"""The reasons that Talos reports when a node or its API server has not started."""
 
 import sys
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""`oxide status`, and what `diagnose` and `plan --refresh` make of the same survey."""
+"""`oxide status`, and how `diagnose` and `plan --refresh` use the same survey."""
 
 import json
 import time
@@ -123,7 +123,7 @@ def test_a_deleted_daemon_set_and_a_killed_run(demo: SurveyedCluster) -> None:
 def test_behind_a_closed_firewall_everything_is_unknown_soon(
     demo: SurveyedCluster, balancer: tuple[str, ...]
 ) -> None:
-    """Hetzner drops the packets. A load balancer still admits requests to the Kubernetes API."""
+    """Hetzner drops the packets. A load balancer still forwards requests to the Kubernetes API."""
     demo.outputs["kubeconfig"] = kubeconfig(300, *balancer, *demo.hosts)
     demo.close_firewall("hangs")
     demo.own_address = "198.51.100.9"
@@ -308,7 +308,7 @@ def test_a_suspended_backup_is_named_with_the_last_good_one(demo: SurveyedCluste
 
 
 class _Backups:
-    """A cluster with jobs of backups, and the pod of the last one."""
+    """A cluster with backup jobs, and the last job's pod."""
 
     def __init__(self, *statuses: dict[str, Any], message: str = "") -> None:
         jobs = [

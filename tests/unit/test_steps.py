@@ -1,4 +1,4 @@
-"""The steps for a node, as a table of what is observed and what is wanted."""
+"""The steps for a node, as a table of observed and desired states."""
 
 from dataclasses import replace
 from itertools import product

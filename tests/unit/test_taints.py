@@ -1,4 +1,4 @@
-"""Taints of a living worker: ours are replaced, everybody else's stay, and nobody's change gets lost."""
+"""Oxide replaces its own taints on a worker, keeps all others, and loses no concurrent change."""
 
 import time
 from typing import Any
@@ -17,7 +17,7 @@ FOREIGN = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 
 
 class _Api:
-    """One Node object whose version every change raises."""
+    """One Node object whose resourceVersion increases with every change."""
 
     def __init__(self, *present: dict[str, str]) -> None:
         self.taints: list[dict[str, str]] = list(present)

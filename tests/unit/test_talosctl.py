@@ -1,4 +1,4 @@
-"""Runs of talosctl: how long one may take, what Ctrl-C means for it, and what is told of a failure."""
+"""Running talosctl: timeouts, Ctrl-C, and error messages."""
 
 import sys
 import threading
@@ -56,7 +56,7 @@ def test_ctrl_c_ends_a_call_that_takes_minutes(
         )
 
     assert time.monotonic() - begin < 10
-    # Nobody may take it for a silent node, and ask the next one.
+    # It must not be mistaken for an unreachable node, or the caller would try the next one.
     assert not isinstance(e.value, TalosError)
 
 

@@ -1,4 +1,4 @@
-"""What `pulumi new` copies fits the release that it installs."""
+"""The files that `pulumi new` copies work with the release that it installs."""
 
 import os
 import re
@@ -90,7 +90,7 @@ def test_its_answers_make_a_highly_available_cluster_with_load_balancers_and_vol
 def test_scripts_run_in_wsl_after_a_checkout_by_git_for_windows(
     folder: Path, tmp_path: Path
 ) -> None:
-    """No shell reads `#!/bin/sh` where a carriage return follows."""
+    """A shebang line fails if it ends with a carriage return."""
     shutil.copytree(folder / "bin", tmp_path / "bin")
     shutil.copy(folder / ".gitattributes", tmp_path)
     windows = ["git", "-C", tmp_path, "-c", "core.autocrlf=true", "-c", "core.eol=crlf"]

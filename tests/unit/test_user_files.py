@@ -1,4 +1,6 @@
-"""Files that people give, as editors, Windows and spreadsheets save them: read as they are meant, or refused with the cause."""
+"""
+Files saved by editors, Windows or spreadsheets are read as intended, or rejected with the cause.
+"""
 
 import base64
 import codecs
@@ -25,7 +27,7 @@ from oxide_components.formats.user_files import (
 from oxide_components.settings.etcd_snapshots import snapshot_source
 from oxide_components.settings.schema.settings import SnapshotBucket
 
-# Another one in every process, which must not show in the names of tests.
+# The key differs in every process, so it must not appear in test IDs.
 KEY = pyrage.x25519.Identity.generate()
 PUBLIC, PRIVATE = str(KEY.to_public()), str(KEY)
 _PEM = serialization.Encoding.PEM
@@ -189,7 +191,7 @@ def _with(path: str, value: object) -> str:
 def test_what_holds_no_machine_secrets_is_refused_with_the_cause(
     file: Path, text: str, reason: str
 ) -> None:
-    """Talos' provider would tell half-way, in a panic where a certificate is missing."""
+    """The Talos provider would fail midway, with a panic if a certificate is missing."""
     file.write_text(text)
     problem = secrets_problem(str(file))
 

@@ -1,4 +1,4 @@
-"""Versions: what fits together, and which steps a live cluster may take."""
+"""Version compatibility, and the upgrade steps that a running cluster may take."""
 
 import json
 import re
@@ -72,7 +72,10 @@ def minor(text: str) -> Minor:
 
 
 def test_the_table_of_talos_is_that_of_its_own_library() -> None:
-    """lab/node/internal/compat compares the file with the library, which may not know the newest minor yet."""
+    """
+    lab/node/internal/compat compares the file with the library, which may not know the newest minor
+    yet.
+    """
     windows = {minor(text): window["kubernetes"] for text, window in RECORDED.items()}
 
     assert {
@@ -156,7 +159,7 @@ patches = st.integers(0, 20)
 
 
 def stops(problem: str) -> list[str]:
-    """The minors of the path that a message tells to take."""
+    """The minor versions on the upgrade path that a message advises."""
     path = re.search(
         r" to each of (\d+\.\d+(?: -> \d+\.\d+)+), and run `pulumi up` after each", problem
     )
@@ -304,7 +307,10 @@ def test_what_moves_before_kubernetes_fits_the_running_one(
 
 
 def test_refusals_leave_a_way_to_every_newer_kubernetes() -> None:
-    """From each set of versions that fits, accepted runs lead to every other whose Kubernetes is not older."""
+    """
+    From any compatible set of versions, accepted runs reach every other set whose Kubernetes is not
+    older.
+    """
     sets = [
         (talos, kubernetes, cilium)
         for talos in TALOS_KUBERNETES

@@ -1,4 +1,4 @@
-"""YAML that expands without bounds gets a quick refusal, wherever users can give it."""
+"""YAML that expands without bounds is rejected quickly, in every setting that accepts YAML."""
 
 import time
 from pathlib import Path
