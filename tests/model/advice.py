@@ -1,4 +1,4 @@
-"""The commands that Oxide's errors and warnings advise, and what they do to the model."""
+"""Extracts the commands that Oxide's errors and warnings advise, and runs them on the model."""
 
 import re
 import shlex
@@ -20,7 +20,7 @@ _NOT_FOLLOWED = (
     r"talosctl (apply-config|upgrade|upgrade-k8s|reboot|reset|etcd|image)",
     r"kubectl( -n \S+)? (get|logs|describe) .*",
     r"oxide (status|diagnose)",
-    # It ends the life of the cluster. tests/lab/test_destroy.py runs it.
+    # It deletes the cluster, so tests/lab/test_destroy.py covers it instead.
     r"pulumi destroy",
 )
 
@@ -29,7 +29,7 @@ PLAIN_UP = "pulumi up"
 
 @dataclass(frozen=True)
 class Advice:
-    """One command, and the message that has it."""
+    """One command, and the message that contains it."""
 
     command: str
     message: str
@@ -64,7 +64,7 @@ def advice_in(messages: Iterable[str]) -> list[Advice]:
 
 
 def _run(life: "Life", words: list[str], message: str) -> str | None:
-    """Why the command fails. None if it succeeds."""
+    """Run a command and return the reason for its failure, or None if it succeeds."""
     world = life.world
     match words:
         case ["pulumi", "up"]:
@@ -119,7 +119,7 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
 
 
 def _up(life: "Life", *replaced: str) -> str | None:
-    """A run may still fail for a different reason, but it must not be refused or leave its job."""
+    """Run `up`. It may fail for a different reason, but must not be rejected or skip its task."""
     before = {
         life.world.server_named(name) and life.world.server_named(name).id for name in replaced
     }

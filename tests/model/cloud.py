@@ -1,4 +1,4 @@
-"""Hetzner's objects in the model's world: as the hcloud provider makes them, and as its API client sees them."""
+"""The model's Hetzner objects, as the hcloud provider creates them and the API client sees them."""
 
 import zlib
 from collections.abc import Mapping
@@ -27,7 +27,7 @@ REPLACED_FOR: Mapping[str, frozenset[str]] = {
     NETWORK: frozenset({"ipRange"}),
     GROUP: frozenset({"type"}),
 }
-"""Inputs for which the provider replaces."""
+"""Inputs whose change makes the provider replace the resource."""
 
 
 class CloudError(Exception):
@@ -51,7 +51,7 @@ class Cloud:
     def create(
         self, type_: str, name: str, inputs: Mapping[str, Any]
     ) -> tuple[str, dict[str, Any]]:
-        """Make an object; id and outputs."""
+        """Create an object, and return its ID and outputs."""
         world = self._world
         world.call()
         self._require(type_)
@@ -79,7 +79,7 @@ class Cloud:
         return id_, self.outputs(type_, id_, inputs)
 
     def outputs(self, type_: str, id_: str, inputs: Mapping[str, Any]) -> dict[str, Any]:
-        """What the provider returns of an object that exists."""
+        """The provider's outputs for an existing object."""
         found = dict(inputs)
         if type_ == SERVER:
             server = self._world.servers[id_]
@@ -118,7 +118,7 @@ class Cloud:
         self._world.call()
 
     def delete(self, type_: str, id_: str) -> None:
-        """Remove an object; the provider does not forgive a server that is gone."""
+        """Delete an object. Like the real provider, it fails if a server no longer exists."""
         world = self._world
         world.call()
         self._refuse_some()
@@ -199,7 +199,7 @@ class Client:
         self.placement_groups = _Objects(world, GROUP)
         self.primary_ips = _Objects(world, PRIMARY_IP)
         self.load_balancers = _Objects(world, "hcloud:index/loadBalancer:LoadBalancer")
-        # The cluster's own controllers make none here.
+        # The cluster's controllers create no volumes in the model.
         self.volumes = _Objects(world, "hcloud:index/volume:Volume")
         # Nothing in the model depends on the key.
         self.ssh_keys = SimpleNamespace(get_all=list, create=lambda *_: SimpleNamespace(id=77))
@@ -340,7 +340,7 @@ def _image(id_: int) -> SimpleNamespace:
 
 
 class _BoundServer:
-    """A server as the client hands it out; what it shows is as old as the last look."""
+    """A server as the client returns it. Its fields are those of the last request."""
 
     STATUS_OFF = "off"
 
@@ -369,7 +369,7 @@ class _BoundServer:
         self.server_type = _server_type(self._world, self._server.type)
         self.primary_disk_size = 0
         self.location = _PLACE
-        # Somebody has renamed all servers, which the nodes never hear of.
+        # All servers are renamed at Hetzner, without the nodes noticing.
         self.name, self.labels = f"renamed-{self.id}", dict(self._server.labels)
         self.protection = dict.fromkeys(("delete", "rebuild"), self._server.protected)
 
@@ -386,7 +386,7 @@ class _BoundServer:
         return _Action(self._world)
 
     def shutdown(self) -> "_Action":
-        # A dead system hears nothing.
+        # A hung system ignores the shutdown signal.
         if not self._world.hangs(self._server):
             self._world.stop(self._server, "shut down", for_good=False)
         return _Action(self._world)
@@ -426,7 +426,7 @@ class _BoundServer:
     def change_type(self, server_type: Any, *, upgrade_disk: bool) -> "_Action":
         assert not self._server.on, "Hetzner changes only servers that are off"
         assert not upgrade_disk, "a larger disk never shrinks again"
-        # It gives up the cores of its old type.
+        # The cores of its old type do not count against the limit.
         old, self._server.type = self._server.type, ""
         code = _refusal(self._world, server_type.name, _PLACE.name)
         self._server.type = old
@@ -435,7 +435,7 @@ class _BoundServer:
         self._world.touch(self._server.name, "server type changed")
         self._server.type = server_type.name
         if self._world.random.random() < 0.5:
-            # Hetzner starts some of them by itself.
+            # Hetzner sometimes starts the server automatically.
             self.power_on()
         return _Action(self._world)
 

@@ -1,10 +1,13 @@
 """
-Pulumi's engine, as far as a cluster's life depends on it.
+A model of Pulumi's engine, as far as a cluster depends on it.
 
-The life cycles of Oxide's own resources are the real ones. The rest follows runs of the real engine: a failed create is not
-recorded unless the life cycle says so; after
-a failure no new branch may begin and nothing is deleted; deletions come last, dependents first; a killed engine leaves
-creations pending and forgets what else was under way.
+Oxide's own life cycles are the real ones. The rest follows the observed behavior of the real
+engine:
+
+- A failed create is not recorded unless the life cycle requests it.
+- After a failure, no new branch may start and nothing is deleted.
+- Deletions come last, dependents first.
+- A killed engine leaves creations pending, and forgets its other running operations.
 """
 
 import contextlib
@@ -102,7 +105,7 @@ class Engine:
         return run
 
     def in_place(self) -> contextlib.AbstractContextManager[None]:
-        """The world in place of everything that providers and commands talk to."""
+        """Replace everything that providers and commands connect to with the model's world."""
         return in_place(self.world)
 
     def refresh(self) -> Run:
@@ -130,7 +133,9 @@ class Engine:
     # Preview
 
     def _preview(self, goals: Sequence[Goal], run: Run) -> None:
-        """Every check comes before the first change; what is yet to be made is unknown to it."""
+        """
+        Run all checks before the first change. Outputs of resources not yet created are unknown.
+        """
         wanted = {goal.urn for goal in goals}
         for resource in self.state.resources.values():
             if resource.protect and resource.urn not in wanted:
@@ -164,7 +169,7 @@ class Engine:
             goal.urn: dataclasses.replace(goal, waits_for=(*goal.waits_for, deletion_of(goal)))
             for goal in goals
         }
-        # Once something has failed, what is under way ends; how much that is, nobody knows.
+        # After a failure, running steps still finish. Their number is unpredictable.
         goes_on = self._random.random() < 0.5
         while waiting:
             ready = [g for g in waiting.values() if not any(d in waiting for d in g.waits_for)]
@@ -267,7 +272,7 @@ class Engine:
             run.ops.append(("replace", goal.type, goal.name))
             self.cloud.delete(goal.type, old.id)
             del self.state.resources[goal.urn]
-            # A new server gets today's values, whatever is ignored.
+            # A new server gets the current values, even for ignored properties.
             self._create(goal, filled(goal.inputs, self._known))
         elif (changed or old.init_errors) and goal.type.startswith("hcloud:"):
             run.ops.append(("update", goal.type, goal.name))
@@ -302,7 +307,10 @@ class Engine:
         self._record(goal, id_, inputs, outputs)
 
     def _lose_sight_of(self, ready: Sequence[Goal]) -> None:
-        """Creations that ran beside the one at which the engine died: not begun, or begun, or done."""
+        """
+        Leave each creation that was concurrent with the kill unstarted, started or finished, at
+        random.
+        """
         self.world.calls_until_kill = None
         for goal in ready:
             if not goal.type.startswith("hcloud:") or goal.urn in self.state.resources:
@@ -323,7 +331,8 @@ class Engine:
     def _delete_rest(self, goals: Sequence[Goal], run: Run, interrupt_after: int | None) -> None:
         wanted = {goal.urn for goal in goals}
         waiting = {urn for urn in self.state.resources if urn not in wanted}
-        # A resource with `deleted_with` leaves the state in no time, so Ctrl-C misses that moment.
+        # A resource with `deleted_with` leaves the state instantly, so Ctrl-C cannot arrive in
+        # between.
         owed: set[str] = set()
         while waiting:
             ready = sorted(u for u in waiting if not waiting & set(self.state.dependents(u)))
@@ -336,7 +345,7 @@ class Engine:
                 try:
                     LIFE_CYCLES[resource.type].delete(resource.id, dict(resource.outputs))
                 except OxideError as error:
-                    # What is being deleted beside it still goes; nothing new begins.
+                    # Concurrent deletions still finish, but no new one starts.
                     run.failures[resource.name] = str(error)
                     return
             if resource.type in LIFE_CYCLES or not resource.type.startswith(OWN):

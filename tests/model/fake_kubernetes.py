@@ -1,4 +1,4 @@
-"""The Kubernetes API on the model's world."""
+"""A fake Kubernetes API backed by the model's world."""
 
 import http
 import json
@@ -17,7 +17,7 @@ _DRAIN_SECONDS = 15
 
 
 class FakeKubernetesApi(KubernetesApi):
-    """The real client on a wire of the model's own."""
+    """The real client with a transport that calls the model."""
 
     world: World
 
@@ -68,7 +68,7 @@ class FakeKubernetesApi(KubernetesApi):
             case "GET", ["apis", "coordination.k8s.io", "v1", "namespaces", _, "leases"]:
                 name = query["fieldSelector"].partition("=")[2]
                 node = world.nodes.get(name)
-                # A kubelet takes its lease every ten seconds.
+                # A kubelet renews its lease every ten seconds.
                 taken = [moment(node.last_sign // 10 * 10).isoformat()] if node else []
                 return 200, {"items": [{"spec": {"renewTime": time}} for time in taken]}
             case "GET", ["apis", "storage.k8s.io", "v1", "volumeattachments"]:

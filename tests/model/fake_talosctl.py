@@ -1,4 +1,4 @@
-"""talosctl on the model's world."""
+"""A fake talosctl backed by the model's world."""
 
 import contextlib
 import json
@@ -112,12 +112,12 @@ class FakeTalosctl:
         world = self._world
         up = {server.name for server in world.servers.values() if world.is_up(server)}
         if silent := sorted(set(world.nodes) - up):
-            # It asks every Node object before it moves anything.
+            # It contacts every node that has a Node object before it upgrades anything.
             raise _failed(["upgrade-k8s"], silent[0], "no route to host")
         for server in world.servers.values():
             if server.name not in up or server.config is None:
                 continue
-            # What runs the version already is skipped.
+            # Nodes that already run the version are skipped.
             if kubelet_version(server.config) != f"v{flags['--to']}":
                 world.touch(server.name, "Kubernetes upgraded")
                 server.config = with_kubernetes(server.config, flags["--to"])
@@ -191,7 +191,7 @@ class FakeTalosctl:
         if words[0] == "snapshot":
             return ""
         if own is None or not world.started(own):
-            # As long as the caller waits, Talos waits for etcd.
+            # Talos waits for etcd until the caller's timeout.
             world.sleep(self._timeout)
             raise NoAnswerError(f"talosctl etcd on {server.private}: no answer")
         if words[0] == "status":
@@ -210,7 +210,7 @@ class FakeTalosctl:
         if not world.has_quorum():
             raise _failed(["etcd"], server.private, "etcdserver: request timed out")
         if words[0] == "downgrade":
-            # All versions of this world bring the same minor of etcd.
+            # All Talos versions in the model have the same etcd minor version.
             assert words[1] == "cancel", words
             return ""
         if words[0] == "members":

@@ -1,4 +1,4 @@
-"""Puts the model's world in place of what the life cycles talk to."""
+"""Replaces the external services of the life cycles with the model's world."""
 
 import contextlib
 import functools
@@ -39,7 +39,9 @@ def _parsed(text: str) -> bytes:
 
 @contextlib.contextmanager
 def in_place(world: World) -> Iterator[None]:
-    """Put the world in place of talosctl, the Kubernetes API, Hetzner's client and the clock, in every module of Oxide."""
+    """
+    Replace talosctl, the Kubernetes API, Hetzner's client and the clock in every Oxide module.
+    """
     world.wake()
     clock = SimpleNamespace(
         **{name: getattr(time, name) for name in dir(time) if not name.startswith("_")}

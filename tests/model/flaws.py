@@ -12,10 +12,10 @@ BAD: Final = 3
 
 Part = Literal["kubelet", "etcd", "api", "boot", "installer", "upgrade"]
 """
-What a bad value breaks.
+The part of a node that a bad value breaks.
 
-After `boot` the node's Talos API is silent. `installer` is an image that the registry does not
-have, and `upgrade` is a system from which the boot loader falls back to the previous one.
+With `boot`, the node's Talos API is unreachable. With `installer`, the registry lacks the image.
+With `upgrade`, the boot loader falls back to the previous system.
 """
 
 TYPES: Final = ("cx33", "cx43", "cx53", "cpx42")

@@ -1,4 +1,4 @@
-"""The life of one cluster in the model, with everything that must hold after each step of it."""
+"""One cluster's life in the model, with the invariants that must hold after each step."""
 
 import dataclasses
 from collections.abc import Collection
@@ -28,7 +28,7 @@ _NODE_KINDS = (SERVER, f"{OWN}Node", f"{OWN}NodeConfig")
 
 @dataclass(frozen=True, kw_only=True)
 class Trouble:
-    """What disturbs one `up`. Nothing by default."""
+    """The faults that disturb one `up`. None by default."""
 
     interrupt_after: int | None = None
     ctrl_c_at: int | None = None
@@ -45,7 +45,7 @@ NONE = Trouble()
 
 
 class Life:
-    """A stack, its cluster, and the person who runs `up`."""
+    """A stack, its cluster, and the user who runs `up`."""
 
     def __init__(self, seed: int) -> None:
         self.world = World(seed)
@@ -64,14 +64,14 @@ class Life:
         self._owed: set[str] = set()
 
     def up(self, wish: Wish, trouble: Trouble = NONE, replace: Collection[str] = ()) -> Run:
-        """Run `up` for these values, after `recover` where the last one was killed; check what always holds."""
+        """Run `up` with these values and check the invariants. Run `recover` first after a kill."""
         while self.killed:
             self.recover()
         before = self.wish
         jump = sorted(
             name for name in self._recorded_nodes() - set(wish.nodes()) if pool_of(name) == "cp"
         )
-        # What replacing a server has begun may end in a later run.
+        # A server replacement may finish in a later run.
         self._owed |= set(replace)
         concerned = self._concerned(wish)
         started = len(self.world.touched)
@@ -146,7 +146,7 @@ class Life:
         return [*self.engine.last.failures.values(), *self.world.warnings]
 
     def recover(self, kill_at: int | None = None) -> bool:
-        """The recovery command, for the values of the killed run; it may be killed as well."""
+        """Run the recovery command with the killed run's values. It may be killed too."""
         concerned = self._concerned(self.wish)
         started = len(self.world.touched)
         self.world.calls_until_kill = kill_at
@@ -184,7 +184,7 @@ class Life:
         """The settings without their bad values, or the `whole` last ones that were good."""
         if not (whole and self.good):
             return way_back.corrected(self.wish, self.good or Wish())
-        # Kubernetes has no way back to an older minor version.
+        # Kubernetes cannot be downgraded to an older minor version.
         return dataclasses.replace(self.good, kubernetes_minor=self.wish.kubernetes_minor)
 
     def settle(self, *, whole: bool = False) -> None:
@@ -203,7 +203,10 @@ class Life:
         assert len(self.world.touched) == started, self.world.touched[started:]
 
     def check_agreement(self) -> None:
-        """Servers, etcd, Kubernetes and the state hold the same nodes, and each node runs what is wanted."""
+        """
+        Hetzner, etcd, Kubernetes and the state list the same nodes, and each has its desired
+        config.
+        """
         world, nodes = self.world, set(self.wish.nodes())
         world.sleep(60)
         resources = list(self.engine.state.resources.values())
@@ -227,21 +230,23 @@ class Life:
         self._check_configs()
 
     def broken(self) -> list[Server]:
-        """Servers that do not do their work and never will by themselves."""
+        """Servers that do not work and will not recover by themselves."""
         world = self.world
         return [
             server
             for server in world.servers.values()
             if server.dead
             or promises.is_ill(world, server)
-            # One that has left is off and wiped: the next `up` takes it back or deletes it.
+            # A removed node is off and wiped. The next `up` readmits or deletes it.
             or (not server.on and server.config is not None)
             or (server.etcd_left and server.is_control_plane)
             or (server.etcd_data and world.member_on(server) is None)
         ]
 
     def must_succeed(self, wish: Wish, replace: Collection[str] = ()) -> bool:
-        """Whether an `up` for these values has every reason to succeed: what is broken is none of its business."""
+        """
+        Whether an `up` with these values must succeed, because it does not involve any broken node.
+        """
         if self.killed or not (self.world.founded or self.runs == 0):
             return False
         if way_back.missing(self) or self.world.stock != Stock():
@@ -266,12 +271,12 @@ class Life:
             if stays and server.name not in wish.skip and pool_of(server.name) in pools:
                 return False
             if changes and stays and server.name in self.world.nodes:
-                # Kubernetes does not move past a Node object that does not answer.
+                # A Kubernetes upgrade stops at an unreachable node that has a Node object.
                 return False
         return True
 
     def is_wanted(self, server: Server) -> bool:
-        """Whether it is to stay."""
+        """Whether the settings still include the server."""
         return server.name in self.wish.nodes()
 
     def can_lose(self, server: Server) -> bool:
@@ -296,14 +301,16 @@ class Life:
             raise AssertionError(f"the model asks for what is no configuration: {error}") from None
 
     def _concerned(self, wish: Wish) -> set[str]:
-        """Nodes that an `up` may touch: new ones, removed, and those that the change, or an unfinished one, is about."""
+        """
+        Nodes that an `up` may touch: new, removed, or affected by this or an unfinished change.
+        """
         nodes, world = wish.nodes(), self.world
         there = {s.name for s in world.servers.values()} | set(world.nodes)
         there |= {m.name for m in world.members.values()}
         changed = {name for name, spec in nodes.items() if self._settled.get(name) != spec}
         self._owed |= changed | (there - set(nodes)) | way_back.missing(self)
         self._owed |= nodes.keys() - ({one.name for one in world.servers.values()} & {*world.nodes})
-        # A node that was away during an upgrade gets it when it is back.
+        # A node that was down during an upgrade is upgraded when it returns.
         version = f"v{wish.settings()['kubernetesVersion']}"
         behind = (one for one in world.servers.values() if one.config)
         return self._owed | {one.name for one in behind if kubelet_version(one.config) != version}

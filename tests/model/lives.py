@@ -1,8 +1,8 @@
 """
-Random lives, each drawn from its number.
+Random lives, each generated from its number.
 
-Running the program for new settings is half of a life's time. So `FATES` lives in a row have the
-same changes of settings, and differ in what these break and in what else happens.
+Running the program for new settings takes half of a life's time. `FATES` consecutive lives
+therefore share their setting changes, and differ in what those break and in the other events.
 """
 
 import random
@@ -72,7 +72,7 @@ _TROUBLES: Final = {
 
 @dataclass(frozen=True)
 class Story:
-    """The steps of one life. Its text is Python, for a named test."""
+    """The steps of one life. It prints as Python code that can be pasted into a named test."""
 
     seed: int
     steps: tuple[Step, ...]
@@ -81,7 +81,8 @@ class Story:
         """Take the steps and settle. Raises AssertionError where an invariant does not hold."""
         life = Life(self.seed)
         if self.seed % FATES:
-            # Every run warns of the end of Kubernetes' support, and its advice is a whole upgrade.
+            # Skip this advice: every run warns that Kubernetes' support ends, and following it is a
+            # whole upgrade.
             life.checked_advice.add("pulumi config set kubernetesVersion")
         for step in self.steps:
             step.on(life)

@@ -1,4 +1,6 @@
-"""Machine configs for the model: what the Talos provider's generator does, as far as a roll-out can tell."""
+"""
+Generates the model's machine configs like the Talos provider, as far as a rollout depends on them.
+"""
 
 import functools
 import re
@@ -67,7 +69,9 @@ def kubelet_version(config: str) -> str:
 
 
 def needs_reboot(old: str, new: str) -> bool:
-    """Whether Talos refuses the change without one; `machine.udev` stands for everything that needs it."""
+    """
+    Whether Talos rejects the change without a reboot. `machine.udev` stands for all such changes.
+    """
     return _udev(old) != _udev(new)
 
 

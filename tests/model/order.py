@@ -1,4 +1,7 @@
-"""Whether what was done to nodes one after another had to come one after another: the engine runs the rest side by side."""
+"""
+Checks that dependencies enforce the order of node changes, since the engine runs the rest in
+parallel.
+"""
 
 import itertools
 from collections.abc import Collection, Sequence
@@ -12,16 +15,16 @@ CHANGES = {
     "shut down": "Node",
     "upgrade": "Node",
 }
-"""What takes something out of service for a moment, and the resource that does it."""
+"""The actions that briefly take something out of service, and the resource that performs each."""
 
 
 def unordered(
     goals: Sequence[Goal], done: Collection[tuple[str, str]], workers_at_once: int
 ) -> str | None:
     """
-    Names of nodes that could have been changed at the same time although they must not.
+    Names of nodes that could have been changed concurrently but must not be.
 
-    Control planes change alone. Of the workers no more than `workers_at_once` may change at a time.
+    A control plane must change alone. At most `workers_at_once` workers may change at a time.
     """
     urns = {(goal.type, goal.name): goal.urn for goal in goals}
     before = _ancestors(goals)
@@ -31,7 +34,7 @@ def unordered(
             continue
         kind = CHANGES[what]
         urn = urns.get((f"{OWN}{kind}", name.replace(CLUSTER, "cluster", 1)))
-        # Workers serve nobody's API: a config that needs no reboot takes nothing away.
+        # Workers serve no API, so a config change without a reboot causes no downtime.
         if urn is not None and (what != "config applied" or _is_control_plane(name)):
             changed[urn] = name
     beside = {

@@ -1,8 +1,8 @@
 """
 The real program under mocks, run once per configuration.
 
-What only a run can know (a server's id, an address) is a token in its inputs; the model's engine puts the value in its
-place when the resource's turn comes, as the real one does with outputs.
+Values that only a run knows, such as a server's ID or IP address, are tokens in the inputs. The
+model's engine substitutes them when it reaches the resource, as the real engine does with outputs.
 """
 
 import functools
@@ -45,7 +45,7 @@ _pack, _unpack = map(functools.lru_cache(maxsize=4096), (pack, unpack))
 
 @dataclass(frozen=True, kw_only=True)
 class Goal:
-    """One resource that the program wants."""
+    """One resource that the program declares."""
 
     urn: str
     type: str
@@ -56,9 +56,9 @@ class Goal:
     delete_before_replace: bool
     deleted_with: str
     dependencies: tuple[str, ...]
-    """What is recorded, and deleted later."""
+    """The dependencies in the state, which are deleted after this resource."""
     waits_for: tuple[str, ...]
-    """What has to be there first: those, and what its inputs come from."""
+    """The resources that must exist first: `dependencies`, and the sources of its inputs."""
     inputs: Mapping[str, Any]
 
 
@@ -67,18 +67,18 @@ def wanted(settings: Mapping[str, Any]) -> tuple[Goal, ...]:
     Everything that the program registers for these stack values, dependencies first.
 
     Raises:
-        ConfigError: The values are refused.
+        ConfigError: The values are invalid.
     """
     return _wanted(json.dumps(settings, sort_keys=True))
 
 
 def forget() -> None:
-    """Run the program anew for every configuration."""
+    """Clear the cache, so that the program runs again for every configuration."""
     _wanted.cache_clear()
 
 
 def filled(value: Any, known: Callable[[str], Any]) -> Any:
-    """`value` with its tokens replaced by what `known` says about `<resource>.<output>`; None leaves a token."""
+    """Replace each `<resource>.<output>` token in `value` using `known`. None keeps the token."""
     if isinstance(value, str):
         if value.startswith(PACKED):
             return _pack(filled(_unpack(value), known))
@@ -112,7 +112,7 @@ def is_known(value: Any) -> bool:
 
 
 def with_unknowns(value: Any) -> Any:
-    """`value` as a preview hands it to a provider: what holds a token is unknown."""
+    """`value` as a preview passes it to a provider: every string with a token is unknown."""
     if isinstance(value, str) and not is_known(value):
         return UNKNOWN
     if isinstance(value, dict):
@@ -136,7 +136,7 @@ def _wanted(settings: str) -> tuple[Goal, ...]:
 
         @mocks.test
         def run() -> None:
-            # The mocks show no wait that is not a dependency.
+            # The mocks cannot show a wait that is not a dependency.
             with patch.object(workers, "waits_for", list), patch.object(server, "waits_for", list):
                 Cluster("cluster", config)
 
@@ -259,7 +259,7 @@ class _Tokens(recording._ProviderMocks):
 
 
 def _in_order(goals: list[Goal]) -> tuple[Goal, ...]:
-    """Dependencies first, by URN where they leave a choice: threads register in an order of their own."""
+    """Sort dependencies first, and break ties by URN, because threads register in varying order."""
     waiting = {goal.urn: goal for goal in goals}
     ordered: list[Goal] = []
     while waiting:

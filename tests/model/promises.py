@@ -1,4 +1,4 @@
-"""What one run may do to the nodes, whether it succeeds or fails."""
+"""The invariants for the nodes that hold in every run, whether it succeeds or fails."""
 
 import re
 from collections import Counter
@@ -52,7 +52,7 @@ class Before:
         ]
         names = [one.name for one in broken]
         assert not (broken and is_green), f"the run broke {names} and succeeded"
-        # Nodes that are new or down get a value side by side.
+        # Nodes that are new or down get a value concurrently.
         old = [one.name for one in broken if one.id in self.in_service]
         assert len(old) <= most, f"the run went on after it broke a node: {old}"
 

@@ -16,7 +16,7 @@ from .world import KilledError
 
 
 class Result(NamedTuple):
-    """How the command has ended."""
+    """The result of the command."""
 
     code: int | None
     """None if it was killed."""

@@ -31,7 +31,7 @@ class Resource:
     init_errors: list[str] = field(default_factory=list)
 
     def follow(self, goal: Goal, inputs: dict[str, Any]) -> None:
-        """Take over what a run without a change records all the same."""
+        """Update the fields that the engine saves even if the resource is unchanged."""
         self.inputs = inputs
         self.dependencies = list(goal.dependencies)
         self.deleted_with = deletion_of(goal)
@@ -46,11 +46,11 @@ class State:
     pending: list[Resource] = field(default_factory=list)
 
     def dependents(self, urn: str) -> list[str]:
-        """Who has to be deleted before this resource."""
+        """The resources that must be deleted before this one."""
         return [r.urn for r in self.resources.values() if urn in (*r.dependencies, r.deleted_with)]
 
     def forget(self, urn: str) -> None:
-        """Take a resource out, also of what others depend on."""
+        """Remove a resource from the state and from the dependencies of others."""
         del self.resources[urn]
         for resource in self.resources.values():
             if urn in resource.dependencies:
@@ -103,10 +103,10 @@ def resource_of(goal: Goal, id_: str, inputs: dict[str, Any], outputs: dict[str,
 
 @dataclass
 class Run:
-    """What one `up` did."""
+    """The result of one `up`."""
 
     ops: list[tuple[str, str, str]] = field(default_factory=list)
-    """Operation, type and name of everything that was not left as it is, in order."""
+    """Operation, type and name of every changed resource, in order."""
     failures: dict[str, str] = field(default_factory=dict)
     refused: bool = False
     """The preview failed; nothing was touched."""
@@ -126,7 +126,7 @@ class Cli:
         self._engine, self._goals = engine, goals
 
     def show(self, *args: str) -> int:
-        """Refresh or up; an exit code."""
+        """Run `refresh` or `up`, and return the exit code."""
         if args[0] == "refresh":
             assert "--clear-pending-creates" in args
             return 0 if self._engine.refresh().ok else 255
@@ -134,7 +134,7 @@ class Cli:
         return 0 if self._engine.up(self._goals).ok else 255
 
     def read(self, *args: str) -> str:
-        """Cancel, export, or the preview of what is to be created at Hetzner."""
+        """Run `cancel`, `stack export`, or a preview of the Hetzner objects to create."""
         if args[0] == "preview":
             return json.dumps({"steps": [*self._creations()]})
         exported = self._engine.state.exported() if args[:2] == ("stack", "export") else {}
@@ -150,13 +150,13 @@ class Cli:
                 yield {"op": "create", "newState": json.loads(text)}
 
     def write(self, text: str, *args: str) -> None:
-        """Import."""
+        """Run `stack import`."""
         assert args == ("stack", "import"), args
         self._engine.state.load(json.loads(text))
 
 
 def recovered(engine: Any, goals: tuple[Goal, ...]) -> bool:
-    """Run the recovery command itself; whether it ended well."""
+    """Run the real recovery command, and return whether it succeeded."""
     with engine.in_place(), _quiet():
         return recover(Cli(engine, goals), confirmed=True) == 0  # type: ignore[arg-type]
 

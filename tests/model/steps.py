@@ -1,4 +1,4 @@
-"""Steps of a cluster's life: what its user changes, and what happens to it meanwhile."""
+"""The steps of a cluster's life: the user's changes, and external events."""
 
 import dataclasses
 from collections.abc import Callable, Sequence
@@ -22,7 +22,7 @@ class Step:
     value: int = 0
     pool: str = ""
     flaw: Flaw | None = None
-    """What the value breaks. A setting keeps its first flaw for the whole life."""
+    """The flaw that the value causes. A setting keeps its first flaw for the whole life."""
     also: tuple["Step", ...] = ()
     """Further changes in the same run."""
     trouble: Trouble = NONE
@@ -106,7 +106,7 @@ def _lose_a_node(life: Life, step: Step) -> None:
 
 
 def _crash_any_node(life: Life, step: Step) -> None:
-    """Also one that etcd's quorum needs: its data stays."""
+    """Crash any node, even one that etcd's quorum needs. Its data is kept."""
     servers = sorted(life.world.servers.values(), key=lambda server: server.name)
     if servers:
         servers[step.value % len(servers)].dead = True
@@ -131,7 +131,7 @@ def _delete_cilium(life: Life, _step: Step) -> None:
 
 
 def _change_stock(life: Life, step: Step) -> None:
-    """It lasts until a run with good settings needs a server that Hetzner refuses."""
+    """Limit the stock until a run with good settings needs a server that Hetzner cannot supply."""
     types = [server.type for server in life.world.servers.values()]
     more = step.value % 3
     life.world.stock = (
@@ -211,7 +211,10 @@ def _up_with_refresh(life: Life, step: Step) -> None:
 
 
 def _skip_broken_nodes(life: Life, step: Step) -> None:
-    """Not a control plane with a bad value: the next one would get it too, and lose the quorum."""
+    """
+    Skip broken nodes, except control planes with a bad value: the next would get it too and lose
+    the quorum.
+    """
     ill = {one.name for one in life.world.servers.values() if is_ill(life.world, one)}
     names = frozenset(one.name for one in life.broken()) - (ill & life.wish.control_plane_names())
     Step(what="skip", skipped=names, trouble=step.trouble).on(life)

@@ -1,4 +1,4 @@
-"""What the model's Hetzner has to sell, and how much the project may have."""
+"""The model's Hetzner stock and project limits."""
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
@@ -24,9 +24,9 @@ class Stock:
     """By default everything can be ordered."""
 
     most: dict[str, int] = field(default_factory=dict)
-    """How many servers of a type can exist in nbg1. Other locations have no end."""
+    """How many servers of a type can exist in nbg1. Other locations are unlimited."""
     flags: dict[str, bool] = field(default_factory=dict)
-    """The flag `available` of types for which it does not follow the stock."""
+    """Overrides of the `available` flag, for types whose flag does not match the stock."""
     vanishing: int = 0
     """How many of the next accepted orders fail, and leave no server."""
     servers: int | None = None

@@ -1,4 +1,4 @@
-"""The model can fail: each bug that is planted here is found by the invariant that is there for it."""
+"""The model can fail: each bug planted here is found by the intended invariant."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -24,7 +24,7 @@ Plant = Callable[[pytest.MonkeyPatch], Any]
 
 @pytest.fixture(autouse=True)
 def _fresh_program() -> Iterator[None]:
-    """What a planted bug makes of the program is nobody else's."""
+    """Clear the program cache, so that a planted bug does not leak into other tests."""
     program.forget()
     yield
     program.forget()

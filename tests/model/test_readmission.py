@@ -1,4 +1,4 @@
-"""Nodes whose removal has begun, and that the settings ask for again."""
+"""Nodes that are added back to the settings after their removal has started."""
 
 from dataclasses import replace
 

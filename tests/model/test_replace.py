@@ -1,4 +1,4 @@
-"""`oxide replace`, while Hetzner has nothing to sell."""
+"""`oxide replace` while Hetzner is sold out."""
 
 import re
 from dataclasses import replace

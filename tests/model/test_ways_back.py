@@ -159,7 +159,7 @@ def test_a_replaced_server_that_never_booted_is_rebuilt_after_the_revert() -> No
     life = _started(WITH_POOL, Flaw("pool_udev", "boot"))
     bad = _with_pool(WITH_POOL, pool_udev=BAD)
     assert not life.up(bad, replace=["demo-a-1"]).ok
-    # It is that of the old server.
+    # The Node object belongs to the old server.
     assert "demo-a-1" in life.world.nodes
 
     _reverts(life, WITH_POOL)

@@ -1,4 +1,4 @@
-"""What the model's world consists of."""
+"""The objects in the model's world."""
 
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
@@ -10,7 +10,7 @@ BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 
 FIRST_TALOS = "v1.13.7"
 FIRST_SCHEMATIC = schematic_id(schematic_of([]))
-"""What the user's own snapshot holds, `talos.image`."""
+"""The schematic of the user's own snapshot, `talos.image`."""
 
 
 @dataclass(kw_only=True)
@@ -31,7 +31,7 @@ class Server:
     on: bool = True
     dead: bool = False
     protected: bool = False
-    """Against deletion, by a person in Hetzner's console."""
+    """Whether a user has enabled deletion protection in Hetzner's console."""
     wipe_fails: bool = False
     """A reset stops its API, fails at the wipe and reboots, as Talos does."""
     etcd_data: bool = False
@@ -50,7 +50,7 @@ class Server:
 
     @property
     def created(self) -> datetime:
-        """When Hetzner has made it."""
+        """The creation time at Hetzner."""
         return moment(self.made_at)
 
     @property
@@ -60,13 +60,13 @@ class Server:
 
     @property
     def is_control_plane(self) -> bool:
-        """By its machine config, so never after a reset."""
+        """Whether its machine config is that of a control plane. Always False after a reset."""
         return self.config is not None and _machine_type(self.config) == "controlplane"
 
 
 @dataclass(kw_only=True)
 class Member:
-    """A member of etcd."""
+    """An etcd member."""
 
     id: str
     name: str
@@ -77,7 +77,9 @@ class Member:
 
 @dataclass(kw_only=True)
 class Node:
-    """A Node object; `pods` are those that a drain has to move, each with the time at which it is gone."""
+    """
+    A Node object. `pods` has the pods that a drain must evict, each with its termination time.
+    """
 
     name: str
     address: str
@@ -96,10 +98,10 @@ class Node:
 
 
 def moment(seconds: float) -> datetime:
-    """A time of the model's clock; APIs leave fractions of a second out."""
+    """A time on the model's clock, truncated to seconds as the APIs do."""
     return BEGIN + timedelta(seconds=int(seconds))
 
 
 def _machine_type(config: str) -> str:
-    # A whole parse at every look would be most of a test's time.
+    # Parsing the whole config on every poll would take most of a test's time.
     return "controlplane" if "type: controlplane" in config else "worker"

@@ -1,10 +1,10 @@
 """
-The two invariants of a cluster that has gone wrong.
+The two invariants of a broken cluster.
 
-- The last good settings bring it back with `pulumi up`, wherever etcd has kept its data.
+- `pulumi up` with the last good settings restores it, as long as etcd has kept its data.
 - Every command that a message advises works in the state that printed it.
 
-The user here repairs nothing on their own: they set values, run `up`, and follow messages.
+The simulated user repairs nothing by hand: they only set values, run `up`, and follow messages.
 """
 
 import copy
@@ -91,7 +91,8 @@ def come_back(life: "Life", wish: Wish) -> bool:
         elif is_short and _NO_SERVER.search(str(life.messages)) and not run.ok:
             life.world.stock = Stock()
         elif "not_found" in str(run.failures) and missing(life) and not fresh:
-            # The program advises this, from a look-up for which the model's mocks have no answer.
+            # The real program advises a refresh here, after a lookup that the model's mocks do not
+            # support.
             life.refresh()
         elif unrecorded(life) and "oxide recover" in str(life.messages):
             life.recover()
@@ -107,7 +108,8 @@ def come_back(life: "Life", wish: Wish) -> bool:
             followed.add(said)
             assert _end_outage(life) or is_new, f"up does not converge, and has no advice: {said}"
         elif not has_looked and (_end_outage(life) or missing(life) or not life.world.has_cilium):
-            # A run without changes asks no node, so it cannot know what happened outside of Oxide.
+            # A run without changes queries no node, so only a refresh detects changes outside of
+            # Oxide.
             has_looked = True
             life.world.sleep(200)
             life.refresh()
@@ -117,7 +119,9 @@ def come_back(life: "Life", wish: Wish) -> bool:
 
 
 def check_advice(life: "Life") -> None:
-    """Follow each command of the last run in a copy of the life, and go back from there."""
+    """
+    Follow each command that the last run advised in a copy of the life, and recover from there.
+    """
     for one in advice_in(life.messages):
         # `come_back` covers the plain `up`.
         if one.command == PLAIN_UP or one.kind in life.checked_advice or is_beyond_reach(life):
@@ -133,13 +137,13 @@ def check_advice(life: "Life") -> None:
 
 
 def _has_bad_value(life: "Life") -> bool:
-    """Whether the settings have one, or a server still has a bad type."""
+    """Whether the settings have a bad value, or a server still has a bad type."""
     types = [server.type for server in life.world.servers.values()]
     return life.good_settings(whole=False) != life.wish or TYPES[BAD] in types
 
 
 def _settings_between(life: "Life", wish: Wish, run: Run) -> Wish | None:
-    """The settings for a run that an error asks for in words."""
+    """The settings for an intermediate run that an error describes in prose."""
     said = " ".join(run.failures.values())
     if found := _IN_STEPS.search(said) or _SERVER_FIRST.search(said):
         return replace(wish, control_planes=int(found[1]))
@@ -161,9 +165,10 @@ def _damage_from_outside(life: "Life") -> bool:
 
 def _hangs_without_a_mark(life: "Life") -> bool:
     """
-    Whether a node has met a bad value outside of a change, or someone deleted its Node object.
+    Whether a node got a bad value outside of a tracked change, or a user deleted its Node object.
 
-    Nothing tells Oxide that a setting is the cause, so it erases no disk and advises a replacement.
+    Oxide then cannot know that a setting is the cause, so it erases no disk and advises a
+    replacement.
     """
     world = life.world
 
@@ -178,7 +183,7 @@ def _hangs_without_a_mark(life: "Life") -> bool:
 
 
 def missing(life: "Life") -> set[str]:
-    """The nodes whose server or Node object someone has deleted."""
+    """The nodes whose server or Node object a user has deleted."""
     world = life.world
     recorded = (one for one in life.engine.state.resources.values() if one.type == SERVER)
     gone = {one.inputs["name"] for one in recorded if one.id not in world.servers}

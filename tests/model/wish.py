@@ -1,4 +1,6 @@
-"""What a user of the model wants, and what follows from it for each node; written without Oxide's own rules."""
+"""
+The user's desired settings, and their expected effect on each node, derived without Oxide's code.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -45,7 +47,7 @@ class Wish:
 
     @property
     def talos_version(self) -> str:
-        """What all nodes are to run."""
+        """The desired Talos version of all nodes."""
         return talos_version(self.talos)
 
     def settings(self) -> dict[str, Any]:
@@ -61,7 +63,7 @@ class Wish:
             ),
             "talosVersion": self.talos_version,
             "kubernetesVersion": f"1.{self.kubernetes_minor}.{2 + self.kubernetes}",
-            # Snapshots would be files.
+            # Disable snapshots, which would write files.
             "backup.directory": "",
             "fallbackServerTypes": list(self.fallback_types),
             "controlPlanes": self.control_planes,
@@ -97,7 +99,7 @@ class Wish:
         }
 
     def nodes(self) -> dict[str, tuple[object, ...]]:
-        """Every node that is to exist, and all that its machine config and its server hang on."""
+        """Every desired node, with the values that its machine config and server depend on."""
         patches = (self.sysctl, self.udev, self.kubelet_argument)
         versions = (self.talos, self.extensions, self.kubernetes, self.kubernetes_minor)
         common = (self.control_planes, *patches, *versions, self.fallback_types)
@@ -140,7 +142,9 @@ def pool_of(node: str) -> str:
 
 
 def node_of(resource: str) -> str | None:
-    """Name of the node that a resource with this logical name belongs to; None for what is not one node's."""
+    """
+    Name of the node that owns the resource with this logical name, or None for shared resources.
+    """
     name, _, index = resource.removeprefix("cluster-").rpartition("-")
     return f"{CLUSTER}-{name}-{index}" if index.isdigit() and not name.endswith("-group") else None
 

@@ -1,4 +1,4 @@
-"""Cilium's Helm release in the model's Kubernetes API, with a DaemonSet that people can delete."""
+"""Cilium's Helm release in the model's Kubernetes API, with a DaemonSet that users can delete."""
 
 import base64
 import gzip

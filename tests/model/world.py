@@ -1,8 +1,8 @@
 """
-A cluster in memory: servers that boot, etcd with its quorum, kubelets that register, and a clock of its own.
+A cluster in memory: servers that boot, etcd with its quorum, kubelets that register, and a clock.
 
-It behaves like Hetzner and Talos as far as a roll-out can tell. What must never happen is kept in `violations`; what
-was done to each node is kept in `touched`.
+It behaves like Hetzner and Talos as far as a rollout can observe. `violations` records forbidden
+events, and `touched` records the actions on each node.
 """
 
 import random
@@ -44,7 +44,7 @@ class World:
         self.flaws: list[Flaw] = []
         self.warnings: list[str] = []
         self.has_cilium = True
-        """False after someone has deleted its DaemonSet."""
+        """False after a user has deleted Cilium's DaemonSet."""
         self.founded = False
         self.violations: list[str] = []
         self.touched: list[tuple[str, str]] = []
@@ -66,14 +66,14 @@ class World:
 
     def sleep(self, seconds: float) -> None:
         """Let time pass."""
-        # Steps, so that what depends on each other happens in order.
+        # Advance in small steps, so that dependent events happen in order.
         end = self.now + seconds
         while self.now < end:
             self.now = min(end, self.now + 5)
             self.settle()
 
     def pause(self, seconds: float) -> None:
-        """A pause between two polls. It overruns once nothing has happened for minutes."""
+        """Pause between two polls. The pause is longer once nothing has happened for minutes."""
         is_idle = self.now - self._active_at > IDLE_AFTER
         self.sleep(max(seconds, IDLE_PAUSE) if is_idle else seconds)
 
@@ -94,13 +94,15 @@ class World:
         self.sleep(0.2)
 
     def at_call(self, number: int | None, event: Callable[[], None] | None) -> None:
-        """Let something happen after so many more calls; None takes it back."""
+        """Run an event after this many further calls. None cancels it."""
         self._event = None
         if number is not None and event is not None:
             self._event = (self.calls + number, event)
 
     def settle(self) -> None:
-        """What goes on by itself: members join, kubelets register, pods end and start."""
+        """
+        Advance the background processes: members join, kubelets register, pods stop and start.
+        """
         running = {}
         for server in self.servers.values():
             if not self.is_up(server):
@@ -174,12 +176,12 @@ class World:
         return str(self._ids)
 
     def free_worker_address(self) -> str:
-        """Hetzner takes the lowest free one."""
+        """The lowest free worker IP address, as Hetzner assigns it."""
         taken = {server.private for server in self.servers.values()}
         return next(a for i in range(2, 250) if (a := f"10.0.1.{i}") not in taken)
 
     def boot(self, server: Server) -> None:
-        """Start a server that is off; whatever was staged counts from now on."""
+        """Start a powered-off server, and activate its staged changes."""
         server.on, server.dead, server.registered = True, False, False
         server.etcd_left = False
         server.waits_to_serve = None
@@ -189,7 +191,8 @@ class World:
         server.talos, server.schematic = server.installed, server.installed_schematic
         server.up_at = self.now + self.random.randint(20, 90)
         if server.config is None:
-            # A reset leaves the system on the disk; it finds its first config at Hetzner.
+            # A reset keeps the OS on the disk. The node then loads its original config from
+            # Hetzner's user data.
             server.config = server.user_data
         if server.staged is not None:
             server.config, server.staged = server.staged, None
@@ -200,7 +203,7 @@ class World:
         self.settle()
 
     def apply(self, server: Server, config: str) -> None:
-        """A config that takes effect at once; the API of a control plane restarts with it."""
+        """Apply a config immediately. On a control plane, this restarts the API server."""
         self.touch(server.name, "config applied")
         served, had_quorum = self.api_serves(), self.has_quorum()
         before, server.config, server.staged = server.config, config, None
@@ -215,22 +218,24 @@ class World:
         self.apply_labels(server)
 
     def stop(self, server: Server, what: str, *, for_good: bool) -> None:
-        """Power off, wipe or delete; a member that its cluster cannot spare is a violation."""
+        """
+        Power off, wipe or delete a server. Stopping a member that the quorum needs is a violation.
+        """
         self.touch(server.name, what)
         member = self.member_on(server)
-        # A member that is down already takes nothing away when it restarts.
+        # Restarting a member that is already down does not affect the quorum.
         votes = member is not None and self.started(member) and len(self.voters()) > 1
         server.on = False
         if member is not None and (for_good or votes) and not self.has_quorum():
             self.violations.append(f"{what} of {server.name} took etcd's quorum")
 
     def touch(self, name: str, what: str) -> None:
-        """Note what was done to a node."""
+        """Record an action on a node."""
         self.touched.append((name, what))
         self.wake()
 
     def wake(self) -> None:
-        """Let polls come at their own pace again: something has happened, or a run begins."""
+        """Return to the normal polling interval, because something has happened or a run starts."""
         self._active_at = self.now
 
     # etcd
@@ -240,14 +245,14 @@ class World:
         return [m for m in self.members.values() if self.now >= m.votes_at]
 
     def started(self, member: Member) -> bool:
-        """Whether its server runs it."""
+        """Whether the member is running on its server."""
         server = self.servers.get(member.server)
         if server is None or self.is_broken(server, "etcd"):
             return False
         return self.is_up(server) and server.etcd_data
 
     def has_quorum(self) -> bool:
-        """Whether etcd can decide anything."""
+        """Whether etcd has a quorum."""
         voters = self.voters()
         return sum(map(self.started, voters)) > len(voters) // 2
 
@@ -263,7 +268,7 @@ class World:
         return next((m for m in self.members.values() if m.server == server.id), None)
 
     def found_etcd(self, server: Server) -> None:
-        """Bootstrap; twice in a cluster's life is the worst that can happen."""
+        """Bootstrap etcd. A second bootstrap of the same cluster is the worst violation."""
         if self.founded:
             self.violations.append(f"a second cluster was founded on {server.name}")
         self.founded = True
@@ -282,7 +287,7 @@ class World:
         return None
 
     def remove_member(self, member: Member) -> None:
-        """Take a member out."""
+        """Remove an etcd member."""
         self.touch(member.name, "remove from etcd")
         del self.members[member.id]
         if not self.has_quorum():
@@ -300,7 +305,8 @@ class World:
             return
         if len(self.voters()) < len(self.members) or self.is_broken(server, "etcd"):
             return
-        # Talos removes a member of its own name: its disk is empty, so that one is history.
+        # Talos removes an existing member with its own name: its disk is empty, so that member is
+        # stale.
         for stale in [m for m in self.members.values() if m.name == server.name]:
             if self.removal_refusal(stale) is not None:
                 return
@@ -328,15 +334,15 @@ class World:
         )
 
     def api_serves(self) -> bool:
-        """Whether it answers anywhere."""
+        """Whether the Kubernetes API responds on any server."""
         return any(map(self.serves, self.servers.values()))
 
     def node_is_ready(self, node: Node) -> bool:
-        """As the control plane sees it."""
+        """Whether the control plane considers the node Ready."""
         return node.ready_at <= self.now and self.now - node.last_sign < NODE_GRACE
 
     def apply_labels(self, server: Server) -> None:
-        """Talos brings labels and annotations of the config to the Node object."""
+        """Copy the config's labels and annotations to the Node object, as Talos does."""
         node = self.nodes.get(server.name)
         if node is None or server.config is None:
             return
@@ -369,7 +375,7 @@ class World:
 
 
 def _taints(config: str) -> list[dict[str, str]]:
-    """What a kubelet sets while it registers, and never again."""
+    """The taints that a kubelet sets only when it registers."""
     kubelet = main_document(config)["machine"].get("kubelet") or {}
     return [
         dict(taint) for taint in (kubelet.get("extraConfig") or {}).get("registerWithTaints", [])
@@ -377,7 +383,9 @@ def _taints(config: str) -> list[dict[str, str]]:
 
 
 def labels_match(labels: Mapping[str, str], selector: str) -> bool:
-    """Hetzner's selector, as far as it is used: `key=value` and `!key`, with commas between."""
+    """
+    Match the subset of Hetzner's selectors that Oxide uses: comma-separated `key=value` and `!key`.
+    """
     terms = (term.partition("=") for term in selector.split(","))
     return all(
         key[1:] not in labels if key.startswith("!") else labels.get(key) == value
