@@ -106,7 +106,10 @@ def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
     if olds.is_composed != news.is_composed:
         return f"the WorkerPool of {olds.name} cannot switch between control_plane and join. {fix}"
     if olds.cluster_name == news.cluster_name and is_known(news.name) and olds.name != news.name:
-        return f"{olds.name} cannot become {news.name}: a pool's name cannot be changed. {fix}"
+        return (
+            f"{olds.name} cannot become {news.name}: a pool's name cannot be changed. {fix}. To "
+            "rename only the component, use an alias, and set the argument `name` to the old name"
+        )
     return None
 
 
