@@ -77,7 +77,7 @@ class Lab:
         return f"{paths.STACK}-{self.token[:6]}"
 
     def has_stack(self, name: str) -> bool:
-        """Tells whether the instance's backend holds a stack of the Oxide program."""
+        """Returns whether the instance's backend has this stack of the Oxide program."""
         return self.state_of(paths.ROOT, name).exists()
 
     def state_of(self, project: Path, stack: str) -> Path:
@@ -226,7 +226,7 @@ class Lab:
         return [*ended, *(one.name for one in reversed(self.daemons) if one.stop())]
 
     def running(self) -> bool:
-        """Tells whether all daemons run."""
+        """Returns whether all daemons are running."""
         return all(daemon.running() for daemon in self.daemons)
 
     def kill_orphans(self) -> list[str]:

@@ -28,7 +28,7 @@ _CHARTS = {False: "./lab/charts/cilium", True: "./.lab/real/chart"}
 
 
 def exists(lab: Lab) -> bool:
-    """Tells whether the lab's backend holds the stack."""
+    """Returns whether the lab's backend has the stack."""
     return lab.has_stack(lab.stack)
 
 

@@ -29,7 +29,7 @@ class StoredObjects:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.objects: dict[str, dict[str, Any]] = {}
         self.silent: set[str] = set()
-        """Servers that do not answer."""
+        """The unreachable servers."""
         self.post_status = 201
         monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
 

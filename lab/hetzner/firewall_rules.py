@@ -48,7 +48,7 @@ def _check_port(body: Body, protocol: str | None, port: str | None) -> None:
 
 
 def read_rules(body: Body, *, required: bool = False) -> list[Record]:
-    """The `rules` of a request; problems are noted in the body."""
+    """Parse the `rules` of a request. Problems are recorded in the body."""
     items = body.children("rules", required=required)
     if len(items) > MOST_RULES:
         body.fail("rules", f"has more than {MOST_RULES} entries")

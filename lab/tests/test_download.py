@@ -44,7 +44,7 @@ def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def take(name: str, release: Release, *beside: str) -> bool:
-    """Tells whether a program was downloaded."""
+    """Returns whether a program was downloaded."""
     one = Executable(package="", file=paths.BIN / name, release=release, beside=beside)
     return Downloads(Progress()).install([one]) == []
 

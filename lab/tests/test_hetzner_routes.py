@@ -1,7 +1,9 @@
-"""The Hetzner emulator serves every endpoint that the Terraform provider and its Go client call.
+"""
+The Hetzner emulator serves every endpoint that the Terraform provider and its Go client call.
 
-The list holds what terraform-provider-hcloud (which the Pulumi provider wraps) sends for the resources and
-data sources of servers, networks, firewalls, addresses, volumes, load balancers, keys and images.
+The list has the requests of terraform-provider-hcloud, which the Pulumi provider wraps. It covers
+the resources and data sources of servers, networks, firewalls, IP addresses, volumes, load
+balancers, keys and images.
 """
 
 import pytest

@@ -59,7 +59,7 @@ class FakeServer:
         self.refusal: Exception | None = None
         self._failing: Exception | None = None
         self.starts_after_change = False
-        """What a list of the cluster's servers shows."""
+        """Whether Hetzner starts the server automatically after a type change."""
         self.offers = ServerTypes()
 
     @property

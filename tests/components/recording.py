@@ -1,8 +1,8 @@
 """
-Records what a Pulumi program registers, options included, while mocks fill in what providers would return.
+Records the resources and options that a Pulumi program registers, with mocks as providers.
 
-Mocks prove wiring only: names, parents, options, inputs. They say nothing about providers' checks, diffs or
-replacements; tests/lab does.
+Mocks prove only the wiring: names, parents, options and inputs. tests/lab covers the providers'
+checks, diffs and replacements.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ IDENTITY = {
     "kubernetes_version": "1.35.4",
     "cilium_version": "1.19.6",
 }
-"""What the plugin fills in."""
+"""The values that the plugin fills in."""
 
 IMAGES = [{"id": 4711, "architecture": "x86"}, {"id": 4712, "architecture": "arm"}]
 
@@ -64,7 +64,7 @@ current-context: x
 
 
 def snake(value: Any) -> Any:
-    """What a provider returns, with the keys that the SDK gives it."""
+    """Convert a provider's result to snake_case keys, as the SDK does."""
     if isinstance(value, dict):
         return {
             "".join(f"_{c.lower()}" if c.isupper() else c for c in key): snake(entry)
@@ -108,12 +108,12 @@ JOIN: dict[str, Any] = {
     "node_timeout": 900,
     "held": "",
 }
-"""What a stack exports for pools of other programs."""
+"""The `join` output that a stack exports for pools in other programs."""
 
 
 @dataclass
 class Registration:
-    """One RegisterResource request, plain."""
+    """One RegisterResource request as plain values."""
 
     type: str
     name: str
@@ -128,7 +128,7 @@ class Registration:
     inputs: dict[str, Any]
     secret_inputs: set[str]
     secret_outputs: set[str]
-    """Those that the engine is told to keep encrypted whatever the inputs are."""
+    """The outputs that the engine must encrypt regardless of the inputs."""
     outputs: dict[str, Any]
     urn: str
 
@@ -247,7 +247,7 @@ class _ProviderMocks(mocks.Mocks):
 
 
 def _machine_config(args: dict[str, Any]) -> str:
-    """The main document of the config that Talos would make: a secret, and the patches one over the other."""
+    """A fake of the main machine config document: a secret, with the patches merged in order."""
     found: dict[str, Any] = {"machine": {"token": "planted-config"}}
     for patch in args.get("configPatches") or ():
         for document in go_yaml.load_all(patch):
@@ -289,7 +289,7 @@ _LOOP: list[asyncio.AbstractEventLoop] = []
 
 
 def _loop() -> asyncio.AbstractEventLoop:
-    # One for all tests: Pulumi's own are never closed.
+    # Share one event loop among all tests, because Pulumi never closes the loops that it creates.
     if not _LOOP:
         _LOOP.append(asyncio.new_event_loop())
         atexit.register(_LOOP[0].close)

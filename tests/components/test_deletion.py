@@ -1,4 +1,6 @@
-"""Servers and placement groups are deleted by their `Deletion`, which accepts that they are gone."""
+"""
+Servers and placement groups are deleted by their `Deletion`, which accepts that they are gone.
+"""
 
 from collections.abc import Iterator
 from typing import Any

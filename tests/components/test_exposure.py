@@ -157,7 +157,7 @@ def test_private_control_planes_are_reached_at_their_private_addresses(
     assert built.hosts()[""] == "10.0.0.254:6443"
     assert built.hosts()["demo-cp-2"] == "10.0.0.12:6443"
     assert server["publicNets"] == [{"ipv4Enabled": False, "ipv6Enabled": False}]
-    # Hetzner refuses a firewall for a server without a public interface.
+    # Hetzner rejects a firewall for a server without a public interface.
     assert not server.get("firewallIds")
     assert not built.recorder.of_type("hcloud:index/primaryIp:PrimaryIp")
     assert not built.recorder.of_type("hcloud:index/rdns:Rdns")

@@ -1,4 +1,6 @@
-"""A new NoExecute taint: Kubernetes would delete pods regardless of PDBs, so they are evicted first."""
+"""
+A new NoExecute taint: Kubernetes would delete pods regardless of PDBs, so they are evicted first.
+"""
 
 from typing import Any
 

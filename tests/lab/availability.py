@@ -30,7 +30,7 @@ Seconds without a response that count as an outage. An etcd election on a busy m
 
 @dataclass
 class Availability:
-    """What a client has seen of the application."""
+    """The application's availability as a client observed it."""
 
     answers: int = 0
     """Number of successful polls."""

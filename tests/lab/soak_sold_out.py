@@ -1,4 +1,4 @@
-"""Clusters at a Hetzner that refuses orders. tests/model/test_stock.py has the variants."""
+"""Clusters whose server orders Hetzner rejects. tests/model/test_stock.py has the variants."""
 
 import re
 from collections.abc import Callable, Iterator

@@ -145,7 +145,7 @@ class NodeLab:
         return dict(self.call("GET", f"/servers/{server}"))
 
     def events(self, after: int = 0) -> list[Event]:
-        """What happened to all servers, oldest first."""
+        """The events of all servers, oldest first."""
         return parse(self.call("GET", f"/events?after={after}"))
 
     def commands(self) -> list[str]:

@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def _without_gnu_tools(folder: Path) -> str:
-    """A shell line that makes the tools fail that behave differently on macOS."""
+    """A shell line that disables the tools that behave differently on macOS."""
     stubs = folder.parent / "stubs"
     stubs.mkdir(exist_ok=True)
     for name in ("sed", "realpath"):

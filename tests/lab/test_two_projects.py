@@ -180,7 +180,7 @@ settings = {"adminCidrs": ["127.0.0.0/8"], "network": {"id": NETWORK}, "cilium":
 opts = pulumi.ResourceOptions(providers=[second])
 pulumi.ComponentResource("oxide:index:Cluster", "green", settings, opts, remote=True)
 """
-"""What the SDKs for other languages do."""
+"""A program that calls the plugin as the SDKs for other languages do."""
 
 
 def test_a_cluster_in_another_language_is_checked_against_the_project_of_its_provider(

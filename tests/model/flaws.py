@@ -72,7 +72,7 @@ class Flaw:
             return server.type == TYPES[BAD]
         if self.setting in ("talos", "extensions"):
             return self.is_in(server.talos, server.schematic)
-        # Talos accepts new arguments of etcd at once, and restarts etcd only at boot.
+        # Talos accepts new etcd arguments at once, but restarts etcd only at boot.
         at_boot = self.after_reboot or self.setting == "etcd_argument"
         config = server.booted_config if at_boot else server.config
         return _BAD_TEXTS[self.setting] in (config or "")

@@ -1,4 +1,6 @@
-"""Lives in which Hetzner refuses orders: each documented fix ends in a cluster or an empty project."""
+"""
+Lives in which Hetzner refuses orders: each documented fix ends in a cluster or an empty project.
+"""
 
 from dataclasses import replace
 

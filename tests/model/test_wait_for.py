@@ -25,7 +25,7 @@ CHANGES = {
 
 
 class Storage:
-    """A cluster with one volume, whose status the life of the nodes changes."""
+    """A cluster with one volume, whose status follows the nodes' availability."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.life = Life(1)
