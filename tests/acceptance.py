@@ -224,15 +224,17 @@ def _cost(cloud: Client, settings: Mapping[str, str]) -> str:
     # versions.
     total = hourly + 3 * prices[workers, location] + 2 * prices[_OTHER_TYPE, location]
     return (
-        f"3 {control_planes} and 2 {workers} in {location} for about an hour, {hourly:.3f} an hour; with 3 more and 2 {_OTHER_TYPE} "
-        f"that live for minutes {total:.2f} in all. Hetzner's list prices with VAT, in your currency, without public addresses"
+        f"3 {control_planes} and 2 {workers} in {location} for about an hour, at {hourly:.3f} per "
+        f"hour. With 3 more workers and 2 {_OTHER_TYPE} that run for minutes, the total is "
+        f"{total:.2f}. These are Hetzner's list prices in your currency, with VAT and without "
+        "public IP addresses"
     )
 
 
 def main() -> None:
     """Return 0 if every step passed and no resources are left."""
     if missing := [tool for tool in ("pulumi", "kubectl", "talosctl") if not shutil.which(tool)]:
-        sys.exit(f"{', '.join(missing)} not found on PATH; README.md tells where to get them")
+        sys.exit(f"{', '.join(missing)} not found on PATH; see README.md to install them")
     talos, _, talos_patch = DEFAULT_TALOS_VERSION.rpartition(".")
     major, minor, patch = DEFAULT_KUBERNETES_VERSION.split(".")
     settings = {
@@ -248,16 +250,18 @@ def main() -> None:
     try:
         before, cost = contents(cloud), _cost(cloud, settings)
     except KeyError as error:
-        sys.exit(f"{error} is not sold by Hetzner; name others in ACCEPTANCE_SETTINGS")
+        sys.exit(
+            f"{error} is not sold by Hetzner; choose another type or location in ACCEPTANCE_SETTINGS"
+        )
     except (APIException, RequestException) as error:
-        sys.exit(f"{endpoint}: {error}; HCLOUD_TOKEN has to be a token with read and write access")
+        sys.exit(f"{endpoint}: {error}; HCLOUD_TOKEN must be a token with read and write access")
     if others := ", ".join(sorted(one for one in before if not one.startswith("image "))):
-        sys.exit(f"the project is not empty: {others}; take the token of an empty one")
+        sys.exit(f"the project is not empty: {others}; use the token of an empty project")
     print(f"{endpoint}: {cost}.")
     if os.environ.get("ACCEPTANCE_YES") != "1":
-        print("Go on? [y/N] ", end="", flush=True)
+        print("Continue? [y/N] ", end="", flush=True)
         if sys.stdin.readline().strip().lower() != "y":
-            sys.exit("nothing was made")
+            sys.exit("nothing was created")
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     begin, passed = time.monotonic(), False
@@ -276,7 +280,7 @@ def main() -> None:
     comes_true(lambda: contents(cloud) <= before, 30, interval=5)
     left = ", ".join(sorted(contents(cloud) - before))
     verdict = f"{'passed' if passed else 'FAILED'} after {duration(time.monotonic() - begin)}"
-    rest = f"left, delete it in Hetzner's console: {left}" if left else "nothing is left"
+    rest = f"delete these leftovers in Hetzner's console: {left}" if left else "nothing is left"
     print(f"{verdict}; {rest}")
     sys.exit(not passed or bool(left))
 

@@ -55,7 +55,7 @@ def test_a_project_that_holds_something_is_refused(own_lab: Lab, cloud: Client) 
     said, _ = process.communicate(timeout=60)
 
     assert process.returncode == 1
-    assert said.startswith(f"the project is not empty: network mine (id {network.id}); take ")
+    assert said.startswith(f"the project is not empty: network mine (id {network.id}); use ")
     assert contents(cloud) == before
     network.delete()
 
