@@ -131,7 +131,7 @@ def _text(one: DesiredConfig, run: DryRun, masks: Masks | None) -> str:
     notes = ["Oxide never reads this file. To change the config, set talos.patches."]
     if masks:
         notes.append(f"Secrets are shown as {SECRET_TEXT}. Do not apply this file to a node.")
-    elif one.has_placeholder_secrets:
+    if one.has_placeholder_secrets:
         notes.append("The keys and tokens are placeholders: `pulumi up` creates the real ones.")
     head = [f"{_GENERATED} for {subject}.", *(f"# {note}" for note in (*notes, *_gaps(one, run)))]
     return "\n".join([*head, masks.config(one.text) if masks else one.text])
@@ -164,19 +164,17 @@ def _compare(
     sections, failed = defaultdict[tuple[str, ...], list[str]](list), False
     for one in configs:
         report = reports.get(one.node)
-        if not one.text:
-            lines, failed = [f"# Not compared: {_unknown(one)}"], True
-        elif not one.node:
+        has_server = report and report.recorded and report.recorded.has_server
+        if one.text and not one.node:
             lines = ["# Not compared: autoscaled nodes are replaced when their config changes."]
-        elif not (report and report.recorded and report.recorded.has_server):
+        elif one.text and not has_server:
             lines = ["# New: `pulumi up` creates the node."]
-        elif (live := report.observed.config) is None:
-            lines, failed = [f"# Not compared: {_silence(report)}; see `oxide diagnose`."], True
+        elif reason := _obstacle(one, report):
+            lines, failed = [f"# Not compared: {reason}."], True
         else:
-            desired = for_running_node(live, one.text)
-            changes = (
-                plain_diff(live, desired) if show_secrets else masks.diff(live, desired, earlier)
-            )
+            live = reports[one.node].observed.config or ""
+            both = live, for_running_node(live, one.text)
+            changes = plain_diff(*both) if show_secrets else masks.diff(*both, earlier)
             lines = [*(changes or ["# No changes."]), *(f"# {gap}" for gap in _gaps(one, run))]
         sections[tuple(lines)].append(one.name)
     for section, nodes in sections.items():
@@ -185,10 +183,17 @@ def _compare(
     return 1 if failed else 0
 
 
-def _silence(report: NodeReport) -> str:
+def _obstacle(one: DesiredConfig, report: NodeReport | None) -> str | None:
+    """Return why a config cannot be compared with its node. None if it can."""
+    if not (one.text and report):
+        return _unknown(one)
+    if one.has_placeholder_secrets:
+        return "the update changes the cluster's CAs, and a preview does not know the result"
     if report.is_stopped:
-        return f"the server is {report.observed.power}"
-    return "the Talos API does not answer"
+        return f"the server is {report.observed.power}; see `oxide diagnose`"
+    if report.observed.config is None:
+        return "the Talos API is unreachable; see `oxide diagnose`"
+    return None
 
 
 def _recorded_secret_patches(cluster: RecordedCluster) -> Iterator[str]:

@@ -15,6 +15,23 @@ from .stacks import TRACEBACK, Stack
 
 FILES = ["controlplane.yaml", "worker-extra.yaml", "worker.yaml"]
 
+COMPOSED = """
+import pulumi
+import oxide_components as oxide
+
+licence = pulumi.Config("app").require("licence")
+patch = {"machine": {"nodeAnnotations": {"licence": f"v1-{licence}", "open": "visible"}}}
+parts = {
+    "network": oxide.Network("network", {}),
+    "firewall": oxide.Firewall("firewall", {"admin_cidrs": ["127.0.0.0/8"]}),
+    "image": oxide.Image("image", {}),
+    "secrets": oxide.TalosSecrets("secrets", {}),
+}
+plane = oxide.ControlPlane("cp", {**parts, "cluster_name": "own-dry"})
+oxide.WorkerPool("worker", {"control_plane": plane, "count": 1, "config_patches": [patch]})
+oxide.CiliumRelease("cilium", {"control_plane": plane, "chart": "./lab/charts/cilium"})
+"""
+
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
@@ -100,3 +117,17 @@ def test_a_rejected_update_has_no_config(stack: Stack) -> None:
     assert "talos.patches.workers[1]" in run.stderr
     assert PLANTED not in run.stderr
     assert TRACEBACK not in run.stderr
+
+
+def test_a_composed_cluster_hides_a_secret_that_its_program_has_read(
+    new_stack: Callable[..., Stack],
+) -> None:
+    stack = new_stack("own-dry")
+    (stack.project / "__main__.py").write_text(COMPOSED)
+    stack.ok("config", "set", "--secret", "app:licence", "planted-licence")
+
+    run = stack.oxide("config", "own-dry-worker-1")
+
+    assert run.returncode == 0, run.stderr
+    annotations = go_yaml.load_all(run.stdout)[0]["machine"]["nodeAnnotations"]
+    assert annotations == {"licence": "[secret]", "open": "visible"}

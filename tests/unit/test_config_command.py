@@ -2,15 +2,21 @@
 
 import json
 import os
+import re
 import sys
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from oxide_components.commands import config
 from oxide_components.commands.__main__ import main
+from oxide_components.commands.survey_nodes import NodeReport
+from oxide_components.nodes.observation import Observed, Power
 from oxide_components.talos.dry_run import SOCKET, DesiredConfig
 
 _PULUMI = f"""#!{sys.executable} -S
@@ -151,3 +157,29 @@ def test_a_diff_before_the_first_update_lists_new_nodes(run: Run) -> None:
 
     assert code == 0
     assert out.endswith("prod-cp-1..2 (next `pulumi up`)\n# New: `pulumi up` creates the node.\n")
+
+
+def test_a_diff_never_calls_an_unknown_node_unchanged(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def report(one: DesiredConfig, **seen: Any) -> NodeReport:
+        observed = Observed(name=one.node, is_control_plane=False, **seen)
+        return NodeReport(observed=observed, recorded=Mock(has_server=True))
+
+    same, silent, off, rotated = (_node("worker", number) for number in range(1, 5))
+    reports = [report(one, config=one.text) for one in (same, rotated)]
+    reports += [report(silent), report(off, power=Power.OFF)]
+    cluster = SimpleNamespace(name="prod", inputs=lambda _: [])
+    monkeypatch.setattr(config, "recorded_clusters", lambda _: [cluster])
+    monkeypatch.setattr(config, "Survey", lambda *_: SimpleNamespace(nodes=reports))
+    nodes = [same, silent, off, replace(rotated, has_placeholder_secrets=True)]
+
+    code, out, _ = run("--diff", nodes=nodes)
+
+    assert code == 1
+    assert [re.split("[;,]", line)[0] for line in out.splitlines()[2::3]] == [
+        "# No changes.",
+        "# Not compared: the Talos API is unreachable",
+        "# Not compared: the server is off",
+        "# Not compared: the update changes the cluster's CAs",
+    ]
