@@ -315,3 +315,26 @@ func (h *host) arguments(request *pulumirpc.RunRequest) []string {
 		request.Info.EntryPoint,
 	}, request.Args...)
 }
+
+// RunPlugin starts a plugin that has a PulumiPlugin.yaml and a __main__.py, and streams its output to the engine.
+func (h *host) RunPlugin(request *pulumirpc.RunPluginRequest, server grpc.ServerStreamingServer[pulumirpc.RunPluginResponse]) error {
+	tools, err := python(request.Info)
+	if err != nil {
+		return err
+	}
+
+	plugin, err := tools.Command(server.Context(), append([]string{request.Info.ProgramDirectory}, request.Args...)...)
+	if err != nil {
+		return err
+	}
+
+	closer, stdout, stderr, err := rpcutil.MakeRunPluginStreams(server, false)
+	if err != nil {
+		return err
+	}
+
+	plugin.Dir, plugin.Env = request.Pwd, append(plugin.Environ(), request.Env...)
+	plugin.Stdout, plugin.Stderr = stdout, stderr
+
+	return errors.Join(plugin.Run(), closer.Close())
+}
