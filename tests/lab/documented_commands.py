@@ -34,7 +34,7 @@ NOT_RUN = {
     r"\.venv/bin/python -m lab rehearse": "test_rehearsal.py::test_the_rehearsal_names_the_pod_at_which_the_upgrade_ends",
     r"pulumi stack change-secrets-provider": "the fixture `life` runs it with another provider",
     r"pulumi login": "the lab has its own login",
-    r"pulumi package add": "test_languages.py::test_the_program_in_typescript_compiles, with the SDK that it makes",
+    r"pulumi package add": "test_languages.py::test_the_yaml_example_creates_the_resources_of_a_python_program, with the entry that it adds",
     r"(age-keygen|aws|hcloud) ": "the lab lacks these tools",
     r"pulumi config set --path backup\.(ageKeyFile|restoreFrom s3:)": "test_restore.py::test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost",
     r"pulumi config set --path backup\.(bucket\.agePublicKey|schedule)|kubectl .* create job ": "test_restore.py::test_a_living_cluster_begins_to_back_itself_up",

@@ -2,24 +2,20 @@
 
 import re
 import shutil
-from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
 
 from lab.instance import Lab
-from oxide_components import Cluster, WorkerPool
-from tests.components.recording import record
 from tests.released import LAST, WHEELS
 
 from .availability import run_application
 from .examples import example_stack
 from .packages import copied_package, git_repository, uv
 from .released_state import untouched_nodes
-from .stacks import SERVER, TRACEBACK, Stack, typed
+from .stacks import SERVER, Stack, typed
 
 ROOT = Path(__file__).parents[2]
-PROJECTS = Path(__file__).parent / "joining"
 
 
 @pytest.fixture(scope="module")
@@ -74,13 +70,6 @@ def pool(cluster: Stack, virtualenv: Path) -> Stack:
     )
     pool.create({"cluster": "organization/joining/demo"})
     return pool
-
-
-def _project(source: str, stack: str, lab: Lab, virtualenv: Path) -> Stack:
-    folder = virtualenv.parents[1] / source
-    shutil.copytree(PROJECTS / source, folder)
-    (folder / ".venv").symlink_to(virtualenv)
-    return Stack(lab, folder, stack)
 
 
 def test_the_template_makes_a_cluster_with_the_installed_package_alone(cluster: Stack) -> None:
@@ -150,57 +139,3 @@ def test_a_whole_destroy_asks_no_node_to_leave(cluster: Stack) -> None:
 
     assert "drain" not in run.text
     assert cluster.cloud.servers.get_all(label_selector="cluster=demo") == []
-
-
-def test_a_program_in_yaml_makes_two_clusters_with_the_same_names_and_scales_one(
-    lab: Lab, virtualenv: Path
-) -> None:
-    stack = _project("yaml", "yaml", lab, virtualenv)
-    stack.create({"chart": str(ROOT / "lab" / "charts" / "cilium"), "workers": 1})
-    try:
-        stack.up()
-        nodes = ["yaml-batch-1", "yaml-cp-1", "yaml-worker-1"]
-        assert stack.ready_nodes() == nodes
-        assert _names(r["urn"] for r in stack.resources()) == _names(_made_in_python())
-
-        stack.set("workers", 2)
-        assert stack.up().changes == {"created": 4, "updated": 2}
-        assert stack.ready_nodes() == [*nodes, "yaml-worker-2"]
-        assert _west(stack) == ["west-cp-1"]
-
-        stack.set("workers", 500)
-        run = stack.run("preview")
-        assert run.code != 0
-        assert "Cluster yaml:workers: 500 is more than 100; use 0 to 100" in run.text
-        assert TRACEBACK not in run.text
-        stack.set("workers", 2)
-        stack.destroy()
-        assert stack.cloud_objects() == {}
-        assert _west(stack) == []
-    finally:
-        stack.discard()
-
-
-def _west(stack: Stack) -> list[str]:
-    """Servers of the other cluster."""
-    found = stack.cloud.servers.get_all(label_selector="cluster=west")
-    return sorted(server.name for server in found)
-
-
-def _made_in_python() -> list[str]:
-    """The URNs that the equivalent Python program declares."""
-
-    def build() -> None:
-        Cluster("west", {"control_planes": 1, "workers": 0, "admin_cidrs": ["127.0.0.0/8"]})
-        cluster = Cluster(
-            "yaml", {"control_planes": 1, "workers": 1, "admin_cidrs": ["127.0.0.0/8"]}
-        )
-        WorkerPool("batch", {"join": cluster.join, "count": 1, "server_type": "cx33"})
-
-    return [resource.urn for resource in record(build).registrations]
-
-
-def _names(urns: Iterable[str]) -> set[str]:
-    """Types and names of Oxide's resources and those under them."""
-    found = {urn.split("::", 2)[2].rpartition("$")[2] for urn in urns}
-    return {one for one in found if "pulumi:" not in one}

@@ -1,10 +1,11 @@
-"""Programs in other languages: those of docs/components.md fit the SDKs that Pulumi makes of the plugin's schema."""
+"""The examples in YAML and TypeScript run with Oxide as a Pulumi package, and its SDKs compile."""
 
 import json
 import os
 import re
 import shutil
 import subprocess
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,13 +14,22 @@ import yaml
 from mypy import api
 
 from lab import paths
+from lab.instance import Lab
 from lab.tools import stamps
 from lab.tools.build import GO_ENVIRONMENT
+from oxide_components import Cluster, WorkerPool
+from tests.components.recording import record
+from tests.planted_patches import PLANTED, STORED_AS_SECRET
+
+from .packages import copied_package
+from .stacks import TRACEBACK, Stack, typed
 
 LAB = paths.ROOT / "lab"
 SDKS = paths.LAB / "sdks"
 MODULE = "example.com/pulumi-oxide/sdk/go"
 """Pulumi's name for the module of a package without a repository."""
+
+NODES = ["yaml-batch-1", "yaml-cp-1", "yaml-worker-1"]
 
 PYTHON = """
 import pulumi
@@ -32,12 +42,21 @@ for name in ("kubeconfig", "talosconfig", "nodes", "admin_cidrs", "join"):
 """
 
 
-def _documented() -> dict[str, str]:
-    """The programs by their language."""
-    text = (
-        (paths.ROOT / "docs" / "components.md").read_text().partition("\n## Other languages\n")[2]
-    )
-    return dict(re.findall(r"```(\w+)\n(.*?)```", text, re.DOTALL))
+AUTOMATION = """
+const { LocalWorkspace } = require("@pulumi/pulumi/automation");
+const program = async () => require("./out/program.js");
+const names = { stackName: "typescript", projectName: "oxide-typescript" };
+LocalWorkspace.selectStack({ ...names, program }, { workDir: process.argv[2] })
+  .then((stack) => stack.preview({ onOutput: console.log }));
+"""
+"""Previews a program without the Node.js language host, which only Pulumi's releases have."""
+
+IN_THE_LAB = {
+    "controlPlanes": 1,
+    "adminCidrs": ["127.0.0.0/8"],
+    "cilium": {"chart": str(LAB / "charts" / "cilium")},
+}
+"""The arguments that a cluster needs in addition to those of the examples."""
 
 
 def _done(*command: object, folder: Path, **options: Any) -> str:
@@ -85,22 +104,98 @@ def sdks(schema: str) -> Path:
     return SDKS
 
 
-def test_the_program_in_yaml_names_what_the_schema_has(schema: str) -> None:
-    resources = json.loads(schema)["resources"]
-    program = yaml.safe_load(_documented()["yaml"])
-    outputs = {}
-    for name, one in program["resources"].items():
-        kind = resources[one["type"].replace("oxide:", "oxide:index:")]
-        assert one["properties"].keys() <= kind["inputProperties"].keys()
-        assert one["properties"].keys() >= set(kind.get("requiredInputs", ()))
-        outputs[name] = kind["properties"]
+@pytest.fixture(scope="module")
+def clone(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """A copy of the repository, after `pulumi install` in the YAML example."""
+    clone = copied_package(tmp_path_factory.mktemp("clone"))
+    shutil.copy(paths.ROOT / "requirements.txt", clone)
+    installed = shutil.ignore_patterns(".venv", "sdks", "node_modules")
+    for folder in ("plugin", "examples/yaml", "examples/typescript"):
+        shutil.copytree(paths.ROOT / folder, clone / folder, ignore=installed)
+    with pytest.MonkeyPatch.context() as patch:
+        # Oxide's dependencies come from the virtualenv of these tests.
+        patch.setenv("PIP_NO_DEPS", "1")
+        patch.setenv("PYTHONPATH", str(next(paths.VENV.glob("lib/python*/site-packages"))))
+        Stack(lab, clone / "examples" / "yaml", "yaml").ok("install")
+        yield clone
 
-    used = re.findall(r"\$\{(\w+)\.(\w+)}", _documented()["yaml"])
-    assert used
-    assert all(output in outputs[name] for name, output in used)
+
+@pytest.fixture(scope="module")
+def in_yaml(lab: Lab, clone: Path) -> Iterator[Stack]:
+    """The YAML example, with a second cluster and a secret patch."""
+    stack = Stack(lab, clone / "examples" / "yaml", "yaml")
+    project = yaml.safe_load((stack.project / "Pulumi.yaml").read_text())
+    resources = project["resources"]
+    resources["cluster"]["properties"] |= IN_THE_LAB
+    west = {**resources["cluster"]["properties"], "clusterName": "west", "workers": 0}
+    resources["west"] = {"type": "oxide:Cluster", "properties": west}
+    resources["batch"]["properties"]["configPatches"] = [{"fn::secret": STORED_AS_SECRET}]
+    (stack.project / "Pulumi.yaml").write_text(json.dumps(project))
+    stack.create({"workers": 1, "deletionProtection": False})
+    yield stack
+    stack.discard()
 
 
-def test_the_program_in_typescript_compiles(sdks: Path) -> None:
+def test_the_yaml_example_creates_the_resources_of_a_python_program(in_yaml: Stack) -> None:
+    in_yaml.up()
+
+    readme = (in_yaml.project / "README.md").read_text()
+    *_, access, nodes = re.findall(r"^    (\S.*)$", readme, re.MULTILINE)
+    shown = typed(in_yaml.lab, in_yaml.project, f"{access}\n{nodes}").stdout
+    assert re.findall(r"^(\S+) +Ready ", shown, re.MULTILINE) == NODES, shown
+    assert _names(one["urn"] for one in in_yaml.resources()) == _names(_declared_in_python())
+
+
+def test_oxide_config_masks_the_secrets_of_a_yaml_program(in_yaml: Stack, clone: Path) -> None:
+    oxide = clone / "plugin" / ".venv" / "bin" / "oxide"
+
+    config = _done(oxide, "config", "yaml-batch-1", folder=in_yaml.project, env=in_yaml.env)
+
+    assert "hostname: yaml-batch-1" in config
+    assert "nodeAnnotations:\n    '[secret]': '[secret]'" in config
+    assert PLANTED not in config
+
+
+def test_the_yaml_example_scales_one_cluster_and_is_destroyed(in_yaml: Stack) -> None:
+    def west() -> list[str]:
+        return [one.name for one in in_yaml.cloud.servers.get_all(label_selector="cluster=west")]
+
+    in_yaml.set("workers", 500)
+    run = in_yaml.run("preview")
+    assert run.code != 0
+    assert "Cluster cluster:workers: 500 is more than 100; use 0 to 100" in run.text
+    assert TRACEBACK not in run.text
+
+    in_yaml.set("workers", 2)
+    assert in_yaml.up().changes == {"created": 4, "updated": 2}
+    assert in_yaml.ready_nodes() == [*NODES, "yaml-worker-2"]
+    assert west() == ["west-cp-1"]
+
+    in_yaml.destroy()
+    assert (in_yaml.cloud_objects(), west()) == ({}, [])
+
+
+def _declared_in_python() -> list[str]:
+    """Return the URNs of the same program in Python."""
+
+    def build() -> None:
+        small = {"control_planes": 1, "admin_cidrs": ["127.0.0.0/8"]}
+        Cluster("west", {**small, "workers": 0})
+        cluster = Cluster("cluster", {**small, "cluster_name": "yaml", "workers": 1})
+        WorkerPool("batch", {"join": cluster.join, "count": 1})
+
+    return [resource.urn for resource in record(build).registrations]
+
+
+def _names(urns: Iterable[str]) -> set[str]:
+    """Return the types and names of the resources, without Pulumi's own."""
+    found = {urn.split("::", 2)[2].rpartition("$")[2] for urn in urns}
+    return {one for one in found if "pulumi:" not in one}
+
+
+def test_the_typescript_example_compiles_and_plans_its_nodes(
+    lab: Lab, clone: Path, sdks: Path
+) -> None:
     if shutil.which("npm") is None:
         pytest.skip("Node.js with npm is not installed")
     package = (sdks / "nodejs" / "package.json").read_text()
@@ -112,9 +207,12 @@ def test_the_program_in_typescript_compiles(sdks: Path) -> None:
         if installed.returncode != 0:
             pytest.skip(f"npm cannot install TypeScript: {installed.stderr}")
         stamps.record("sdks-npm", package)
-    (sdks / "program.ts").write_text(_documented()["typescript"])
+    stack = Stack(lab, clone / "examples" / "typescript", "typescript")
+    first = "  clusterName:"
+    program = (stack.project / "index.ts").read_text()
+    (sdks / "program.ts").write_text(program.replace(first, f"...{json.dumps(IN_THE_LAB)},{first}"))
     options = {
-        **{"strict": True, "noEmit": True, "skipLibCheck": True, "types": ["node"]},
+        **{"strict": True, "outDir": "out", "skipLibCheck": True, "types": ["node"]},
         **{"target": "es2020", "module": "commonjs", "moduleResolution": "node"},
         "paths": {"@pulumi/oxide": ["./nodejs/index.ts"]},
     }
@@ -123,10 +221,21 @@ def test_the_program_in_typescript_compiles(sdks: Path) -> None:
 
     _done(compiler, folder=sdks)
 
+    shutil.copy(sdks / "nodejs" / "package.json", sdks / "out" / "nodejs")
+    (clone / "@pulumi").mkdir()
+    (clone / "@pulumi" / "oxide").symlink_to(sdks / "out" / "nodejs")
+    (sdks / "preview.js").write_text(AUTOMATION)
+    stack.create({"workers": 1})
+    environment = {**stack.env, "NODE_PATH": str(clone)}
+    planned = _done("node", "preview.js", stack.project, folder=sdks, env=environment)
+    nodes = set(re.findall(r"oxide:index:Node (\S+) create", planned))
+    assert nodes == {"cluster-cp-1", "cluster-worker-1", "batch-1"}
+
 
 def test_the_program_in_go_passes_vet(sdks: Path, tmp_path: Path) -> None:
     program = tmp_path / "main.go"
-    program.write_text(_documented()["go"])
+    page = (paths.ROOT / "docs" / "components.md").read_text()
+    program.write_text(re.findall(r"```go\n(.*?)```", page, re.DOTALL)[0])
     # The lab's modules have all that the SDK needs.
     shutil.copy(LAB / "go.sum", tmp_path / "go.sum")
     requirement = f"\nrequire {MODULE} v0.0.0\nreplace {MODULE} => {sdks}/go\n"

@@ -1,0 +1,27 @@
+name: oxide-yaml
+description: A cluster and a second worker pool
+runtime: yaml
+packages:
+  oxide: ../../plugin
+config:
+  workers: { type: integer, default: 2 }
+  deletionProtection: { type: boolean, default: true }
+resources:
+  cluster:
+    type: oxide:Cluster
+    properties:
+      clusterName: ${pulumi.stack}
+      workers: ${workers}
+      deletionProtection: ${deletionProtection}
+  batch:
+    type: oxide:WorkerPool
+    properties:
+      join: ${cluster.join}
+      count: 1
+# The command `oxide` reads these outputs.
+outputs:
+  kubeconfig: ${cluster.kubeconfig}
+  talosconfig: ${cluster.talosconfig}
+  nodes: ${cluster.nodes}
+  adminCidrs: ${cluster.adminCidrs}
+  join: ${cluster.join}
