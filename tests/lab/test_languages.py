@@ -42,6 +42,9 @@ for name in ("kubeconfig", "talosconfig", "nodes", "admin_cidrs", "join"):
 """
 
 
+FRAGMENT_HEAD = "import pulumi\nimport oxide_components as oxide\nplane: oxide.ControlPlane\n"
+"""The names that a fragment in the manual takes from the program above it."""
+
 AUTOMATION = """
 const { LocalWorkspace } = require("@pulumi/pulumi/automation");
 const program = async () => require("./out/program.js");
@@ -254,7 +257,7 @@ def test_programs_in_python_fit_the_types(
     assert len(blocks) > 3
     files = []
     for number, program in enumerate([PYTHON, *blocks]):
-        head = "" if "import" in program else "import oxide_components as oxide\n"
+        head = "" if re.search(r"(import|from) \w*oxide", program) else FRAGMENT_HEAD
         files.append(tmp_path / f"program_{number}.py")
         files[-1].write_text(head + program)
     monkeypatch.setenv("MYPYPATH", str(sdks / "python"))
