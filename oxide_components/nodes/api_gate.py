@@ -43,9 +43,7 @@ _CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
 
 @record
 class ApiGateProps(Properties):
-    """Credentials of a cluster's Kubernetes API, and the add-ons that must not be disabled in
-    use.
-    """
+    """The credentials of a cluster's Kubernetes API, and the enabled add-ons."""
 
     cluster_name: str
     kubeconfig: Secret = ""
@@ -54,9 +52,12 @@ class ApiGateProps(Properties):
     restore_from: str | None = None
     """The etcd snapshot from which the cluster is restored, if any."""
     addons: Sequence[str] = ()
-    """Return the enabled add-ons that cannot be disabled while objects depend on them."""
+    """The enabled add-ons that cannot be disabled while Kubernetes objects depend on them."""
     control_plane: Endpoint | None = None
-    """The control plane of the kubeconfig's current context. Queried if its API does not start."""
+    """
+    The control plane that the kubeconfig's current context points to. If the Kubernetes API does
+    not start, Oxide asks this node's Talos API for the cause.
+    """
     talosconfig: Secret = ""
     can_fail_over: bool = False
     """Whether the cluster has several control planes."""
@@ -71,12 +72,14 @@ class ApiGateProps(Properties):
 
 
 class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
-    """Waits for the API of a new or restored cluster, and selects a control plane for Pulumi.
+    """
+    Waits for the Kubernetes API of a new or restored cluster, and selects the control plane that
+    Pulumi's Kubernetes provider connects to.
 
-    The Kubernetes provider has a single endpoint, and a refresh uses the one in the state. The
-    provider gets `skipUpdateUnreachable`, so that a refresh works while that endpoint is down. That
-    option also skips updates, so it is set only in runs in which this resource has found the
-    endpoint ready.
+    That provider has a single endpoint, and a refresh uses the endpoint in the state. The
+    provider's option `skipUpdateUnreachable` lets a refresh succeed while the endpoint is down. The
+    option would also skip updates silently, so Oxide sets it only in runs in which this resource
+    has found the endpoint ready.
     """
 
     def check(self, olds: ApiGateProps | None, news: ApiGateProps) -> Iterable[str]:
@@ -129,7 +132,11 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         return _selected(olds, news, 0) if is_known(news.kubeconfig) else news
 
     def read(self, props: ApiGateProps) -> ApiGateProps:
-        """Warn about expiring credentials or an unready API, which make other refreshes fail."""
+        """
+        Warn if the credentials expire soon or the Kubernetes API is not ready.
+
+        Expired credentials and an unready API both make the refresh of Kubernetes resources fail.
+        """
         if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
             log_warning(props.urn, f"the stack's {notice}; {RENEWAL}")
         if has_expired(props.kubeconfig):
@@ -149,9 +156,10 @@ def _needs_api(olds: ApiGateProps, news: ApiGateProps) -> bool:
 
 
 def _needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
-    """Return whether the Kubernetes provider needs a different control plane.
+    """
+    Return whether the Kubernetes provider needs to connect to a different control plane.
 
-    This costs one request if the current one is ready.
+    The check costs one request if the current control plane is ready.
     """
     if not news.run.has_program:
         return False
@@ -173,8 +181,8 @@ def _selected(olds: ApiGateProps, news: ApiGateProps, timeout: float) -> ApiGate
     api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
     servers = sorted(api.servers, key=lambda one: one != olds.serving)
     if olds.was_down and olds.can_fail_over and olds.serving in servers:
-        # Force a change: in `up --refresh`, the provider treats the cluster as unreachable until
-        # its inputs change.
+        # Select a different control plane even if this one is back. In `up --refresh`, the provider
+        # treats the cluster as unreachable until the provider's inputs change.
         servers.remove(olds.serving)
     serving = ""
 
@@ -201,9 +209,11 @@ def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProp
 
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
-    """Warn that this update renews expiring credentials.
+    """
+    Warn if this update renews credentials that are about to expire.
 
-    Only changed credentials are parsed, because renewal starts before the warning period.
+    Only credentials that this update changes are checked. Renewal starts earlier than the expiry
+    warning, so unchanged credentials cannot be about to expire.
     """
     old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
     if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):

@@ -1,6 +1,7 @@
-"""Bootstrap etcd on the first control plane, with checks that prevent a second cluster.
+"""
+Bootstrap etcd on the first control plane, with checks that prevent a second cluster.
 
-An empty etcd is bootstrapped only once. Any later bootstrap restores a snapshot.
+Only a new cluster is bootstrapped with an empty etcd. Any later bootstrap restores a snapshot.
 """
 
 import re
@@ -61,17 +62,22 @@ _NOT_YET = re.compile(r"FailedPrecondition|Unavailable")
 
 
 class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
-    """Checks every control plane for etcd data, and bootstraps only if none has any.
+    """
+    Checks every control plane for etcd data, and bootstraps etcd only if none has any.
 
-    If one has data, it succeeds without a bootstrap. Otherwise, if one is unreachable, it fails. A
-    replaced first control plane can therefore never start a second cluster, even while the existing
-    one is restarting.
+    If any control plane has data, the resource succeeds without a bootstrap. If none reports data
+    but one is unreachable, the resource fails. A replaced first control plane can therefore never
+    start a second cluster, even while the existing cluster is restarting.
     """
 
     reads_inputs = True
 
     def filled(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
-        """Select a different control plane as `contact` if the current one is off or deleted."""
+        """
+        Choose the control plane that issues the kubeconfig (`contact`).
+
+        The current choice is kept, unless its server is powered off or deleted.
+        """
         if olds is None or not olds.control_planes:
             return news
         running = {name for name, one in (olds.seen() or {}).items() if one.status != "off"}
@@ -87,12 +93,15 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         return [refusal] if refusal else []
 
     def diff(self, olds: BootstrapProps, news: BootstrapProps) -> bool:
-        """Return True if a restore is requested, `contact` changes, or a server needs attaching.
+        """
+        Return True if a restore is requested, a different control plane has to issue the
+        kubeconfig, or a server has to be attached to the private network.
 
-        Only `restore_from` can trigger another bootstrap. Control planes are attached to the
-        private network here, because the load balancer accepts only attached servers. Pulumi also
-        calls this method just before it replaces a server, and it raises if etcd would lose its
-        data or its quorum.
+        Only `restore_from` can trigger another bootstrap. This resource attaches control planes to
+        the network because the load balancer accepts only attached servers as targets.
+
+        Pulumi also calls this method just before it replaces a server. The method then raises if
+        the replacement would lose etcd's data or quorum.
         """
         if refusal := refusals.replacement_refusal(olds, news):
             raise OxideError(refusal)
@@ -111,7 +120,10 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         return props
 
     def update(self, _olds: BootstrapProps, news: BootstrapProps) -> BootstrapProps:
-        """Restore the snapshot if etcd has no data. Without a snapshot, only attach servers."""
+        """
+        Attach control planes to the private network if needed, and restore the snapshot if one is
+        set and no control plane has etcd data.
+        """
         if not news.restore_from:
             _attach(news)
         elif holder := _bootstrap(news):
@@ -154,7 +166,10 @@ class Bootstrap(
 
 
 def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
-    """Bootstrap etcd and return None, or return the name of a control plane that has data."""
+    """
+    Bootstrap etcd and return None. If a control plane already has etcd data, skip the bootstrap and
+    return that control plane's name.
+    """
     nodes, urn, snapshot = props.control_planes, props.urn, props.restore_from
     first = nodes[0]
     with props.locked() as talosctl:
@@ -189,7 +204,8 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
             lambda: revive_kubelet(machine, urn),
         )
         if snapshot and holder is None:
-            # Wait here: no other resource waits for control planes whose servers were kept.
+            # Wait for all members here: if a restore reuses the existing servers, no other resource
+            # waits for them.
             wait_until(
                 "the control planes to join etcd",
                 urn,
@@ -255,10 +271,11 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) 
 
 
 def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
-    """Power on an unreachable control plane's server, or warn that the server does not exist.
+    """
+    Power on an unreachable control plane's server, or warn that the server does not exist.
 
-    If the cluster `is_new`, also change the server to the desired type. `Repairs` cannot do that,
-    because it needs a kubeconfig from a control plane.
+    In a new cluster (`is_new`), also change the server to the desired type. The `Repairs` resource
+    normally does that, but it needs a kubeconfig from a running control plane.
     """
     project = Project.of(props.run, props.cluster_name)
     # Servers without public IPs are created powered off, so a killed run can leave one off.

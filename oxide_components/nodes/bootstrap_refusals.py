@@ -24,8 +24,9 @@ from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 from .old_cluster import running_refusal
 
 ANSWER_TIMEOUT = 5.0
-"""Timeout in seconds for requests to Hetzner, and to control planes that Hetzner does not list. A
-timeout counts as unknown, not as deleted.
+"""
+Timeout in seconds for requests to Hetzner, and for probing control planes that Hetzner does not
+list. A server is never assumed to be deleted because a request timed out.
 """
 
 QUORUM_TIMEOUT = 30.0
@@ -78,7 +79,10 @@ class BootstrapProps(ClusterAccess):
     server Pulumi is about to replace.
     """
     way_to: Mapping[str, Way] = flattened()
-    """IP addresses of each control plane. These stay known while a server is being replaced."""
+    """
+    IP addresses of each control plane, by node name. Unlike `control_planes`, these stay known to
+    `diff` while Pulumi replaces a server.
+    """
     subnet_id: str = ""
     """Subnet of the control planes."""
     outside: Sequence[str] = ()
@@ -114,8 +118,8 @@ class BootstrapProps(ClusterAccess):
         public = {node.public_address for node in self.control_planes if node.is_public}
         with suppress(OxideError):
             project = Project.of(self.run, self.cluster_name, ANSWER_TIMEOUT)
-            # Primary IPs are unique to this cluster. Without them, fall back to labelled placement
-            # groups.
+            # Prefer primary IPs, because an IP address identifies this cluster exactly. If the
+            # cluster has none, look for placement groups with its label.
             if public:
                 return any(one.ip in public for one in project.all("primary IP"))
             return bool(project.all("placement group", f"{LABEL_CLUSTER}={self.cluster_name}"))
@@ -135,10 +139,12 @@ def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
 
 
 def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """Compare the control planes in the state with Hetzner, and return an error message or None.
+    """
+    Return an error message if the control planes in the state and at Hetzner differ in a way that
+    makes this run unsafe, else None.
 
-    Missing servers do not prove a loss: the token may belong to another project, and a refresh with
-    it may have emptied the state.
+    Missing servers do not prove that the cluster is lost: the token may belong to another project.
+    A refresh with such a token may also have removed existing servers from the state.
     """
     existing = {node.name for node in olds.control_planes if node.is_among(seen)}
     unknown = {node.name for node in news.control_planes if not is_known(node.server_id)}
@@ -164,9 +170,11 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str
 
 
 def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """Return an error message if a control plane's public IP was changed outside Oxide.
+    """
+    Return an error message if a control plane's public IP was changed outside Oxide, and this run
+    would therefore create an unused primary IP.
 
-    It is an error only if this run would create an unused primary IP. Otherwise log a warning.
+    If the IP was changed but the run would create no primary IP, only log a warning.
     """
     wanted = {node.name: node for node in news.control_planes}
     for old in olds.control_planes:
@@ -207,7 +215,7 @@ def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
         # The node may run on a newer server with the same IP address.
         if found and (node.is_among(seen) or public_address(found) in ("", node.public_address)):
             return None
-    # A response proves that it is this cluster: no other accepts these credentials.
+    # A node that responds belongs to this cluster, because no other accepts these credentials.
     with Talosctl(str(recorded.talosconfig)) as talosctl:
         for node in nodes:
             with suppress(TalosError):
@@ -231,7 +239,10 @@ def _all_new(olds: BootstrapProps, news: BootstrapProps) -> bool:
 
 
 def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """Return an error message if so many servers were deleted that new ones cannot join etcd."""
+    """
+    Return an error message if so many control plane servers were deleted that etcd has lost its
+    quorum, so that their replacements cannot join. Otherwise return None.
+    """
     if _all_new(olds, news):
         return None
     before, nodes = {node.name: node for node in olds.control_planes}, news.control_planes
@@ -251,10 +262,13 @@ def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) ->
 def lost_quorum(
     gone: Sequence[str], members: int, left: Sequence[Endpoint], talosconfig: str
 ) -> str | None:
-    """Return an error message if etcd has lost its quorum with the `gone` servers, else None."""
+    """
+    Return an error message if etcd has lost its quorum because the servers of the `gone` control
+    planes were deleted, else None.
+    """
     if not gone or etcd.Quorum(members=members, voting=members - len(gone)).holds:
         return None
-    # Query etcd before concluding that: some of the deleted nodes may never have joined.
+    # Confirm the loss with etcd: some of the deleted nodes may never have been members.
     with Talosctl(str(talosconfig)) as talosctl:
         if not _missing_quorum(talosctl, left):
             return None
@@ -266,10 +280,12 @@ def lost_quorum(
 
 
 def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | None:
-    """Return an error message if Pulumi is about to replace a control plane that etcd needs.
+    """
+    Return an error message if Pulumi is about to replace a control plane that etcd needs.
 
-    Before a delete-before-replace, Pulumi calls `diff` on each dependent resource, with every
-    property that depends on the server unknown. Only in that call is `control_planes` unknown.
+    Before Pulumi deletes a server in order to replace it, it calls `diff` on each dependent
+    resource, and passes every property that depends on the server as unknown. This function detects
+    that call by an unknown `control_planes`.
     """
     if is_known(news.control_planes):
         return None

@@ -27,21 +27,27 @@ from .node_info import NodeInfo
 
 
 class ClusterArgs(ClusterFacts):
-    """Cluster-wide values for every node's machine config. `Cluster` takes `ClusterDict`
-    instead.
+    """
+    The cluster-wide values that go into every node's machine config.
+
+    This is not the argument type of the `Cluster` component, which is `ClusterDict`.
     """
 
     kubernetes_version: pulumi.Input[str]
     """Kubernetes version without the `v` prefix, for example 1.35.4."""
     config_contract: pulumi.Input[str]
-    """Talos version whose config format is generated. Fixed when the cluster is created."""
+    """
+    The Talos version whose machine config format Oxide generates. It is set when the cluster is
+    created, and does not change with upgrades.
+    """
     machine_secrets: pulumi.Input[MachineSecrets]
     """The cluster's CAs, keys and tokens, as returned by `TalosSecrets`."""
     uid: NotRequired[pulumi.Input[str | None]]
     """Unique ID of the cluster, set as a label on its servers. Default: no such label."""
     ssh_key_id: NotRequired[pulumi.Input[str | None]]
-    """ID of the SSH key for new servers. Default: none, so Hetzner emails a root password for
-    each.
+    """
+    ID of the SSH key for new servers. Default: none, in which case Hetzner emails a root password
+    for each new server.
     """
     placement_groups: NotRequired[pulumi.Input[bool | None]]
     """Whether new servers join their pool's placement group. Default: true."""
@@ -62,7 +68,8 @@ def machine_configuration(
     """
     generate = partial(_generated, machine_type, parent)
     if dry_run.is_requested():
-        # A `join` has more keys, and some of them wait for nodes.
+        # Keep only the `ClusterArgs` keys. `cluster` may be a `JoinArgs`, some of whose other
+        # values resolve only once the nodes exist.
         args = {key: one for key, one in cluster.items() if key in ClusterArgs.__annotations__}
         return reported(generate, machine_type, args, node, patches)
     return generate(cluster, node, patches)

@@ -28,13 +28,16 @@ class DrainInputs(ClusterAccess):
     wait_for: Sequence[WaitCondition] = ()
     """The `rollout.waitFor` conditions that must hold before each drain."""
     load_balancer: str = ""
-    """Name of the API load balancer, or empty. A control plane is removed from it before a
-    restart.
+    """
+    Name of the API load balancer, or empty if there is none. Oxide removes a control plane from the
+    load balancer before it restarts that node.
     """
 
 
 class ClusterNode:
-    """Takes one node out of service and back: its Node object, pods and load balancer targets.
+    """
+    Takes one node out of service and returns it to service: cordons, drains and uncordons it, and
+    updates the load balancer targets.
 
     Every method is idempotent and tolerates a missing Node object.
     """
@@ -47,7 +50,11 @@ class ClusterNode:
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
-        """Cordon the node for the `with` block. Uncordon it on an error, unless it `went_down`."""
+        """
+        Cordon the node, then run the `with` block.
+
+        If the block raises, uncordon the node, unless it has already been shut down or rebooted.
+        """
 
         def undo() -> None:
             if not self.went_down:
@@ -101,7 +108,11 @@ class ClusterNode:
         return not staying
 
     def put_back(self) -> None:
-        """Remove Oxide's cordon and load balancer exclusion, even those of an interrupted run."""
+        """
+        Uncordon the node and include it in Service load balancers again.
+
+        This undoes only Oxide's changes, including those that an interrupted run has left behind.
+        """
         node = self._include_in_services()
         if node and node.has_cordon_annotation:
             self.api.set_unschedulable(self.name, False)

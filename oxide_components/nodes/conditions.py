@@ -26,10 +26,12 @@ class UnmetConditionError(OxideError):
 
 
 def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str) -> None:
-    """Wait until all conditions hold at the same time, each for its `stableFor` duration.
+    """
+    Wait until all `rollout.waitFor` conditions hold at once, each for its `stableFor` duration.
 
     Call this before cordoning, because storage systems do not rebuild replicas on a cordoned node.
-    A node that is down does not wait: it may be the cause, and draining it does no further harm.
+    The wait is skipped if the node is down: the node may be the reason why a condition is unmet,
+    and draining it does no further harm.
     """
     if not cluster.wait_for:
         return
@@ -63,7 +65,7 @@ def warn_of_conditions(api: KubernetesApi, cluster: DrainInputs) -> None:
 
 
 class _Watch:
-    """Tracks how long one condition has been met, or unmatched, during one wait."""
+    """Tracks how long one `rollout.waitFor` condition has been met, or has matched no object."""
 
     def __init__(self, check: ConditionCheck, start: float) -> None:
         self._check, self._start = check, start

@@ -39,8 +39,10 @@ class ConfigCheckProps(ValidatedProps):
 
 
 class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
-    """Validates configs in `check`. It needs no update, because Pulumi records its inputs
-    anyway.
+    """
+    Validates machine configs in `check`.
+
+    The resource never needs an update, because Pulumi records changed inputs even without one.
     """
 
     def filled(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> ConfigCheckProps:
@@ -48,7 +50,8 @@ class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
 
     def check(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> Iterable[str]:
         if olds is None and _may_have_server(news):
-            # The nodes come from an earlier Oxide release, so validate them as existing nodes.
+            # The servers were created by an Oxide release without this resource, so validate their
+            # configs as those of existing nodes.
             olds = ConfigCheckProps()
         return config_refusals(olds, news, news.component, warn=True)
 

@@ -1,4 +1,8 @@
-"""Reports each machine config of a preview to `oxide config`, even before the cluster exists."""
+"""
+Send the machine configs that a preview generates to the `oxide config` command.
+
+This works even before the cluster exists.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -13,7 +17,10 @@ from oxide_components.talos.machine_config import NodeFacts
 from oxide_components.talos.throwaway_secrets import throwaway_secrets
 
 Generate = Callable[[Any, NodeFacts, Sequence[pulumi.Input[str]]], pulumi.Output[str]]
-"""Generates a config from a cluster's arguments, a node's facts and the node's patches."""
+"""
+A function that generates a machine config from the cluster's arguments, the node's own values and
+the node's patches.
+"""
 
 
 def reported(
@@ -23,7 +30,11 @@ def reported(
     node: NodeFacts,
     patches: Sequence[pulumi.Input[str]],
 ) -> pulumi.Output[str]:
-    """Return the result of `generate`, which resolves once the config has been reported."""
+    """
+    Generate a node's machine config, and send it to the `oxide config` command.
+
+    Return the config as an output that resolves only after it has been sent.
+    """
     config = generate(cluster, node, patches)
 
     async def report() -> None:
@@ -34,7 +45,7 @@ def reported(
         }
         facts = {key: await inputs.resolved(value) for key, value in dump(node).items()}
         shared = known.get("config_patches") or []
-        # A list that is unknown as a whole counts as one patch.
+        # If the whole list of cluster-wide patches is unknown, count it as one unknown patch.
         given = [
             await inputs.resolved(one)
             for one in (*(shared if isinstance(shared, list) else [shared]), *patches)
@@ -59,7 +70,8 @@ def reported(
         )
         dry_run.send(config=desired, secrets=inputs.secrets)
 
-    # Tie the report to the config: a component's plugin waits only for outputs that resources use.
+    # Make the returned config depend on the report. Otherwise a component's plugin could exit
+    # before sending it, because the plugin waits only for outputs that resources use.
     done: pulumi.Output[None] = pulumi.Output.from_input(report())
     return pulumi.Output.secret(done.apply(lambda _: config))
 
@@ -71,7 +83,11 @@ class _Inputs:
         self.secrets: list[Any] = []
 
     async def resolved(self, value: Any, *, is_masked: bool = True) -> Any:
-        """Return the plain value, or an output if it is unknown. Lists resolve entry by entry."""
+        """
+        Return an input's plain value, or an output if the value is unknown in the preview.
+
+        The entries of a list are resolved separately.
+        """
         if isinstance(value, list | tuple):
             return [await self.resolved(one) for one in value]
         output: pulumi.Output[Any] = pulumi.Output.from_input(value)

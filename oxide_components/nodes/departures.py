@@ -1,8 +1,10 @@
-"""Prevent the deletion of a server until its node has been removed from the cluster.
+"""
+Prevent the deletion of a server until its node has been removed from the cluster.
 
-Normally Pulumi deletes nothing after a failure. But with `--continue-on-error` it would delete the
-servers of undrained nodes, and with `--target` it may skip `Roster` altogether. So `Node.delete`
-raises, and Pulumi then keeps the server that the `Node` depends on.
+The `Roster` resource drains and removes nodes, and normally Pulumi deletes nothing if that fails.
+But with `--continue-on-error` Pulumi would delete the servers of undrained nodes, and with
+`--target` it may skip `Roster` altogether. In these cases the deletion of the `Node` resource
+fails, so Pulumi keeps the server that the `Node` depends on.
 """
 
 from collections.abc import Iterable
@@ -12,9 +14,11 @@ from oxide_components.errors import OxideError
 
 
 def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
-    """Record that `Roster` is part of this run, and block the deletion of the named nodes.
+    """
+    Block the deletion of the named nodes' servers until `allow_deletion` is called for them.
 
-    This does nothing in `pulumi destroy`, which deletes all servers without draining them.
+    The call also records that this run includes `Roster`, the resource that removes nodes. It does
+    nothing in `pulumi destroy`, which deletes all servers without draining them.
     """
     if run.has_program:
         run.has_roster = True

@@ -13,12 +13,19 @@ from oxide_components.talos.talosctl import Talosctl
 from .waiting import wait_for
 
 ETCD_TIMEOUT = 120.0
-"""Seconds to keep trying to remove a member. etcd rejects that while another one is unhealthy."""
+"""
+Seconds to keep trying to remove an etcd member. etcd rejects the removal while another member is
+unhealthy.
+"""
 
 
 @dataclass(frozen=True)
 class Membership:
-    """The etcd member of a control plane. All calls go through the `staying` control planes."""
+    """
+    Queries and removes the etcd member of one control plane.
+
+    All requests go through the control planes that remain in the cluster (`staying`).
+    """
 
     talosctl: Talosctl
     node: Endpoint | PlannedNode
@@ -61,7 +68,11 @@ class Membership:
 
 
 def power_off(project: Project, name: str, membership: Membership | None) -> None:
-    """Power off a server and remove its etcd member. A node that keeps running could rejoin."""
+    """
+    Power off a node's server, and remove its etcd member if `membership` is given.
+
+    The power-off is needed because a node that keeps running could rejoin the cluster.
+    """
     if membership:
         # Remove the member before the power-off: if it has rejoined, etcd may need its vote.
         membership.end(by_itself=False)

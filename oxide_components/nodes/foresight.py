@@ -1,4 +1,8 @@
-"""Preview what removing nodes does to their pods. The update checks again before each removal."""
+"""
+Report in a preview how the removal of nodes would affect their pods.
+
+The update repeats these checks before it removes each node.
+"""
 
 import time
 from collections.abc import Collection, Iterable

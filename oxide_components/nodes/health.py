@@ -18,8 +18,9 @@ COMPONENTS = frozenset({"kube-apiserver", "kube-controller-manager", "kube-sched
 """The control plane components. Each runs as a static pod named `<component>-<node>`."""
 
 _LEASE_INTERVAL = timedelta(seconds=9.5), timedelta(seconds=11)
-"""Range of the time between two lease renewals of a running kubelet. A kubelet that has just
-started renews immediately.
+"""
+The shortest and longest time between two lease renewals of a kubelet that keeps running. A restart
+breaks this rhythm, because a kubelet renews its lease as soon as it starts.
 """
 
 _TALOS_MARKS = "talos.dev/"
@@ -43,7 +44,11 @@ class Health:
         self._control_planes = {node.name: node for node in control_planes}
 
     def unhealthy_reason(self, name: str, boot_id: str = "") -> str | None:
-        """Return why a node is unhealthy, or None. Its kubelet must report `boot_id`, if given."""
+        """
+        Return why a node is unhealthy, or None if it is healthy.
+
+        If `boot_id` is given, the node also counts as unhealthy until its kubelet reports that ID.
+        """
         return self.unhealthy_reason_of(name, self._api.node(name), boot_id)
 
     def unhealthy_reason_of(
@@ -69,18 +74,23 @@ class Health:
         return f"etcd: {'; '.join(reasons)}" if reasons else None
 
     def cause(self, machine: TalosNode) -> str:
-        """Return the cause of a failed startup according to Talos, or an empty string."""
+        """
+        Ask Talos why the node's services or control plane components have not started.
+
+        Return an empty string if Talos shows no cause.
+        """
         return startup_obstacle(machine, is_control_plane=machine.name in self._control_planes)
 
     def sign_of_life(self, name: str, reported_at: str | None = None) -> Callable[[], str | None]:
-        """Return a check that passes once the kubelet has renewed its lease since the first call.
+        """
+        Return a check function that passes once the kubelet has renewed its lease.
 
-        The Ready condition is not enough: it stays true for most of a minute after a kubelet loses
-        its connection.
+        Only renewals after the function's first call count. The Ready condition is not enough: it
+        stays true for most of a minute after a kubelet loses its connection.
 
-        If the change can restart the kubelet, pass the time of its last status report as
-        `reported_at`. A crash-looping kubelet renews its lease at each start, so the check then
-        needs a new status report, or three renewals at the regular interval.
+        If a config change can restart the kubelet, pass the time of the kubelet's last status
+        report as `reported_at`. A crash-looping kubelet renews its lease at each start, so the
+        check then requires a new status report, or three renewals at the regular interval.
         """
         leases: list[str | None] = []
 
@@ -116,7 +126,11 @@ class Health:
 
 
 def _is_regular(leases: Sequence[str | None]) -> bool:
-    """Return whether the last three lease renewals were evenly spaced, which means no restart."""
+    """
+    Return whether the last three lease renewals came at the kubelet's regular interval.
+
+    If they did, the kubelet has not restarted in between.
+    """
     times = [datetime.fromisoformat(lease) for lease in leases[-3:] if lease]
     low, high = _LEASE_INTERVAL
     return len(times) == 3 and all(low < later - time < high for time, later in pairwise(times))

@@ -14,11 +14,12 @@ _CREDENTIALS: Final = frozenset({"machine_secrets", "kubeconfig", "talosconfig",
 
 
 class JoinArgs(ClusterArgs):
-    """The data that `WorkerPool` needs to join a cluster, as returned by `Cluster.join`.
+    """
+    The data that `WorkerPool` needs to join a cluster, as returned by `Cluster.join`.
 
-    A stack can export it for other programs. Without `control_planes`, `kubeconfig` and
-    `talosconfig`, a pool only creates servers, and does not update or drain its nodes. `Cluster`
-    does that for its own pools.
+    A stack can export this data for other programs. If `control_planes`, `kubeconfig` and
+    `talosconfig` are missing, a pool only creates servers, and does not update or drain its nodes.
+    For the pools in its own settings, `Cluster` does the updates and drains itself.
     """
 
     location: pulumi.Input[str]
@@ -34,7 +35,10 @@ class JoinArgs(ClusterArgs):
     ipv6: NotRequired[pulumi.Input[bool]]
     """Whether new servers get a public IPv6 network in addition to IPv4. Default: true."""
     identity: NotRequired[pulumi.Input[str]]
-    """URN of the `ClusterIdentity` resource. If that is deleted too, workers are not drained."""
+    """
+    URN of the cluster's `ClusterIdentity` resource. If a run deletes that resource along with the
+    pool, the whole cluster is being deleted, so the workers are not drained.
+    """
     control_planes: NotRequired[pulumi.Input[Sequence[Mapping[str, pulumi.Input[str]]]]]
     """The `name`, `private_address` and `public_address` of each control plane."""
     kubeconfig: NotRequired[pulumi.Input[str]]
@@ -54,10 +58,11 @@ class JoinArgs(ClusterArgs):
 
 
 def separate_fields(join: pulumi.Input[JoinArgs]) -> JoinArgs:
-    """Split `join` into one output per field, and keep only the credentials secret.
+    """
+    Split `join` into one output per field. Only the fields that hold credentials stay secret.
 
-    A value from another stack is a single secret output, so previews would hide all details of the
-    new servers.
+    A `join` from another stack is a single secret output. Without the split, previews would hide
+    all details of the new servers.
     """
     if isinstance(join, Mapping):
         return join

@@ -18,7 +18,10 @@ class NodeInfo(TypedDict):
     resource_name: str
     """Pulumi name of the node's resources, such as `cluster-worker-1`."""
     name: pulumi.Input[str]
-    """Server name, hostname and Node name. An output only if the cluster is in another program."""
+    """
+    The server name, which is also the hostname and the Kubernetes node name. It is a plain string,
+    unless the cluster is declared in another program.
+    """
     role: str
     """Either `control-plane` or `worker`."""
     pool: str
@@ -36,7 +39,10 @@ class NodeInfo(TypedDict):
     names: NotRequired[Sequence[pulumi.Resource]]
     """The reverse DNS resources of the node's public IPs. Default: none."""
     lacks: NotRequired[pulumi.Output[ServerDrift]]
-    """The server's drift according to the state, such as missing labels. Default: none."""
+    """
+    The labels, firewalls and other properties that the server should have but lacks, according to
+    the Pulumi state. Default: none.
+    """
     server_type: pulumi.Input[str]
     """The desired Hetzner server type. An existing server may still have a different one."""
     fallback_types: NotRequired[Sequence[str]]
@@ -48,7 +54,9 @@ class NodeInfo(TypedDict):
 
 
 class RosterNode(TypedDict):
-    """One desired node of a cluster, as an input for `Roster`."""
+    """
+    One desired node of a cluster, as an input for `Roster`, the resource that lists all nodes.
+    """
 
     name: pulumi.Input[str]
     """Server name."""

@@ -25,10 +25,12 @@ class Power(StrEnum):
 
 @dataclass(frozen=True, kw_only=True)
 class Observed:
-    """A snapshot of one node's state. None means unknown, never unchanged or deleted.
+    """
+    One node's state at one point in time.
 
-    Each `with_` method returns a copy with the data from one source. If that source is unreachable,
-    its error is stored in `silent`.
+    A field that is None is unknown. It never means that the value is unchanged or was deleted. Each
+    `with_` method returns a copy with the data from one source, such as Talos or Kubernetes. If
+    that source is unreachable, the copy has the error in `silent`.
     """
 
     name: str
@@ -73,25 +75,29 @@ class Observed:
         return self.down_reason is not None
 
     def with_server(self, server: BoundServer | None) -> Self:
-        """Add the server's power state and type. Pass None only if it is known to be deleted."""
+        """
+        Return a copy with the server's power state and type.
+
+        Pass None only if the server is known to be deleted.
+        """
         if server is None:
             return replace(self, power=Power.GONE, server_type=None)
         power = Power.OFF if server.status == "off" else Power.ON
         return replace(self, power=power, server_type=server.server_type.name)
 
     def with_node(self, node: KubeNode | None) -> Self:
-        """Add a Node object that was already fetched. Pass None if the node has none."""
+        """Return a copy with an already fetched Node object. Pass None if the node has none."""
         return replace(self, is_registered=node is not None, node=node)
 
     def with_kubernetes(self, api: KubernetesApi) -> Self:
-        """Fetch the Node object and add it."""
+        """Fetch the Node object, and return a copy that includes it."""
         return self._asked("Kubernetes", lambda: self.with_node(api.node(self.name)))
 
     def with_lease(self, api: KubernetesApi) -> Self:
         return self._asked("Kubernetes", lambda: replace(self, lease=api.last_report(self.name)))
 
     def with_control_plane(self, health: Health) -> Self:
-        """Add the health of a control plane's API server and etcd member."""
+        """Return a copy with the health of a control plane's API server and etcd member."""
         if not self.is_control_plane:
             return self
         serves, votes = health.api_reason(self.name) is None, not health.etcd_reason(self.name)

@@ -1,6 +1,8 @@
-"""Connect to a cluster in order to remove nodes.
+"""
+Connect to a cluster in order to remove nodes.
 
-A fresh kubeconfig is fetched from Talos, so an expired or missing one does not block a removal.
+A fresh kubeconfig is fetched from Talos, so a removal works even if the stack's kubeconfig has
+expired or is missing.
 """
 
 from collections.abc import Sequence
@@ -33,7 +35,7 @@ def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[l
 def fresh_kubeconfig(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], cluster_name: str, timeout: float
 ) -> str:
-    """Fetch a kubeconfig from the first control plane, with a context for each of them."""
+    """Fetch a kubeconfig from the first control plane, and add a context for each control plane."""
     raw = ask(talosctl, control_planes[0], "kubeconfig", "-", timeout=timeout)
     hosts = [(node.name, node.public_address) for node in control_planes]
     return external_kubeconfig(raw, cluster_name, hosts, None)

@@ -25,9 +25,11 @@ RETURN_TIMEOUT = 900.0
 
 
 def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
-    """Return nodes to service. Rebuild any that a removal took out of etcd or shut down.
+    """
+    Return nodes to service after their removal was reverted.
 
-    Without a rebuild, such a node would boot with its original config and Kubernetes version.
+    A node that the removal has already taken out of etcd or shut down is rebuilt. If it were only
+    powered on, it would boot with the config and Kubernetes version that it was created with.
     """
     with cluster.locked() as talosctl:
         reachable, silence = answering(talosctl, cluster.control_planes)
@@ -54,8 +56,8 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
     address = me.private_address if me else _worker_address(node)
     machine = TalosNode(talosctl, name, address, reachable)
     has_left_etcd = me and Membership(talosctl, me, reachable, node.urn).member() is None
-    # Never rebuild a node with local volumes. Removals do not wipe those, so it is down for another
-    # reason.
+    # Never rebuild a node that has local volumes. A removal never wipes such a node, so it must be
+    # down for another reason.
     if (has_left_etcd or _was_shut_down(node, machine)) and not placement(node.api, [name]).erased:
         _renew(node, talosctl, machine)
     elif node.project.power(name, on=True) or not node.api.node(name) or machine.silent_reason():
@@ -67,9 +69,10 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
 
 
 def _was_shut_down(node: ClusterNode, machine: TalosNode) -> bool:
-    """Return whether a removal powered off the server, which happens after the cordon and reset.
+    """
+    Return whether a node removal has cordoned, reset and powered off this node.
 
-    Being unreachable is no proof: the node may have crashed with its data intact.
+    It is not enough that the node is unreachable: it may have crashed with its data intact.
     """
     found = node.api.node(node.name)
     if found and not found.is_cordoned:

@@ -44,7 +44,11 @@ class _Plan:
 
 
 def refuse_rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str) -> None:
-    """Run only the checks of `rebuild`, before a drain. Raise UntouchedError if one fails."""
+    """
+    Check that the node can be rebuilt, without changing anything. Call this before the drain.
+
+    Raises UntouchedError if one of the checks of `rebuild` fails.
+    """
     _plan(node, talosctl, image_id, config)
 
 
@@ -168,7 +172,10 @@ def _healthy_majority(
 def _matched(
     talosctl: Talosctl, config: str, healthy: Sequence[Endpoint], *, is_control_plane: bool
 ) -> str:
-    """Return the config with the Kubernetes versions of a healthy control plane."""
+    """
+    Return `config` with its Kubernetes versions replaced by those that a healthy control plane
+    runs.
+    """
     model = healthy[0]
     live = TalosNode(talosctl, model.name, model.private_address, healthy).config()
     # Do not restore a CA that has been rotated outside Oxide.
@@ -177,8 +184,8 @@ def _matched(
     if is_control_plane and (problem := drift(live, config)):
         fix = drift_fix(ROLE_CONTROL_PLANE, model.private_address)
         raise OxideError(f"{model.name} {problem}; {fix}")
-    # Safe during an upgrade: kubelets are upgraded last, so this one is no newer than any API
-    # server.
+    # This is safe during an upgrade: kubelets are upgraded last, so the copied kubelet version is
+    # no newer than any API server.
     return with_versions_of(live, config)
 
 

@@ -41,9 +41,11 @@ RESET_TIMEOUT = 180.0
 
 
 class ProtectedError(UntouchedError):
-    """Deletion protection is enabled at Hetzner, or could not be checked.
+    """
+    Deletion protection is enabled at Hetzner, or could not be checked.
 
-    Unlike an unreachable cluster, this always stops the deletion of a pool.
+    This error always stops the deletion of a pool, whereas an unreachable cluster may only cause a
+    warning.
     """
 
 
@@ -160,8 +162,11 @@ def _refuse_without_server(
     staying: Sequence[Endpoint],
     recorded: Sequence[Endpoint],
 ) -> None:
-    """Servers are created after removals, so a server that etcd needs first requires a separate
-    run.
+    """
+    Raise if control planes are being removed while one that remains has no server.
+
+    etcd needs the remaining control plane for the removal, but Pulumi creates servers only after
+    removals. The user therefore has to recreate the server in a separate run first.
     """
     if not (names := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]):
         return
@@ -186,7 +191,8 @@ def _refuse_unhealthy(
         problem = ""
         if reason := health.etcd_reason(*names):
             problem = f"etcd would lose its quorum: {reason.removeprefix('etcd: ')}"
-        # Require Ready nodes only if a removed one is Ready. Before Cilium is installed, none is.
+        # Require the remaining nodes to be Ready only if a node to be removed is Ready. Before
+        # Cilium is installed, no node is.
         elif any(node.is_ready for node in api.list_nodes() if node.name in removed):
             reasons = [f"{name} {why}" for name in names if (why := health.unhealthy_reason(name))]
             problem = "; ".join(reasons)
@@ -219,9 +225,10 @@ def _cordoned(nodes: Sequence["RemovedNode"], urn: str | None) -> Iterator[None]
 
 
 def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
-    """Remove the nodes one at a time, and return an error message for each that failed.
+    """
+    Remove the nodes one at a time, and return an error message for each that failed.
 
-    After one control plane fails, the other control planes are skipped.
+    If the removal of one control plane fails, the remaining control plane removals are skipped.
     """
     failures: list[str] = []
     stop = ""
@@ -244,7 +251,7 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
     for node in nodes:
         if not node.is_control_plane:
             leave(node)
-    # Remove unhealthy members first: until then, they raise the quorum without voting.
+    # Remove unhealthy members first: they increase the votes needed for quorum, but cast none.
     for node in sorted((one for one in nodes if one.is_control_plane), key=RemovedNode.votes):
         if not leave(node):
             stop = stop or f"{node.name} could not be removed"
@@ -252,7 +259,11 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
 
 
 class RemovedNode(ClusterNode):
-    """A node that is being removed. All calls go through the `staying` control planes."""
+    """
+    A node that is being removed from the cluster.
+
+    All Talos requests go through the control planes that remain (`staying`).
+    """
 
     def __init__(
         self,
@@ -307,16 +318,18 @@ class RemovedNode(ClusterNode):
             log_warning(
                 self.urn, f"{self.name} does not answer: it is removed from {what} without a reset"
             )
-        # Never reset a control plane gracefully: it would try to leave etcd again, and stay on when
-        # that fails.
+        # Never reset a control plane gracefully: it would try to leave etcd again, and stay powered
+        # on when that fails.
         if lives and self._reset(graceful=is_drained and not self.is_control_plane):
             self._wait_off()
         power_off(self.project, self.name, self._etcd)
 
     def _lives(self) -> bool:
-        """Return whether this node responds at its IP address.
+        """
+        Return whether this node responds at its IP address.
 
-        For a worker, compare the boot ID: Hetzner reassigns the IP addresses of deleted servers.
+        Hetzner reassigns the IP addresses of deleted servers. For a worker, the responding machine
+        must therefore have the boot ID that the Node object reports.
         """
         log_progress(self.urn, f"waiting for {self.name} to respond")
         if not comes_true(self.answers, DEAD_AFTER):
@@ -364,10 +377,11 @@ class RemovedNode(ClusterNode):
         return True
 
     def _wait_off(self) -> None:
-        """Wait until Hetzner reports the server as off, or the reset has failed.
+        """
+        Wait until Hetzner reports the server as off, or the reset has failed.
 
-        An unreachable Talos API is no proof: Talos stops it before the wipe, and reboots if the
-        wipe fails.
+        An unreachable Talos API does not prove that the reset has finished: Talos stops the API
+        before it wipes the disk, and reboots if the wipe fails.
         """
         has_rejoined = False
 

@@ -23,15 +23,20 @@ from .removal import ProtectedError, remove_nodes
 
 @record
 class ReplacedWorkersProps(DrainInputs):
-    """The workers to remove after their replacements are Ready.
+    """
+    The workers to remove after their replacements are Ready.
 
-    A refresh of the `Node` resources also reads its credentials from here.
+    During a refresh, the `Node` resources also take the cluster's credentials from these
+    properties.
     """
 
     nodes: Sequence[PlannedNode] = ()
     """The replaced workers, from `Roster.superseded`."""
     pool: Sequence[PlannedNode] = ()
-    """The workers of a separate pool, which are removed when this resource is deleted."""
+    """
+    All workers of a pool that is declared separately from its cluster. Deleting this resource
+    removes them from the cluster.
+    """
 
 
 class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
@@ -42,7 +47,8 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
     def diff(self, olds: ReplacedWorkersProps, news: ReplacedWorkersProps) -> bool:
         """Return whether workers have to be removed, and preview the effect on their pods."""
         names = {node.name for node in news.nodes} if is_known(news.nodes) else set()
-        # The same names can be replaced twice, so also update if `Roster` blocked them in this run.
+        # Workers with the same names can be replaced a second time, which leaves the list
+        # unchanged. So also update if `Roster` has blocked their deletion in this run.
         if news.nodes == olds.nodes and not departures.is_blocked(news.run, names):
             departures.allow_deletion(news.run, names)
             return olds.pool != news.pool
@@ -51,12 +57,17 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         return True
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:
-        """Remove the replaced workers. There are none, unless the first run was interrupted."""
+        """
+        Remove the replaced workers. On creation there are usually none, unless the stack's first
+        run was interrupted.
+        """
         remove_nodes(props.nodes, props, recorded=props.control_planes)
         return props
 
     def delete(self, props: ReplacedWorkersProps) -> None:
-        """Remove all workers of a separate pool before their servers are deleted.
+        """
+        Remove all workers of a separately declared pool from the cluster, before Pulumi deletes
+        their servers.
 
         In `pulumi destroy`, an unreachable cluster only causes a warning.
         """

@@ -1,8 +1,10 @@
-"""The `Roster` resource: the list of desired nodes. It removes nodes that are no longer listed.
+"""
+The `Roster` resource: the list of desired nodes. It removes nodes that are no longer listed.
 
-Its update drains and resets those nodes (see `removal`), and runs before any server changes. Pulumi
-deletes their servers at the end of a successful run, because the program no longer declares them.
-`departures` prevents that deletion until the node has been removed.
+The resource's update drains and resets those nodes (see the `removal` module), and runs before any
+server is changed. Pulumi deletes their servers at the end of a successful run, because the program
+no longer declares them. The `departures` module blocks the deletion of each server until its node
+has been removed.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -103,8 +105,8 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         """Reject node changes that are unsafe or impossible, such as losing etcd's quorum."""
         olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
         before, after = olds.planned, news.planned
-        # Record that `Roster` is part of this run. If `--target` excludes it, no node may be
-        # deleted.
+        # Record that `Roster` is part of this run. If `--target` excludes it, this call never
+        # happens, and no server may be deleted.
         departures.block_deletion(news.run)
         refusal = (
             taken_refusal(after, news.taken_pools)
@@ -120,14 +122,14 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
     def diff(self, olds: RosterProps, news: RosterProps) -> bool:
         """Return whether nodes, endpoints or credentials changed, and preview any removals."""
         if not all(is_known(node.name) for node in news.planned):
-            # Node names are unknown if the preview does not know the cluster's name. None is
-            # removed.
+            # Node names are unknown if the preview does not know the cluster's name. That does not
+            # mean that any node is removed.
             return True
         news.run.cluster(olds.cluster_name).staying.extend(_staying(olds, news))
         try:
             olds = _with_restarted(olds, news, LOOKUP_TIMEOUT)
         except OxideError:
-            # Keep their servers until Hetzner confirms that they are off.
+            # Keep the servers of removed nodes until Hetzner confirms that they are off.
             departures.block_deletion(news.run, {n.name for n in olds.leaving or ()} - news.names)
         # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
         # failure.
@@ -174,19 +176,22 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             _make_room(olds, news, {node.name for node in began} - news.names)
         except UntouchedError:
-            # Record nothing: no removal has started, so reverting the count must work without the
-            # cluster.
+            # Record nothing: no removal has started, so restoring the previous node count must work
+            # even if the cluster is unreachable.
             raise
         except OxideError as error:
-            # Record the started removals, so that reverting the count adds these nodes back.
+            # Record the started removals, so that restoring the previous node count adds these
+            # nodes back.
             raise UnfinishedError(str(error), replace(olds, leaving=tuple(began))) from None
         leaving = tuple(node for node in began if node.name not in news.names)
         return replace(news, superseded=tuple(superseded), leaving=leaving)
 
 
 class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
-    """The list of desired nodes. Every server depends on it, so removals finish before
-    creations.
+    """
+    The list of a cluster's desired nodes. Its update removes nodes that are no longer listed.
+
+    Every server depends on this resource, so nodes are removed before new servers are created.
     """
 
     superseded: pulumi.Output[Sequence[Any]]
@@ -196,9 +201,11 @@ class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
 def nodes_to_remove(
     olds: RosterProps, news: RosterProps
 ) -> tuple[list[PlannedNode], list[PlannedNode]]:
-    """Return the nodes to remove now, and the workers to remove once new workers are Ready.
+    """
+    Return the nodes to remove now, and the workers to remove once new workers are Ready.
 
-    If this run adds no workers, only those that an earlier run replaced are deferred.
+    If this run adds workers, the removal of all old workers is deferred. Otherwise, only the
+    removal of workers that an earlier run has replaced is deferred.
     """
     wanted = news.names
     # Keep deferring these: the run that should have created their replacements may have failed.
@@ -215,9 +222,11 @@ def nodes_to_remove(
 
 
 def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
-    """Forget the removed nodes without a server, except workers that still have a Node object.
+    """
+    Return `olds` without the removed or replaced nodes whose servers have been deleted.
 
-    If someone deletes the server of a replaced worker, `ReplacedWorkers` still has to remove it.
+    A replaced worker stays listed while it has a Node object. Even if a user has deleted its
+    server, `ReplacedWorkers` still has to remove it from Kubernetes.
     """
     left = olds.without_deleted(REQUEST_TIMEOUT)
     known = news.names.union(node.name for node in left.departing)
@@ -231,9 +240,11 @@ def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
 
 
 def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> RosterProps:
-    """Return `olds` plus the removed nodes whose servers were powered on again before deletion.
+    """
+    Return `olds`, with removed nodes listed again if their servers have been powered back on.
 
-    Such a node rejoins Kubernetes and etcd, so it has to be removed again.
+    Such a node rejoins Kubernetes and etcd, so it has to be removed again before its server is
+    deleted.
     """
     listed = olds.names | news.names
     left = [node for node in olds.leaving or () if node.name not in listed]
@@ -291,7 +302,10 @@ def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
 
 
 def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
-    """Return the nodes whose location changes although their server or primary IP exists."""
+    """
+    Return the nodes that the settings move to another location, but that already have a server or
+    primary IP in the current one.
+    """
     wanted = {node.name: node.location for node in news.planned}
     moved = [
         node
@@ -305,9 +319,11 @@ def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode
 
 
 def _make_room(olds: RosterProps, news: RosterProps, left: Collection[str]) -> None:
-    """Delete the servers of removed nodes early if a remaining node has no server yet.
+    """
+    Delete the servers of removed nodes now, if a node that remains still needs a server.
 
-    Pulumi would create that server first, which fails if the project is at its server limit.
+    Otherwise Pulumi would create the missing server before it deletes these, which fails if the
+    Hetzner project is at its server limit.
     """
     if not left:
         return
@@ -321,7 +337,8 @@ def _make_room(olds: RosterProps, news: RosterProps, left: Collection[str]) -> N
 
 def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """Return an error message if deletion protection at Hetzner blocks this change, else None."""
-    # Node names are unknown if the preview does not know the cluster's name. None is removed.
+    # Node names are unknown if the preview does not know the cluster's name. That does not mean
+    # that any node is removed.
     if not all(map(is_known, news.names)):
         return None
     removed, pools = olds.names - news.names, {*olds.autoscaled_pools} - {*news.autoscaled_pools}
@@ -336,7 +353,10 @@ def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
 
 
 def _project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Return an error message if a separate pool's token cannot see the cluster's network."""
+    """
+    Return an error message if a separately declared pool uses a Hetzner token whose project does
+    not contain the cluster's network.
+    """
     if not (news.subnet_id and is_known(news.subnet_id) and _new(olds, news)):
         return None
     network_id = int(news.subnet_id.partition("-")[0])

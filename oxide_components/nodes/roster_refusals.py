@@ -1,4 +1,8 @@
-"""Reject changes to the node list that a running cluster cannot handle, before any change."""
+"""
+Reject changes to the list of nodes that a running cluster cannot handle.
+
+These checks run before anything is changed.
+"""
 
 from collections.abc import Iterable, Sequence
 
@@ -11,7 +15,10 @@ _MOST_AT_ONCE = 2
 
 
 def taken_refusal(nodes: Iterable[PlannedNode], taken_pools: Sequence[str]) -> str | None:
-    """Return an error message if a separate pool has the name of one of the cluster's pools."""
+    """
+    Return an error message if a separately declared pool has the same name as a pool that the
+    cluster already has.
+    """
     taken = taken_pools if is_known(taken_pools) else ()
     both = sorted({node.pool for node in nodes}.intersection(taken))
     if not both:
@@ -28,7 +35,7 @@ def kind_refusal(
     scaled_before: Iterable[str],
     scaled_after: Iterable[str],
 ) -> str | None:
-    """Return an error message if a pool changes between fixed and autoscaled, else None."""
+    """Return an error message if a fixed-size pool becomes autoscaled or vice versa, else None."""
     was_fixed, is_fixed = ({node.pool for node in nodes} for nodes in (before, after))
     changed = sorted((was_fixed & {*scaled_after}) | ({*scaled_before} & is_fixed))
     if not changed:

@@ -1,9 +1,11 @@
-"""Determine the Kubernetes version for new servers: the one that the API servers already run.
+"""
+Determine the Kubernetes version for new servers: the one that the API servers already run.
 
-Servers are created before the upgrade, so they cannot use an output of `KubernetesVersion`. An
-output of an earlier resource would be stale after the upgrade, and show up as a change in the next
-run. This resource therefore never updates. It keeps the version in its inputs, which Pulumi records
-in every run, and the program reads it with an invoke.
+Servers are created before the Kubernetes upgrade, so they cannot use an output of the
+`KubernetesVersion` resource. An output of a resource that runs earlier would be stale after the
+upgrade, and would show up as a change in the next run. The `RunningKubernetes` resource therefore
+never updates. It keeps the version in its inputs, which Pulumi records in every run, and the
+program reads the version with an invoke.
 """
 
 from collections.abc import Iterable
@@ -43,7 +45,11 @@ class RunningKubernetesProps(ClusterAccess):
 
 
 class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
-    """Queries the control planes' Kubernetes version in each run until it is the desired one."""
+    """
+    Finds out which Kubernetes version the control planes run.
+
+    They are queried in every run, until they have been seen to run the desired version.
+    """
 
     def __init__(self) -> None:
         self._checked: dict[str | None, str] = {}
@@ -91,9 +97,11 @@ class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKube
 
 
 def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
-    """Return the lowest API server version in the configs of the reachable control planes.
+    """
+    Return the lowest API server version in the configs of the reachable control planes.
 
-    Return the desired version for a new cluster: `is_new` is set and no control plane has a server.
+    If `is_new` is set and no control plane has a server, the cluster is new, so return the desired
+    version.
     """
     if not (props.talosconfig and is_known(props.talosconfig)):
         return None
@@ -118,14 +126,17 @@ def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
         if not (servers or olds.held or news.held):
             # A restore must not start older API servers on the data of newer ones.
             return olds.version
-        # The last run may have upgraded the cluster after it had seen `running`.
+        # Prefer the servers' labels: the last run may have upgraded the cluster after it had
+        # recorded `running`.
         return _oldest(one.labels.get(LABEL_KUBERNETES, "") for one in servers) or olds.running
     return olds.running
 
 
 def label_upgrade(cluster: ClusterAccess, version: str) -> None:
-    """Record the upgraded version in a Hetzner label, which is readable while the cluster is
-    down.
+    """
+    Record the Kubernetes version in a Hetzner label on each control plane's server.
+
+    A later run can read the label even while the cluster is down.
     """
     with explained(f"label {LABEL_KUBERNETES}"):
         for server in _servers(cluster):

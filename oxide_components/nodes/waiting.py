@@ -26,11 +26,13 @@ def wait_for(
     revive: Callable[[], object] = lambda: None,
     cause: Callable[[], str] = lambda: "",
 ) -> None:
-    """Like `wait_until`, but poll every second and keep waiting while an API is unreachable.
+    """
+    Like `wait_until`, but poll every second and keep waiting while an API is unreachable.
 
     Args:
         revive: Restarts services that Talos has stopped retrying. Called once a minute.
-        cause: Returns the underlying cause of the wait. Called once a minute and on timeout.
+        cause: Returns a deeper explanation of the delay, such as a crashing service, to add to the
+            messages. Called once a minute and on timeout.
     """
     next_revival = time.monotonic() + REVIVAL_INTERVAL
     last = ""

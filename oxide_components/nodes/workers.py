@@ -40,7 +40,10 @@ class WorkerPoolArgs(TypedDict):
     count: int
     """Number of workers; 0 keeps an empty pool."""
     without: NotRequired[Sequence[int]]
-    """Numbers of the workers to remove: count 3 with [2] keeps workers 1 and 3. Default: none."""
+    """
+    Worker numbers to leave out of the pool. For example, `count` 3 without [2] gives workers 1 and
+    3. Default: none.
+    """
     server_type: NotRequired[str]
     """Hetzner server type of new workers. Default: cx33."""
     fallback_server_types: NotRequired[Sequence[str]]
@@ -82,7 +85,11 @@ def worker_facts(
 def worker_configuration(
     join: JoinArgs, pool: WorkerPoolConfig, server_name: pulumi.Input[str], parent: pulumi.Resource
 ) -> pulumi.Output[str]:
-    """Return a worker's machine config (secret). Use an empty name for an autoscaled pool."""
+    """
+    Return a worker's machine config, as a secret output.
+
+    For an autoscaled pool, whose servers share one config, pass an empty `server_name`.
+    """
     node = worker_facts(pool, server_name, join.get("public", True))
     return machine_configuration("worker", join, node, pool.config_patches, parent)
 
@@ -97,15 +104,21 @@ class PlannedPool:
     rdns: str | None = None
     """Reverse DNS name of public IPs, where {name} is the server name. None keeps Hetzner's."""
     roster: pulumi.Resource | None = None
-    """The `Roster` that each server depends on.
+    """
+    The `Roster` resource, which removes old nodes. Each of the pool's servers depends on it.
 
-    The dependency is not on the pool component: the longer chain would make a destroy delete
-    workers before control planes, instead of in parallel.
+    The servers depend on it directly, not through the pool component. The longer dependency chain
+    would make a destroy delete workers before control planes, instead of in parallel.
     """
     ordered_after: Sequence[pulumi.Resource] = ()
-    """Servers to create before this pool's, so that they get capacity and project quota first."""
+    """
+    Servers to create before those of this pool, so that they get capacity and project quota first.
+    """
     is_composed: bool = False
-    """Whether the program has declared the pool with the argument `control_plane`."""
+    """
+    Whether the pool was declared with the `control_plane` argument, as part of a cluster that the
+    program assembles from separate components.
+    """
 
     @property
     def nodes(self) -> list[PlannedNode]:
@@ -116,7 +129,7 @@ class PlannedPool:
 def planned_workers(
     cluster: pulumi.Input[str], pool: WorkerPoolConfig, location: pulumi.Input[str] = ""
 ) -> list[PlannedNode]:
-    """Return a pool's desired workers. `location` applies if the pool has none."""
+    """Return a pool's desired workers. `location` is used if the pool does not set its own."""
     return [
         PlannedNode(
             name=as_resolved(
@@ -134,7 +147,11 @@ def planned_workers(
 def declare_workers(
     name: str, plan: PlannedPool, parent: pulumi.Resource, opts: pulumi.ResourceOptions | None
 ) -> list[NodeInfo]:
-    """Declare a pool's servers in index order. `name` and `opts` are those of `parent`."""
+    """
+    Declare a pool's servers in index order.
+
+    `name` and `opts` are the Pulumi name and the resource options of the `parent` component.
+    """
     join, pool = plan.join, plan.pool
     if not pool.size:
         # Return early, so that an empty pool needs no image.
