@@ -79,7 +79,7 @@ def _done(*command: object, folder: Path, **options: Any) -> str:
 
 @pytest.fixture(scope="module")
 def schema(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """What the plugin tells `pulumi package add`."""
+    """The schema that the plugin returns to `pulumi package add`."""
     home = {"PULUMI_HOME": str(tmp_path_factory.mktemp("pulumi")), "PULUMI_SKIP_UPDATE_CHECK": "1"}
     plugin = paths.VENV / "bin" / "pulumi-resource-oxide"
     return subprocess.run(
@@ -93,7 +93,7 @@ def schema(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 @pytest.fixture(scope="module")
 def sdks(schema: str) -> Path:
-    """A directory for each language; made anew only for another schema or generator."""
+    """A directory for each language, regenerated only if the schema or the generator changes."""
     generator = LAB / "sdk-generator"
     made_from = stamps.digest(
         [schema, stamps.source_digest(generator), (LAB / "go.mod").read_bytes()]
