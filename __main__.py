@@ -1,4 +1,4 @@
-"""The Oxide program: one stack, one cluster. What a cluster is made of stands in oxide_components/components/cluster.py."""
+"""The Oxide program: one cluster for each stack. See oxide_components/components for its parts."""
 
 # ruff: noqa: E402
 
@@ -14,7 +14,7 @@ import pulumi
 
 from oxide_components.programs.program import cluster_of_stack
 
-# The name is the same in every stack: resources that had a stack's own name would not survive its renaming.
+# Every stack uses the same name, so that renaming a stack does not replace its resources.
 cluster = cluster_of_stack("cluster")
 for name, value in cluster.outputs.items():
     pulumi.export(name, value)

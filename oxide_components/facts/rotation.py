@@ -23,7 +23,9 @@ class Pass(IntEnum):
 
 
 class Stage(NamedTuple):
-    """A generation of the CAs, and the last pass of the rotation to it. Later stages are greater."""
+    """
+    A generation of the CAs, and the last pass of the rotation to it. Later stages are greater.
+    """
 
     generation: int = 1
     last_pass: Pass = Pass.DROP
