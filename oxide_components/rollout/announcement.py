@@ -22,6 +22,10 @@ class Effect(StrEnum):
 
 
 def announce(urn: str | None, change: str, effect: Effect) -> None:
-    """Log a planned change and its impact. If the change is paused, `change` must say why."""
+    """
+    Log a planned change of a node, and its impact.
+
+    For a change that is not made in this run (`Effect.WAITING`), the text in `change` must say why.
+    """
     log_info(urn, change if effect == Effect.WAITING else f"{change} ({effect})")
     log_facts(urn, change=change, effect=effect)

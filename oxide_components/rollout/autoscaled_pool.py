@@ -1,4 +1,5 @@
-"""Replace the outdated nodes of an autoscaled pool, and delete all of them with the pool.
+"""
+Replace the outdated nodes of an autoscaled pool, and delete its nodes when the pool is removed.
 
 The cluster autoscaler creates and deletes these nodes, and Oxide never updates them in place. Once
 the autoscaler uses the current machine config, Oxide drains the old nodes one at a time. The
@@ -59,7 +60,10 @@ from .pending_pods import (
 )
 
 _INTERRUPTED = ""
-"""Replaces the recorded config when a refresh finds nodes that an interrupted run left cordoned."""
+"""
+The value that a refresh records as the pool's `config` if an interrupted run has left nodes
+cordoned. It differs from every real value, so the next run updates the pool.
+"""
 
 _SCALE_DOWN_DISABLED = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
 
@@ -79,12 +83,16 @@ class AutoscaledPoolProps(ChangeInputs):
     option: str = ""
     """The pool's value of the autoscaler's `--nodes` flag: `min:max:type:location:group`."""
     fallback_options: Sequence[str] = ()
-    """The `--nodes` value for each fallback server type. These groups' names start with `id`."""
+    """
+    The value of the autoscaler's `--nodes` flag for each fallback server type. Each type has its
+    own node group, whose name starts with the name of the pool's main group (`id`).
+    """
     expected: Annotated[ExpectedNode | None, SECRET] = None
     """The labels and taints that a new node of the pool will have."""
     homeless: Sequence[str] = ()
-    """Owner UIDs of evicted pods that were still pending when the last run ended. The next run
-    waits for these pods first.
+    """
+    UIDs of the controllers, such as ReplicaSets, whose evicted pods were still pending when the
+    last run ended. The next run waits for these pods before it drains another node.
     """
 
     @property
@@ -103,9 +111,11 @@ class AutoscaledPoolProps(ChangeInputs):
         return {self.id: self.option, **fallbacks}
 
     def is_outdated(self, server: BoundServer) -> bool:
-        """Return whether a server has an old config or a fallback type that is no longer listed.
+        """
+        Return whether a server has an old machine config, or a fallback server type that the pool's
+        settings no longer list.
 
-        If a preview does not know the config yet, all servers count as outdated.
+        If a preview does not know the new config yet, all servers count as outdated.
         """
         group = server.labels[NODE_GROUP_LABEL]
         is_unlisted = group.startswith(f"{self.id}-") and group not in self.groups
@@ -183,8 +193,10 @@ class AutoscaledNode(ClusterNode):
             raise OxideError(f"{self.name}: {error}{hint}") from None
 
     def remove(self) -> None:
-        """Delete the server, then the Node object, which must remain if Hetzner rejects the
-        call.
+        """
+        Delete the server, then the Node object.
+
+        In this order, the Node object is kept if Hetzner rejects the server's deletion.
         """
         stop_if_interrupted(f"deleting {self.name}")
         remove_server(self._server)
@@ -197,9 +209,11 @@ class AutoscaledNode(ClusterNode):
         super().put_back()
 
     def _keep(self, value: str | None) -> None:
-        """Set or remove the `scale-down-disabled` annotation on a node that Oxide has cordoned.
+        """
+        Set or remove the `scale-down-disabled` annotation on a node that Oxide has cordoned.
 
-        Without it, the autoscaler would delete the drained node before its pods run elsewhere.
+        Without the annotation, the autoscaler would delete the drained node before its pods run
+        elsewhere.
         """
         if (node := self.api.node(self.name)) and node.has_cordon_annotation:
             self.api.patch_node(
@@ -249,8 +263,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         outdated = [one for one in servers if props.is_outdated(one) and not props.held]
         _refuse_protected(outdated)
         try:
-            # Re-enable the node groups. A deletion of the pool may have disabled them and then been
-            # interrupted, or may have targeted only the pool's nodes.
+            # Re-enable the pool's node groups. An attempt to delete the pool may have disabled
+            # them, and then been interrupted or limited by `--target` to the pool's nodes.
             autoscaler_groups.serve(api, props.groups, props.urn)
             wait_for_places(api, props.homeless, props.urn, props.node_timeout)
             for server in servers:
@@ -264,7 +278,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             reason = (
                 f"{error}. The remaining nodes were not changed. Run `pulumi up` again to resume"
             )
-            # Recording the new config is safe: the next run finds outdated servers at Hetzner.
+            # It is safe to record the new config: the next run still finds the outdated servers by
+            # their labels at Hetzner.
             homeless = error.owners if isinstance(error, PendingPodsError) else ()
             raise UnfinishedError(reason, replace(props, homeless=homeless)) from None
         return replace(props, homeless=())
@@ -311,8 +326,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             def undo() -> None:
                 autoscaler_groups.start(api, before)
                 for node in nodes():
-                    # Keep `scale-down-disabled`: a pool's deletion never sets it, so it belongs to
-                    # the user.
+                    # Keep the `scale-down-disabled` annotation. A pool's deletion never sets it, so
+                    # a user must have.
                     ClusterNode.put_back(node)
 
             with back_on_failure(props.urn, f"pool {props.pool}", undo):

@@ -25,9 +25,11 @@ def command(api: KubernetesApi) -> list[str]:
 def dismiss(
     api: KubernetesApi, before: Sequence[str], groups: Sequence[str], urn: str | None
 ) -> None:
-    """Disable node groups in the autoscaler, and wait until its old pod has terminated.
+    """
+    Disable node groups in the autoscaler, and wait until its old pod has terminated.
 
-    `before` is the autoscaler's current command. If no group remains, it is scaled to zero.
+    `before` is the autoscaler's current container command. If no node group remains, the autoscaler
+    is scaled to zero.
     """
     if not _serves(before, *groups):
         return
@@ -74,10 +76,12 @@ def start(api: KubernetesApi, how: Sequence[str], *, replicas: int = 1) -> None:
 
 
 def restart(api: KubernetesApi) -> None:
-    """Restart the autoscaler to clear its cache of node templates.
+    """
+    Restart the autoscaler to clear its cache of node templates.
 
-    It caches the last node of each group for ten years, so it would not scale up an empty pool for
-    a pod that needs a newly added label.
+    The autoscaler uses the last node of each group as the template for new ones, and caches it for
+    ten years. Without a restart, it would not scale up an empty pool for a pod that needs a newly
+    added label.
     """
     for pod in api.items(_PODS):
         api.call("DELETE", f"/api/v1/namespaces/kube-system/pods/{pod['metadata']['name']}")

@@ -1,4 +1,4 @@
-"""Take a node out of service for an update, once the safety checks (gates) pass."""
+"""Take a node out of service for an update, once the safety checks on the other nodes pass."""
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -24,16 +24,19 @@ from .mark import Mark, set_mark
 from .watched_node import WatchedNode
 
 STEP_TIMEOUT = 1800
-"""Timeout in seconds for the slowest steps of a node update: pulling and installing Talos (this is
-talosctl's own limit), or changing the server type.
+"""
+Timeout in seconds for the slowest steps of a node update: pulling and installing Talos, or changing
+the server type. The value equals talosctl's own timeout for an installation.
 """
 
 _one_at_a_time = threading.Lock()
 
 
 class ChangingNode(WatchedNode):
-    """A node that is being updated, with the checks that prevent too many nodes going down at
-    once.
+    """
+    A node that is being updated.
+
+    Its methods run the safety checks that prevent too many nodes from going down at once.
     """
 
     def __init__(
@@ -44,15 +47,18 @@ class ChangingNode(WatchedNode):
         is_new: bool = False,
         yields: Callable[[], object] = lambda: None,
     ) -> None:
-        """`yields` is called whenever a gate has to wait, to repair nodes that are down first."""
+        """
+        `yields` is a callback that repairs other nodes that are down. It is called whenever this
+        node has to wait for a safety check.
+        """
         super().__init__(talosctl, props, is_new=is_new)
         self._yields = yields
         self.gate = Gate(talosctl, self.api, props, yields)
         self._has_waited = False
         self.mark: Mark | None = None
-        """The unfinished change that the Node object's annotation currently describes."""
+        """The unfinished change that the Node object's `oxide/change` annotation records."""
         self.next_mark: Mark | None = None
-        """The annotation to write before the first step that changes the node."""
+        """The value to write to that annotation before the first step that changes the node."""
 
     def write_mark(self, **changes: Any) -> None:
         """Annotate the Node object to record that a change is in progress."""
@@ -134,17 +140,22 @@ class ChangingNode(WatchedNode):
             yield
 
     def _can_be_cordoned(self) -> bool:
-        """Return False if the API or the Node object is missing, or etcd is full and read-only."""
+        """
+        Return False if the Kubernetes API is unreachable, the node has no Node object, or etcd's
+        database is full and rejects writes.
+        """
         return self.node() is not None and not (
             self.is_control_plane and etcd.is_full(self.health.etcd_reason(self.name))
         )
 
     @contextmanager
     def drained_for(self, new_taints: Sequence[Taint]) -> Iterator[None]:
-        """Evict the pods that new NoExecute taints would delete. Add the taints inside the block.
+        """
+        Evict the pods that new NoExecute taints would delete.
 
-        Unlike a drain for a restart, this also evicts pods that fit on no other node, so that their
-        PDBs apply. Call `finish` afterwards.
+        The caller adds the taints inside the `with` block, and calls `finish` afterwards. Unlike a
+        drain for a restart, this also evicts pods that fit on no other node. The taints would
+        delete them anyway, and an eviction respects their PDBs.
         """
         if not new_taints or (self.is_down and not ((node := self.node()) and node.is_ready)):
             yield
@@ -163,7 +174,8 @@ class ChangingNode(WatchedNode):
     def cordon(self) -> None:
         """Wait until the node can safely go down, then cordon it."""
         if self._waits_for_conditions():
-            # Check the gates first: they fail sooner, and name the node that causes the wait.
+            # Check the other nodes' health before the conditions: that check times out sooner, and
+            # names the node that causes the wait.
             self.wait_for_others(goes_down=True)
             wait_for_conditions(self.api, self.props, self.name)
         self._has_waited = True

@@ -125,7 +125,11 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
 
 
 def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
-    """Warn if a change of the disk's encryption has to wait. Return whether it does."""
+    """
+    Warn if the config changes the system disk's encryption, and return whether it does.
+
+    Such a change takes effect only when the disk is erased.
+    """
     if encrypted_volumes(applied) == encrypted_volumes(wanted):
         return False
     log_warning(
@@ -138,7 +142,11 @@ def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
 
 
 def warn_of_type_change(node: NodeInputs, config: str) -> None:
-    """Warn if the node's disk is unlocked by the server's UUID, which a new type may change."""
+    """
+    Warn before a server type change if the disk's encryption key depends on the server's UUID.
+
+    Hetzner may assign a new UUID with the new type, and the node could then not unlock its disk.
+    """
     if "nodeID" in config and encrypted_volumes(config):
         log_warning(
             node.urn,
@@ -149,7 +157,11 @@ def warn_of_type_change(node: NodeInputs, config: str) -> None:
 
 
 def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: str) -> None:
-    """Raise if the setting named `held` pauses the node on a Talos that cannot read the config."""
+    """
+    Raise if the node's Talos upgrade is paused, and its current version cannot read the config.
+
+    `held` is the name of the setting that pauses the upgrade.
+    """
     if parts := unreadable_parts(config, talos_version):
         raise OxideError(
             f"{node.node_name} stays on Talos {talos_version} because of {held}, and that version "
@@ -158,7 +170,10 @@ def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: s
 
 
 def refuse(node: NodeInputs, live: str, wanted: str) -> None:
-    """Raise if the config would restore a rotated CA or token, or erase the node's data."""
+    """
+    Raise if the `wanted` config would bring back a CA or token that has been rotated, or would make
+    the data on the node's disk unusable.
+    """
     if reason := outdated_reason(live, wanted):
         raise OxideError(f"{node.node_name} {reason}")
     _refuse_other_secrets(node, live, wanted)
@@ -166,7 +181,10 @@ def refuse(node: NodeInputs, live: str, wanted: str) -> None:
 
 
 def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
-    """Raise if the config changes disk settings that are fixed once the server exists."""
+    """
+    Raise if the new config changes disk settings that cannot change on an existing server, or
+    replaces all encryption keys of a volume.
+    """
     fix = "put the patch in the configPatches of a new pool, or increase the pool's generation"
     if node.is_control_plane:
         fix = "the patch can only apply to new control planes"
@@ -182,9 +200,10 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
 
 
 def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:
-    """In a preview, raise if the node's secrets differ from those in `config`.
+    """
+    In a preview, raise if the secrets on the running node differ from those in `config`.
 
-    Only control planes are queried, because their configs contain all the secrets.
+    Only control planes are checked, because their configs contain all the secrets.
     """
     run = node.run.cluster(node.cluster_name)
     has_access = node.talosconfig and is_known(node.talosconfig) and recorded.control_planes
@@ -213,9 +232,11 @@ def _refuse_other_secrets(node: NodeInputs, live: str, wanted: str) -> None:
 def ineffective_settings(
     name: str, config: str, accepted: str, *, is_worker: bool
 ) -> Iterator[str]:
-    """Yield a message for each config field that the node would ignore or fail on.
+    """
+    Yield a message for each config field that the node would ignore or fail on.
 
-    Fields that are already in the `accepted` config are not reported.
+    Fields that have the same problem in the `accepted` config, which is already in use, are not
+    reported.
     """
     if wrong := _ineffective(config, is_worker=is_worker):
         had = _ineffective(accepted, is_worker=is_worker)
@@ -225,14 +246,22 @@ def ineffective_settings(
 
 
 def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
-    """Run `ineffective_settings` for a new node, allowing fields that its pool already uses."""
+    """
+    Yield a message for each config field that a new node would ignore or fail on.
+
+    Fields that an existing node of the same pool already uses are not reported.
+    """
     is_worker = not node.is_control_plane
     if _ineffective(config, is_worker=is_worker) and (known := _config_of_pool(node)) is not None:
         yield from ineffective_settings(node.node_name, config, known, is_worker=is_worker)
 
 
 def _ineffective(config: str, *, is_worker: bool) -> dict[str, tuple[str, str]]:
-    """Return a reason and a fix for each ineffective config path, without its (secret) value."""
+    """
+    Return a reason and a fix for each config path that the node would ignore or fail on.
+
+    The result contains no config values, because they can be secrets.
+    """
     documents = documents_by_name(config).values()
     problems = [problem for one in documents for problem in ineffective(one, worker=is_worker)]
     problems += finished_config_problems(config, is_worker=is_worker)

@@ -64,9 +64,11 @@ def make_directory(directory: str) -> None:
 
 
 def _hide_from_git(directory: Path) -> None:
-    """Add the snapshot patterns to the directory's `.gitignore`, if Git may track it.
+    """
+    Add patterns that match snapshot files to the directory's `.gitignore`.
 
-    The patterns match none of the user's own files.
+    This is skipped if the directory is clearly not in a Git project. The patterns match none of the
+    user's own files.
     """
     above = (directory, *directory.parents)
     if not any(os.path.lexists(one / name) for one in above for name in (".git", ".gitignore")):

@@ -13,7 +13,7 @@ from .inputs import NodeInputs
 
 
 def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
-    """In a preview, warn if a failed change has left the node down. Return whether it has."""
+    """In a preview, warn and return True if an earlier, failed change has left the node down."""
     run = node.run.cluster(node.cluster_name)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
         return False
@@ -33,10 +33,12 @@ def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
 
 
 def foresee_restart(node: NodeInputs) -> None:
-    """In a preview, report pods that cannot be moved off a node that will restart.
+    """
+    In a preview, report pods that cannot be moved off a node that will restart.
 
     Usually this is a warning, because the update may first repair or uncordon the nodes that the
-    pods need. It is an error if those nodes are skipped or were cordoned by a user.
+    pods could move to. It is an error if those nodes are in `rollout.skipNodes` or were cordoned by
+    a user.
     """
     run = node.run.cluster(node.cluster_name)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
@@ -67,6 +69,6 @@ def foresee_restart(node: NodeInputs) -> None:
 
 
 def _was_uncordoned(node: KubeNode) -> bool:
-    """Return whether a node still has the taint that Kubernetes removes just after an uncordon."""
+    """Return whether the node was uncordoned so recently that it still has the cordon's taint."""
     has_taint = any(taint["key"] == CORDON["key"] for taint in node.taints)
     return has_taint and node.is_ready and not node.is_cordoned

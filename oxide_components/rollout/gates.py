@@ -1,7 +1,9 @@
-"""Gates: read-only safety checks that the other nodes must pass before a node is changed.
+"""
+Read-only safety checks, called gates, that the other nodes must pass before a node is changed.
 
-They prevent a rolling update from taking down too many nodes, in fixed and autoscaled pools. A node
-that is already down skips all gates except `before_restart_of_down`.
+They prevent a rolling update from taking down too many nodes, in both fixed-size and autoscaled
+pools. If the node to change is already down, the only check is that its restart cannot cost etcd
+its quorum (`before_restart_of_down`).
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -30,10 +32,12 @@ _IF_DELETED = " (if its Node object was deleted, `pulumi up --refresh` registers
 
 
 class Gate:
-    """The safety checks of one cluster's rolling update. Skipped nodes are assumed to be broken.
+    """
+    The safety checks that the other nodes must pass before a rolling update changes a node.
 
-    Each method waits while its check fails or an API is unreachable, and names the check when it
-    times out. Any other OxideError ends the wait immediately.
+    Nodes in `rollout.skipNodes` are assumed to be broken. Each method waits while its check fails
+    or an API is unreachable, and names the check in the error if it times out. Any other OxideError
+    ends the wait immediately.
     """
 
     def __init__(
@@ -43,7 +47,7 @@ class Gate:
         cluster: ChangeInputs,
         meanwhile: Callable[[], object] = lambda: None,
     ) -> None:
-        """`meanwhile` is called once a minute while a gate waits."""
+        """`meanwhile` is a callback that runs once a minute while a check keeps failing."""
         self._talosctl, self._api, self._urn = talosctl, api, cluster.urn
         self._control_planes, self._skipped = cluster.control_planes, cluster.skip_nodes
         self._change = Change(staying=cluster.run.cluster(cluster.cluster_name).staying)
@@ -53,7 +57,11 @@ class Gate:
     def before_control_plane(
         self, name: str, *, goes_down: bool, timeout: float = GATE_TIMEOUT
     ) -> None:
-        """Wait until all other control planes are healthy. With `goes_down`, also check quorum."""
+        """
+        Wait until all other control planes are healthy.
+
+        If the change restarts the node (`goes_down`), the others must also be an etcd quorum.
+        """
         others = [node for node in self._control_planes if node.name != name]
         relied_on = [node for node in others if node.name not in self._skipped]
 
@@ -96,8 +104,8 @@ class Gate:
                 etcd.answer(self._talosctl, me, "status")
                 # This member responds, so the others are at fault. It may be the last one running.
                 return f"{self._health.etcd_reason(*(node.name for node in others))}"
-            # No member is healthy, so there is no quorum to lose. But if an API server still works,
-            # only the Talos API is unreachable.
+            # No etcd member is healthy, so there is no quorum to lose. But if an API server still
+            # works, etcd must be running, and only the Talos API is unreachable.
             serving = [node.name for node in others if self._health.api_reason(node.name) is None]
             return f"etcd on {serving[0]} does not report its status" if serving else None
 
@@ -117,7 +125,8 @@ class Gate:
         Workers in `expected` that have not joined yet count as unavailable.
         """
 
-        # Removed workers are deleted after the update, whether they are in service or not.
+        # Ignore workers that this run removes. Their servers are deleted after the update, whether
+        # they are in service or not.
         run = self._cluster.run.cluster(self._cluster.cluster_name)
         left_out = {name, *self._skipped, *run.removed}
         unavailable: list[str] = []
@@ -146,7 +155,11 @@ class Gate:
         wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
 
     def before_drain(self, name: str, timeout: float = GATE_TIMEOUT) -> Placement:
-        """Wait until no pod on the node needs another node that is currently unavailable."""
+        """
+        Wait until the node's pods can be rescheduled, and return the prediction for each pod.
+
+        The wait lasts while some pod fits only on nodes that are currently unavailable.
+        """
         found = Placement()
 
         def reason() -> str | None:
@@ -158,10 +171,11 @@ class Gate:
         return found
 
     def _votes(self, name: str) -> bool:
-        """Return whether the control plane's etcd member counts towards quorum.
+        """
+        Return whether the control plane's etcd member counts towards quorum.
 
-        A member with a full database (NOSPACE) counts: it still votes, and only a restart can raise
-        its quota.
+        A member whose database is full (NOSPACE) counts, because it still votes. Not counting it
+        would block the restarts that are needed to raise etcd's quota.
         """
         reason = self._health.etcd_reason(name)
         return reason is None or (etcd.is_full(reason) and "leader" not in reason)
@@ -201,6 +215,6 @@ class Gate:
 
 
 def _uncordon_hint(out: Sequence[KubeNode]) -> str:
-    """Return advice to uncordon the Ready nodes in `out`, or an empty string if there are none."""
+    """Return advice to uncordon those out-of-service nodes that are Ready, or an empty string."""
     ready = " ".join(node.name for node in out if node.is_ready)
     return f"; if no maintenance is in progress, run `kubectl uncordon {ready}`" if ready else ""

@@ -26,12 +26,16 @@ class WantedSystem:
     cilium_version: str = ""
     """Cilium version. Required if `kubernetes_version` is set."""
     talos_is_chosen: bool
-    """Whether the user set the Talos version. A version taken from the state upgrades no node."""
+    """
+    Whether the user set the Talos version. If not, the version comes from the Pulumi state, and no
+    node is upgraded to it.
+    """
     kubernetes_is_chosen: bool = False
     """Whether the user set the Kubernetes version."""
     held: Callable[[NodeInfo | None], str]
-    """Returns the name of the setting that pauses a node's upgrade (for None, the Kubernetes
-    upgrade), or an empty string if it is not paused.
+    """
+    A function that returns the name of the setting that pauses a node's Talos upgrade, or an empty
+    string if the upgrade is not paused. Called with None, it answers for the Kubernetes upgrade.
     """
 
 
@@ -63,7 +67,10 @@ class NodeInputs(ChangeInputs):
     server_id: str = ""
     private_address: str = ""
     public_address: str = ""
-    """The IP address at which Oxide reaches the node. Private if the node has no public IP."""
+    """
+    The IP address at which Oxide reaches the node. Despite the name, it is the private IP if the
+    node has no public IP.
+    """
 
     @property
     def id(self) -> str:

@@ -30,7 +30,10 @@ from .gates import Gate
 from .inputs import ChangeInputs
 
 UPGRADE_TIMEOUT_PER_NODE = 600
-"""Timeout in seconds per node. talosctl allows five minutes per component and three per kubelet."""
+"""
+Timeout in seconds for the Kubernetes upgrade, per node. talosctl itself allows five minutes per
+control plane component and three per kubelet.
+"""
 
 
 @record
@@ -44,17 +47,25 @@ class KubernetesVersionProps(ChangeInputs):
     held: str = ""
     """Name of the setting that pauses the upgrade. Empty if not paused."""
     is_chosen: bool = True
-    """Whether the user set the version. A version taken from the state starts no upgrade."""
+    """
+    Whether the user set the version. If not, the version comes from the Pulumi state, and never
+    starts an upgrade.
+    """
     pending: bool | None = None
     """Whether the upgrade is unfinished."""
     left_out: Sequence[str] | None = None
-    """Names of skipped nodes that still run an older kubelet."""
+    """Names of the nodes in `rollout.skipNodes` that still run an older kubelet."""
     has_failed: bool | None = None
-    """Whether talosctl failed in its last step, updating manifests. No version reveals that."""
+    """
+    Whether `talosctl upgrade-k8s` failed in its last step, which updates the manifests. This has to
+    be recorded, because all components already report the new version by then.
+    """
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
-    """Runs `talosctl upgrade-k8s` if a kubelet or control plane component has a different version.
+    """
+    Runs `talosctl upgrade-k8s` if any kubelet or control plane component does not run the desired
+    Kubernetes version.
 
     An interrupted upgrade resumes in the next run.
     """
@@ -70,12 +81,13 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
                 f"requested {after}. To stay on {before}, run `pulumi config set "
                 f"kubernetesVersion {before}`. To continue the upgrade, set it to {after}"
             )
-        # Validate here, not in `check`: that only gets the last run's inputs, and that run may have
-        # been paused or have failed.
+        # Validate here, not in `check`. `check` only gets the last run's inputs, and that run's
+        # upgrade may have been paused or have failed.
         if is_known(after):
             if problem := kubernetes_step_problem(before, after):
                 raise OxideError(f"kubernetesVersion: {problem}")
-            # Talos and Cilium are upgraded first, so they must support the running version.
+            # Talos and Cilium are upgraded first, so their new versions must support the Kubernetes
+            # version that is still running.
             if problem := order_problem(before, news.talos_version, news.cilium_version):
                 raise OxideError(problem)
         is_unskipped = not set(olds.left_out or ()) <= set(news.skip_nodes)
@@ -114,7 +126,8 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             raise UnfinishedError(reason, unfinished) from None
         left_out = [name for name in behind if name in news.skip_nodes]
         if left_out != behind or (news.held and is_due):
-            # Paused: keep the old version in the state, so that it can be set again.
+            # The upgrade is paused. Keep the old version in the state, so that the user can go back
+            # to it.
             return replace(unfinished, left_out=left_out)
         if is_due or olds.pending:
             # Ignore errors: the label is only needed if the next run cannot reach any control
@@ -124,7 +137,8 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         return replace(news, pending=False, left_out=left_out)
 
     def read(self, props: KubernetesVersionProps) -> KubernetesVersionProps:
-        """Mark the upgrade as unfinished if a node runs a different version.
+        """
+        Mark the upgrade as unfinished if a node does not run the recorded Kubernetes version.
 
         That happens, for example, when a node is reinstalled with its original config.
         """
@@ -146,10 +160,11 @@ class _ManifestsError(OxideError):
 
 
 def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
-    """Run the upgrade, and return the nodes and pods that still have a different version.
+    """
+    Upgrade Kubernetes, and return the nodes and pods that still run a different version.
 
-    These remain if the upgrade is paused or nodes are skipped. With `is_due`, talosctl runs even if
-    all components already have the version.
+    The result is empty unless the upgrade is paused or nodes are in `rollout.skipNodes`. If
+    `is_due` is set, talosctl runs even if all components already have the desired version.
     """
     version, skipped = props.version, set(props.skip_nodes)
     api = KubernetesApi(props.kubeconfig)
@@ -157,8 +172,8 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     behind = _not_at_version(api, props, nodes)
     if props.held or (set(behind) <= skipped and not is_due):
         return behind
-    # Validate the step from the oldest running component. An unfinished upgrade can be reverted
-    # only until the last one is upgraded, and talosctl's own error names no fix.
+    # Validate the version change against the oldest running component. An unfinished upgrade can be
+    # reverted only until the last component is upgraded, and talosctl's own error suggests no fix.
     tags = set().union(*_control_plane(api, nodes).values())
     versions = [found for tag in tags if (found := parse(tag[1:]))]
     oldest = min(versions, key=lambda one: one.numbers, default=None)
@@ -215,8 +230,10 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
 
 
 def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
-    """Return a callback that logs talosctl's output until it prints manifests, which hold
-    secrets.
+    """
+    Return a callback that logs each line of talosctl's output as progress.
+
+    The callback stops logging when talosctl starts to print manifests, which contain secrets.
     """
     is_hidden = False
 

@@ -1,7 +1,9 @@
-"""The Node annotation that records a change in progress.
+"""
+The Node annotation `oxide/change`, which records that a change of the node is in progress.
 
-A killed run saves nothing to the state, and no API reports which Talos version a node will boot
-next. The next run reads both from this annotation.
+A killed run saves nothing to the Pulumi state, and no API reports which Talos version a node will
+boot next. From this annotation, the next run learns that a change is unfinished, and whether it has
+installed Talos.
 """
 
 import hashlib
@@ -19,18 +21,27 @@ _KUBERNETES_TAG = re.compile(r"(kubelet|kube-[a-z-]+):v[\w.+-]+")
 
 @dataclass(frozen=True, kw_only=True)
 class Mark:
-    """An unfinished change of a node, as stored in its annotation."""
+    """An unfinished change of a node, as stored in the Node annotation `oxide/change`."""
 
     server: str
-    """The server's ID. A replacement server reuses the Node object, and ignores this mark."""
+    """
+    ID of the server that was being changed. A replacement server reuses the Node object, so an
+    annotation with a different ID is ignored.
+    """
     wanted: str
-    """The `digest` of the desired config and Talos version when the change started."""
+    """A hash of the config and Talos version that the change was meant to apply. See `digest`."""
     replaces_talos: str = ""
     """The Talos version from before the change, if the change installs Talos."""
     installed_in: str = ""
-    """The boot ID at the time Talos was installed. The next boot starts the new version."""
+    """
+    The node's boot ID when the change installed Talos. While the node still has this boot ID, the
+    new version is installed but has not been booted.
+    """
     may_need_reboot: bool = False
-    """Whether a config was applied without a reboot while the node was down."""
+    """
+    Whether the change applied a config without a reboot while the node was down. If the node does
+    not recover, it is rebooted.
+    """
 
 
 def digest(wanted: WantedNode) -> str:
@@ -43,7 +54,11 @@ def digest(wanted: WantedNode) -> str:
 
 
 def mark_of(node: KubeNode | None, server_id: str) -> Mark | None:
-    """Return the unfinished change in the node's annotation, if it belongs to this server."""
+    """
+    Return the unfinished change that the node's `oxide/change` annotation records.
+
+    Return None if there is none, or if it was recorded for a different server.
+    """
     # Ignore invalid content: anyone who can edit nodes can edit the annotation.
     with suppress(ValueError, TypeError):
         if node and (mark := Mark(**json.loads(node.change))).server == server_id:
@@ -52,6 +67,6 @@ def mark_of(node: KubeNode | None, server_id: str) -> Mark | None:
 
 
 def set_mark(api: KubernetesApi, name: str, mark: Mark | None) -> None:
-    """Write the annotation to the Node object, or remove it if `mark` is None."""
+    """Write the `oxide/change` annotation to the Node object, or remove it if `mark` is None."""
     text = json.dumps({key: one for key, one in asdict(mark).items() if one}) if mark else None
     api.patch_node(name, {"metadata": {"annotations": {CHANGING: text}}})

@@ -39,11 +39,13 @@ def _is_last_control_plane(node: ChangingNode) -> bool:
 
 
 def _request_certificate(node: ChangingNode) -> None:
-    """Make a worker request a new Talos certificate and CA list from the control planes.
+    """
+    Make a worker request a new Talos certificate and CA list from the control planes.
 
-    A new or repaired worker reaches a rotation pass before the control planes do, and caches their
-    outdated response for 12 hours. In the next pass, they could then no longer reach it. Only a
-    config change triggers a new request, so a certificate SAN is added and removed.
+    A CA rotation takes several runs, called passes. A new or repaired worker gets the config of a
+    pass before the control planes do, and caches their outdated response for 12 hours. In the next
+    pass, the control planes could then no longer reach the worker. Only a config change triggers a
+    new request, so a certificate SAN is added and removed again.
     """
     node.say("renews its Talos certificate")
     live, extra = node.machine.config(), "renewal.invalid"

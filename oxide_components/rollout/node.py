@@ -109,7 +109,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
 
     def read(self, props: NodeProps) -> NodeProps:
         """Refresh the state from the node. Values that cannot be read stay unchanged."""
-        # Clear the recorded drift: the refresh reads the server again.
+        # Clear the record of what the server lacks, because the refresh reads the server again.
         props = replace(props, lacks=ServerDrift())
         if props.is_skipped:
             return props
@@ -163,7 +163,11 @@ class Node(
 
 
 def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
-    """Reject a `--replace` if the server type is sold out, before the server is deleted."""
+    """
+    Reject a `pulumi up --replace` of the node's server if its server type is sold out.
+
+    This check runs before Pulumi deletes the server.
+    """
     if is_known(news.server_id):
         return
     reason = None
@@ -185,7 +189,11 @@ def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
 
 
 def _warn_if_gone(props: NodeProps) -> None:
-    """Warn if the node's server was deleted, before any gate waits for it. Sends no request."""
+    """
+    Warn if the node's server was deleted, so that the user knows before the update waits for it.
+
+    This uses the list of servers that the run has already fetched, and sends no request.
+    """
     existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
     if existing and props.server_id not in existing:
         log_warning(
@@ -195,7 +203,11 @@ def _warn_if_gone(props: NodeProps) -> None:
 
 
 def _warn_if_unrecorded(props: NodeProps) -> None:
-    """Warn if Pulumi plans to create a server that already exists. Sends no request."""
+    """
+    Warn if Pulumi plans to create a server that already exists at Hetzner.
+
+    This uses the list of servers that the run has already fetched, and sends no request.
+    """
     if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
         return
     has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
@@ -217,9 +229,11 @@ def _is_gone(props: NodeProps) -> bool:
 
 
 def _with_older_record(olds: NodeProps) -> NodeProps:
-    """Migrate the state of Oxide 0.3 and older, where `NodeConfig` recorded the applied config.
+    """
+    Migrate the state of Oxide 0.3 and older, where `NodeConfig` recorded the applied config.
 
-    For an unfinished node, assume an unbooted Talos installation unless the state rules it out.
+    If the node's last update is unfinished, assume that it has installed a Talos version that is
+    not booted yet, unless the state rules that out.
     """
     if olds.machine_configuration:
         return olds
@@ -235,13 +249,18 @@ def _with_older_record(olds: NodeProps) -> NodeProps:
 
 
 def _with_repair(olds: NodeProps) -> NodeProps:
-    """Mark the node as pending if it was repaired since its last update: the state may be stale."""
+    """
+    Return the recorded properties, marked as unfinished (`pending`) if the node was repaired since
+    its last update. The state may then no longer match the node.
+    """
     return olds if olds.last_repair_id in (None, olds.repair_id) else replace(olds, pending=True)
 
 
 def _observe(props: NodeProps) -> Observed:
-    """Query a node's state for a refresh, ignoring errors so that a broken cluster refreshes
-    too.
+    """
+    Query a node's state for a refresh.
+
+    Errors are ignored, so that a refresh also succeeds on a broken cluster.
     """
     found = Observed(name=props.node_name, is_control_plane=props.is_control_plane)
     with suppress(Exception):
@@ -298,11 +317,16 @@ def _check_step(before: str, news: NodeProps) -> None:
 
 
 def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
-    """Yield each change and its impact on the node. A change with an empty text is not shown."""
+    """
+    Yield a description of each planned change, together with its impact on the node.
+
+    A change with an empty description is applied, but not shown in the preview.
+    """
     if olds.server_id != news.server_id:
         yield "a new server joins under this name", Effect.CREATED
         return
-    # Report only new drift: the state shows repaired drift until the next refresh.
+    # Report only new drift: drift that is already repaired stays in the state until the next
+    # refresh.
     if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
         yield f"restores missing settings of its server: {news.lacks}", Effect.SERVING
     if needs_new_type(olds, news):

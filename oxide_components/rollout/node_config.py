@@ -1,7 +1,8 @@
-"""The `NodeConfig` resource: a node's desired machine config, server type and Talos version.
+"""
+The `NodeConfig` resource: a node's desired machine config, server type and Talos version.
 
-It never contacts a node or waits for a server. A run can therefore validate the desired state of
-all nodes before it changes anything, and can repair broken nodes first.
+The resource never contacts a node or waits for a server. A run can therefore validate the desired
+state of all nodes before it changes anything, and can repair broken nodes first.
 """
 
 from collections.abc import Iterable, Sequence
@@ -31,7 +32,10 @@ class NodeConfigProps(Properties):
     role: str
     pool: str
     machine_configuration: Secret = ""
-    """The desired config, compressed. Up to Oxide 0.3, the output held the applied config."""
+    """
+    The desired machine config, compressed. In states written by Oxide 0.3 and older, the output of
+    this name holds the applied config.
+    """
     server_type: str = ""
     fallback_types: Sequence[str] = ()
     image_id: str = ""
@@ -69,7 +73,11 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
     tells_changes = True
 
     def check(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> Iterable[str]:
-        """Reject new config fields that Talos would silently ignore. `Node` checks new nodes."""
+        """
+        Reject config fields that are new for this node and that Talos would silently ignore.
+
+        This covers existing nodes. The `Node` resource does the same check for new nodes.
+        """
         if not (is_known(news.cluster_name) and is_known(news.node_name)):
             return []
         wanted = news.wanted
@@ -94,9 +102,11 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return problems
 
     def diff(self, olds: NodeConfigProps, news: NodeConfigProps) -> bool:
-        """Pass the outputs of Oxide 0.3 and older on to `Node`, and report no change.
+        """
+        Always report no change, because Pulumi records the new inputs even without an update.
 
-        Pulumi records the new inputs even without an update.
+        In a state from Oxide 0.3 or older, this resource's outputs hold the applied config. They
+        are passed on to the `Node` resource, which records that config now.
         """
         if olds.machine_configuration:
             reached = olds.machine_configuration, bool(olds.pending)

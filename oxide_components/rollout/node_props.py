@@ -22,9 +22,15 @@ class NodeProps(NodeInputs):
     """ID of the image from which the server was created."""
     server_urn: str = ""
     has_deletion: bool = False
-    """Whether the state has a `Deletion` resource for the server. False up to Oxide 0.3."""
+    """
+    Whether the state has a `Deletion` resource, which deletes the node's server. States from Oxide
+    0.3 and older have none.
+    """
     lacks: ServerDrift = field(default_factory=ServerDrift)
-    """The server's drift according to the state, such as missing labels, firewalls or network."""
+    """
+    The labels, firewalls, network or name that the server should have but lacks, according to the
+    Pulumi state.
+    """
     talos_version: str
     schematic_id: str = ""
     is_chosen: bool = True
@@ -38,7 +44,10 @@ class NodeProps(NodeInputs):
     boots_other: bool | None = None
     """Whether an unfinished upgrade may have installed a Talos version that is not booted yet."""
     repair_id: str | None = None
-    """ID of the last repair that this resource has seen. See `RepairsProps.repair_ids`."""
+    """
+    ID of the node's most recent repair at the time of this resource's last update. A newer repair
+    forces another update. See `RepairsProps.repair_ids`.
+    """
 
     @property
     def last_repair_id(self) -> str | None:
@@ -48,7 +57,12 @@ class NodeProps(NodeInputs):
 
     @property
     def wanted(self) -> WantedNode:
-        """The node's desired state. It has no config if the run excludes the `NodeConfig`."""
+        """
+        The node's desired state.
+
+        It has no machine config if this run leaves out the node's `NodeConfig` resource, as
+        `--target` can.
+        """
         declared = None
         if is_known(self.cluster_name) and is_known(self.node_name):
             declared = self.run.cluster(self.cluster_name).wanted.get(self.node_name)

@@ -51,9 +51,11 @@ def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
 
 
 def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
-    """Return whether the update has to contact the node.
+    """
+    Return whether the update has to contact the node.
 
-    It does not if only the state changes, or only the server's labels, name or firewalls.
+    That is not needed if the update changes only the Pulumi state, or only the server's labels,
+    name or firewalls.
     """
     if had.pending or news.wanted.is_unfinished or (news.lacks and news.lacks.subnet_id):
         return True
@@ -107,7 +109,11 @@ def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> 
 
 
 def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> NodeProps:
-    """Return the properties to record after an update. A paused node keeps its old versions."""
+    """
+    Return the properties to record in the state after a successful update.
+
+    If the node's Talos upgrade is paused, its old Talos version and schematic are recorded.
+    """
     before = had or news
     found, is_held = before, True
     if turn is not None:
@@ -131,9 +137,10 @@ def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> Node
 
 
 def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
-    """Warn if the server type or Talos version was changed outside Oxide.
+    """
+    Warn if the server type or Talos version was changed outside Oxide.
 
-    Reverting that needs a restart that the preview did not show, so it is left to the next run.
+    Reverting such a change needs a restart that the preview did not show, so the next run does it.
     """
     differences = []
     if needs_new_type(found, news):
@@ -148,13 +155,13 @@ def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
 def _unfinished(news: NodeProps, olds: NodeProps | None, turn: Turn | None) -> NodeProps:
     """Return the properties to record for a node whose update failed or was skipped."""
     had = olds if olds and olds.server_id == news.server_id else news
-    # Keep the old config until the node has the new taints: it identifies the taints that Oxide
-    # set.
+    # Keep the old config until the node has the new taints. Oxide needs the old config to tell its
+    # own taints from those that others have set.
     config = olds.machine_configuration if olds else ""
     if news.wanted.config and (not config or (turn and turn.has_taints)):
         config = pack(news.wanted.config)
     upgrade = turn.upgrade if turn else None
-    # The image of a new server may be from before the extensions changed.
+    # A new server may have been created from an image with the previous system extensions.
     is_unknown = had is news and _planned(news, None).needs_schematic
     return replace(
         news,

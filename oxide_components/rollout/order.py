@@ -24,7 +24,11 @@ from .repairs import Repairs, RepairsProps
 
 @dataclass
 class DeferredRepairs:
-    """A placeholder that lets `Roster` depend on `Repairs`, which has to be declared later."""
+    """
+    A placeholder for the `Repairs` resource.
+
+    It lets the `Roster` resource depend on `Repairs`, although `Repairs` is declared later.
+    """
 
     output: pulumi.Output[Any]
     declared: Repairs | None = None
@@ -54,10 +58,12 @@ def broken_nodes_first(
     after: pulumi.Resource,
     scope: Scope,
 ) -> Repairs:
-    """Declare a `NodeConfig` for each node, and the `Repairs` resource for nodes that are down.
+    """
+    Declare a `NodeConfig` for each node, and the `Repairs` resource, which updates nodes that are
+    down before all others.
 
-    `Roster` must depend on the result, so nothing here may depend on a server or the Kubernetes
-    API.
+    Nothing here may depend on a server or the Kubernetes API. All servers depend on the `Roster`
+    resource, which must depend on the result, so that would be a dependency cycle.
     """
     options = scope.options()
     configs = [NodeConfig.of(node, rollout.cluster_name, system, options) for node in nodes]
@@ -79,7 +85,8 @@ def nodes_as_wanted(
     scope: Scope,
     leaves_with: tuple[Sequence[PlannedNode], pulumi.Resource] | None = None,
 ) -> list[pulumi.Resource]:
-    """Declare the rolling update of all nodes, and return its last resource.
+    """
+    Declare the rolling update of all nodes, and return its last resource.
 
     First each node gets its server type, Talos version and config. Then replaced workers are
     removed, and finally Kubernetes is upgraded.
@@ -87,8 +94,9 @@ def nodes_as_wanted(
     Args:
         stages: The control planes, then the workers of each pool, in index order.
         after: Resources that must be complete first.
-        leaves_with: For a pool that can be deleted on its own: the workers to remove with it, and
-            the resource whose deletion means that the whole cluster is deleted.
+        leaves_with: Only for a pool that can be deleted without its cluster. A pair of the workers
+            to drain and remove when the pool is deleted, and a resource of the cluster. If that
+            resource is deleted too, the workers are not drained.
     """
     turns = _turns(stages, rollout.max_unavailable)
     nodes: dict[str, Node] = {}
@@ -148,10 +156,12 @@ def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Link]) -> list[p
 
 
 def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Link]:
-    """Return all nodes in update order, each with the node that it waits for.
+    """
+    Return all nodes in update order, each with the node whose update it waits for.
 
-    Control planes are updated one at a time. The first `workers_at_once` workers wait for the last
-    control plane, and every later worker waits for the worker that many positions before it.
+    Control planes are updated one at a time, and workers N at a time, where N is `workers_at_once`.
+    The first N workers wait for the last control plane, and each later worker waits for the worker
+    N positions before it.
     """
     control_planes, *pools = stages
     workers = [node for pool in pools for node in pool]

@@ -13,8 +13,9 @@ from oxide_components.kubernetes.scheduling import Place
 from oxide_components.nodes.waiting import wait_for
 
 _LOOKS: Final = 5
-"""Consecutive polls that must find no pending pod. One is not enough: an evicted pod's replacement
-may not exist yet, or the scheduler may not have seen it.
+"""
+Number of consecutive polls that must find no pending pod. One is not enough: an evicted pod's
+replacement may not exist yet, or the scheduler may not have seen it.
 """
 
 
@@ -29,9 +30,11 @@ class PendingPodsError(OxideError):
 def unschedulable_reason(
     api: KubernetesApi, leaving: Collection[str], pool: str, expected: ExpectedNode | None
 ) -> str | None:
-    """Return why the `leaving` nodes cannot be replaced by nodes like `expected`.
+    """
+    Return why the pods of the `leaving` nodes could not run on the pool's new nodes.
 
-    Return None if all their pods can be rescheduled, or if a preview cannot know that yet.
+    `expected` has the labels and taints of a new node. Return None if all the pods can be
+    rescheduled, or if a preview cannot know that yet.
     """
     if expected is None or not is_known(expected):
         return placement(api, leaving).erased_reason()
@@ -50,7 +53,12 @@ def unschedulable_reason(
 def wait_for_places(
     api: KubernetesApi, owners: Collection[str], urn: str | None, timeout: float, waited: int = 0
 ) -> None:
-    """Wait until at most `waited` pods of these owners are pending, or raise PendingPodsError."""
+    """
+    Wait until the evicted pods of these controllers (`owners`, as UIDs) run again.
+
+    `waited` is the number of their pods that were already pending before the drain; that many may
+    stay pending. Raises PendingPodsError on timeout.
+    """
     looks = 0
 
     def reason() -> str | None:
@@ -75,12 +83,15 @@ def wait_for_places(
 
 
 def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
-    """Return the names of the pending pods that belong to these owners.
+    """
+    Return the names of the pending pods of these controllers (`owners`, as UIDs).
 
     Other pods are ignored, because they can be pending for unrelated reasons, such as a pool at its
-    maximum size. A pod that is scheduled but not running counts as pending: its node may have lost
-    its server up to a minute ago, and a restarted autoscaler removes the taint that kept pods off
-    such a node.
+    maximum size.
+
+    A pod that is scheduled but not running counts as pending, because it may be on a node whose
+    server was just deleted. Such a Node object remains for up to a minute, and a restarted
+    autoscaler removes the taint that kept pods off it.
     """
     pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
     return {pod_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}

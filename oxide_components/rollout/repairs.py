@@ -1,8 +1,10 @@
-"""Update nodes that are down before any healthy node.
+"""
+Update the nodes that are down first, before any healthy node is changed.
 
 This makes it possible to revert a setting that broke a node. Otherwise the healthy nodes would wait
-for the broken one, and `Roster` and Cilium may need the API server that it ran. Repairs run before
-any other change to the cluster, and again whenever a gate has to wait.
+for the broken one, and node removals and Cilium's Helm release may need its API server. Repairs run
+before any other change to the cluster, and again whenever a node's update has to wait for other
+nodes.
 """
 
 import hashlib
@@ -40,16 +42,18 @@ from .turn import Turn
 
 @record
 class RepairsProps(ChangeInputs):
-    """The nodes to check for repairs.
+    """
+    The nodes to check for repairs.
 
-    The kubeconfig is fetched from Talos, because this resource runs before `ApiGate`.
+    This resource fetches its own kubeconfig from Talos, because it runs before the Kubernetes API
+    is known to be ready (`ApiGate`).
     """
 
     nodes: Sequence[str] = ()
     wanted: str = ""
     """A hash of the desired state of these nodes. Empty if it is unknown in a preview."""
     removed: Sequence[Endpoint] | None = None
-    """The control planes that the settings no longer have, and whose servers still run."""
+    """Control planes that have been removed from the settings, but whose servers still run."""
     last_kubeconfig: Secret = ""
     """Output: the last kubeconfig fetched. Used when no control plane responds, for example after a
     change to a server type that does not boot.
@@ -57,7 +61,9 @@ class RepairsProps(ChangeInputs):
     pending: bool | None = None
     """Whether a repair of a control plane has failed."""
     repair_ids: Mapping[str, str] | None = None
-    """The ID of each node's last repair. A `Node` is updated until it has recorded that ID.
+    """
+    The ID of each node's last repair, by node name. A `Node` resource needs an update as long as it
+    has not recorded that ID.
 
     A run can fail between the repair and the `Node` update. Without the ID, the next run could find
     that the settings match the state, although the node itself differs.
@@ -83,17 +89,23 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
 
     def diff(self, olds: RepairsProps, news: RepairsProps) -> bool:
         news.run.cluster(olds.cluster_name).repair_ids.update(olds.repair_ids or {})
-        # A control plane that has gone down since the last run would block the removal forever.
+        # Also repair before control planes are removed. One that has gone down since the last run
+        # would otherwise block the removal forever.
         return bool(olds.pending or news.removed) or olds.wanted != news.wanted
 
     def create(self, props: RepairsProps) -> RepairsProps:
         return self.update(props, props)
 
     def update(self, olds: RepairsProps, news: RepairsProps) -> RepairsProps:
-        """Repair the nodes that are down. Each `Node` later reports what is still broken."""
+        """
+        Repair the nodes that are down.
+
+        A failed repair does not fail this resource. The node's own `Node` resource reports it
+        later.
+        """
         is_done, kubeconfig = True, olds.last_kubeconfig
-        # A new control plane count changes every config. Before the bootstrap, that must not
-        # restart any node.
+        # Changing the number of control planes changes every config. If etcd has not been
+        # bootstrapped yet, that must not restart any node.
         is_resized = len(olds.control_planes) != len(news.control_planes)
         news = replace(news, control_planes=[*news.control_planes, *(news.removed or ())])
         try:
@@ -113,7 +125,11 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
 
 
 def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
-    """Return the control planes that `Roster` has not removed yet. They still vote in etcd."""
+    """
+    Return the control planes that are no longer in the settings but whose servers still run.
+
+    They vote in etcd until the `Roster` resource removes them, later in the run.
+    """
     if not (is_known(news.control_planes) and all(is_known(x.name) for x in news.control_planes)):
         return []
     wanted = {one.name for one in news.control_planes}
@@ -166,7 +182,11 @@ def _awaits_bootstrap(
 
 
 def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
-    """Repair the other nodes with the same role as `waiting`, which may be blocking its update."""
+    """
+    Repair other nodes that are down, because they may block the update of the `waiting` node.
+
+    Only nodes with the same role (control plane or worker) are repaired.
+    """
     declared = waiting.run.cluster(waiting.cluster_name).wanted
     names = [name for name, one in declared.items() if one.role == waiting.role]
     with suppress(ApiUnavailableError, TalosError):
@@ -177,7 +197,11 @@ def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
 
 @contextmanager
 def in_turn(node: NodeInputs) -> Iterator[None]:
-    """Lock a node against repairs during its own update, after any running repair has finished."""
+    """
+    Hold a node's lock during its update, so that no repair changes the node at the same time.
+
+    If a repair of the node is running, wait for it to finish first.
+    """
     lock = _lock(node, node.node_name)
     comes_true(lambda: lock.acquire(blocking=False), float("inf"))
     try:
@@ -201,9 +225,11 @@ def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
 
 
 class _Repair:
-    """One repair pass over a set of nodes.
+    """
+    One attempt to repair those of a set of nodes that are down.
 
-    `is_first` marks the pass at the start of a run, before `Roster` and before new servers exist.
+    `is_first` is set for the attempt at the start of a run, before nodes are removed and new
+    servers are created. Later attempts happen while a node's update waits for other nodes.
     """
 
     def __init__(
@@ -265,10 +291,15 @@ class _Repair:
         return listed is None and bool(repaired) and not self._failed
 
     def _observe(self, wanted: WantedNode, listed: dict[str, KubeNode] | None) -> Turn:
-        """Find out whether a node is down. For a worker, this needs no extra request."""
+        """
+        Find out whether a node is down, and return its update (`Turn`) with that observation.
+
+        For a worker, this sends no request, because the Node objects in `listed` are enough.
+        """
         server = self._servers[wanted.name]
         node = ChangingNode(self._talosctl, self._inputs(wanted, server))
-        # Only in the first pass: later, a server that has not joined may simply be new.
+        # Blame a config change for a node that has not joined only at the start of the run. Later,
+        # its server may simply be new.
         turn = Turn(node, replace(wanted, has_changed=wanted.has_changed and self._is_first))
         found = Observed(name=wanted.name, is_control_plane=node.is_control_plane)
         found = found.with_server(server)
@@ -286,7 +317,7 @@ class _Repair:
         node, observed = turn.node, turn.observed
         if not observed.is_down:
             if observed.node and observed.node.is_cordoned_by_oxide:
-                # A failed run left the node cordoned, which would block the other nodes' gates.
+                # A failed run left the node cordoned, which would block the other nodes' updates.
                 node.put_back()
             return False
         if observed.power == Power.OFF and not self._may_start(node):
@@ -307,16 +338,23 @@ class _Repair:
         return True
 
     def _may_start(self, node: ChangingNode) -> bool:
-        """Return whether a powered-off server can safely be started.
+        """
+        Return whether a powered-off server can safely be started.
 
-        Before `Roster` has run, a server may be off because its node was removed and wiped.
+        At the start of a run, a server may be off because an earlier run removed and wiped its
+        node. Such a server needs a rebuild, which the `Roster` resource does later.
         """
         is_never_removed = node.name == self._cluster.control_planes[0].name
         return not self._is_first or node.mark is not None or is_never_removed
 
     @contextmanager
     def _attempt(self, node: ChangingNode) -> Iterator[bool]:
-        """Try to lock the node, and yield whether that succeeded. Log errors as warnings."""
+        """
+        Try to lock the node for a repair, and yield whether that succeeded.
+
+        An OxideError in the `with` block marks the repair as failed, and is only logged as a
+        warning.
+        """
         lock = _lock(self._cluster, node.name)
         is_free = lock.acquire(blocking=False)
         try:

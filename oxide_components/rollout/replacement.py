@@ -1,4 +1,8 @@
-"""The steps of `oxide replace`. Each can be repeated, so a new run resumes an interrupted one."""
+"""
+The steps of the `oxide replace` command.
+
+Each step can be repeated, so running the command again resumes an interrupted replacement.
+"""
 
 from collections.abc import Set
 from dataclasses import replace
@@ -69,9 +73,11 @@ class Replacement:
         self._finish()
 
     def _mark(self) -> None:
-        """Annotate the node, so that `pulumi up --refresh` restarts it after an interruption.
+        """
+        Annotate the Node object to record that a change is in progress.
 
-        That is needed if this command ends after the node has left etcd.
+        If this command is interrupted after the node has left etcd, the annotation makes
+        `pulumi up --refresh` restart the node.
         """
         node, server = self._node, self._props.server_id
         node.mark = mark_of(node.node(), server)

@@ -18,7 +18,11 @@ REGISTRATION_TIMEOUT = 20.0
 
 
 class Revival:
-    """Repairs one node without changing its settings. `endpoint` is None for a worker."""
+    """
+    Restarts the failed services of one node, without changing its config.
+
+    `endpoint` has the addresses of a control plane, and is None for a worker.
+    """
 
     def __init__(
         self,
@@ -33,7 +37,8 @@ class Revival:
         self._missing_since: float | None = None
 
     def start_services(self) -> bool:
-        """Restart the services that Talos has stopped retrying. Return whether the node reboots.
+        """
+        Restart the services that Talos has stopped retrying, and return whether that took a reboot.
 
         etcd can only be restarted by a reboot. That does not affect quorum, because the member is
         already down. A node that still runs pods is not rebooted.
@@ -49,7 +54,12 @@ class Revival:
         return False
 
     def registered_node(self) -> KubeNode | None:
-        """Return the Node object. If it stays missing, restart the kubelet, which creates it."""
+        """
+        Return the node's Node object, or None if it is missing.
+
+        If repeated calls keep finding none, restart the kubelet, so that it registers the node
+        again.
+        """
         found, now = self._api.node(self._name), time.monotonic()
         if found is not None:
             self._missing_since = None
@@ -64,7 +74,12 @@ class Revival:
         return found
 
     def _has_pods(self) -> bool:
-        """Return whether pods may be running on the node: it is not drained, and the API is up."""
+        """
+        Return whether pods may be running on the node.
+
+        That is assumed unless Oxide has cordoned the node, it has no Node object, or the Kubernetes
+        API is down.
+        """
         if is_api_down(self._api, self._name):
             return False
         with suppress(ApiUnavailableError):

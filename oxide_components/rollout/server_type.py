@@ -46,7 +46,9 @@ _SKIP_CHECKS_FOR = 300.0
 
 
 def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | None:
-    """Return an error message if the desired type has a different CPU architecture, else None.
+    """
+    Return an error message if the desired server type has a different CPU architecture than the
+    type with which the server was created (`made_as`), else None.
 
     The architecture is derived from the type's name. A server that does not exist yet always
     passes.
@@ -74,7 +76,9 @@ def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | N
 
 
 def _generation(node: NodeInputs) -> str:
-    """Return the name of the setting that replaces all workers in the node's pool."""
+    """
+    Return the name of the setting that a user increases to replace all workers of the node's pool.
+    """
     is_default = node.pool == naming.DEFAULT_WORKER_POOL
     return "rollout.workersGeneration" if is_default else "the pool's generation"
 
@@ -107,7 +111,9 @@ def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
 def _obstacles(
     client: Client, server: BoundServer, wanted: str, node: NodeInputs
 ) -> tuple[str, str]:
-    """Return an error if the server can never have this type, and a warning if it is sold out.
+    """
+    Return two messages: an error if the server can never have the desired type, and a warning if
+    the type is sold out.
 
     Each is an empty string if it does not apply.
     """
@@ -199,10 +205,11 @@ class TypeChange:
             server.power_off().wait_until_finished()
 
     def _change(self) -> None:
-        """Request the type change, and wait until Hetzner has finished it.
+        """
+        Request the type change, and wait until Hetzner has finished it.
 
-        Ctrl-C is checked only once a minute. Most changes finish sooner, and stopping early would
-        leave the server powered off.
+        The wait reacts to Ctrl-C only once a minute. Most changes finish within that time, and
+        stopping earlier would leave the server powered off.
         """
         action = self.server.change_type(ServerType(name=self.wanted), upgrade_disk=False)
         for _ in range(0, STEP_TIMEOUT, _CHANGE_TIME):
@@ -235,9 +242,10 @@ def start(node: ChangingNode, server: BoundServer) -> None:
 
 
 def prepare(node: ChangingNode, server: BoundServer, wanted: str) -> TypeChange:
-    """Return the type change for a server, or raise if it cannot have the desired type.
+    """
+    Check that a server can have the desired type, and return the `TypeChange` that applies it.
 
-    Before raising, start a powered-off server with its current type.
+    If it cannot, raise. A server that is powered off is first started with its current type.
     """
     with explained(node.name):
         client = hetzner_api.client(node.props.run.account)

@@ -11,7 +11,7 @@ from oxide_components.talos.volume_changes import for_running_node, waits_for_bo
 
 
 class Step(StrEnum):
-    """One operation of a node update. The `turn` module executes it."""
+    """One operation of a node update, such as a drain or a reboot. `Turn` executes these."""
 
     WAIT = "wait for the node to answer"
     START = "start the server"
@@ -43,7 +43,8 @@ def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) ->
 
     keys = config_changes(observed, wanted)
     needs_reboot = bool(keys_for_reboot(keys, is_control_plane=observed.is_control_plane))
-    # Always send a config after an unfinished change, to overwrite any that it has staged.
+    # Always send a config after an unfinished change, to overwrite any config that the change has
+    # staged for the next boot.
     has_config = bool(keys) or wanted.is_unfinished
     install = [Step.INSTALL] if needs_system(observed, wanted) else []
     if not (needs_reboot or install or new_type):
@@ -61,9 +62,11 @@ def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) ->
 
 
 def _steps_for_silent(observed: Observed, wanted: WantedNode, *, was_reset: bool) -> list[Step]:
-    """Return the steps for a node whose Talos API is unreachable.
+    """
+    Return the steps for a node whose Talos API is unreachable.
 
-    Only the Hetzner API can change such a node, and that is allowed only if it is known to be down.
+    Only the Hetzner API can change such a node. Oxide does that only if the node is known to be
+    down, not merely unreachable.
     """
     if observed.power != Power.ON or not observed.is_down:
         return [Step.WAIT]
@@ -75,12 +78,21 @@ def _steps_for_silent(observed: Observed, wanted: WantedNode, *, was_reset: bool
 
 
 def needs_type(observed: Observed, wanted: WantedNode) -> bool:
-    """Return whether the server's type is known and is neither the desired nor a fallback type."""
+    """
+    Return whether the server has to change its type.
+
+    That is the case if its current type is known, and is neither the desired type nor one of the
+    fallback types.
+    """
     return observed.server_type not in (None, wanted.server_type, *wanted.fallback_types)
 
 
 def needs_system(observed: Observed, wanted: WantedNode) -> bool:
-    """Return whether the node needs a different Talos version or schematic, and is not paused."""
+    """
+    Return whether the node needs a different Talos version or schematic.
+
+    Always False while the node's Talos upgrade is paused.
+    """
     if wanted.is_held:
         return False
     if observed.talos_version not in (None, wanted.talos_version):
@@ -100,10 +112,12 @@ def config_changes(observed: Observed, wanted: WantedNode) -> list[str]:
 
 
 def keys_for_reboot(keys: Sequence[str], *, is_control_plane: bool) -> list[str]:
-    """Return the config keys that only take effect after a reboot.
+    """
+    Return those of the changed config keys that only take effect after a reboot.
 
-    Talos accepts changes of etcd, volumes and workload isolation without a reboot, but reads them
-    only at boot. Since 1.14, it treats all other keys that need a reboot the same way.
+    Talos accepts changes to etcd, volumes and workload isolation without asking for a reboot, but
+    reads them only at boot. Since version 1.14, Talos does not ask for a reboot for any key, so
+    Oxide has to know which keys need one.
     """
     found = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
     found += [key for key in keys if key.startswith("SecurityProfileConfig")]

@@ -24,7 +24,10 @@ from . import object_storage
 from .etcd_snapshot import make_directory
 
 _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
-"""Matches the snapshot names of upgrades and scheduled backups: cluster name, then timestamp."""
+"""
+Matches the names of etcd snapshots from upgrades and scheduled backups. It captures the cluster
+name and the timestamp.
+"""
 
 
 def snapshot_file(backup: BackupSettings) -> str | None:

@@ -17,7 +17,11 @@ _CONFLICT_TIMEOUT = 60.0
 
 
 def evicting(config: str) -> list[Taint]:
-    """Return a config's NoExecute taints. Kubernetes deletes pods for these, ignoring PDBs."""
+    """
+    Return the NoExecute taints in a machine config.
+
+    Kubernetes deletes the pods that do not tolerate such a taint, regardless of their PDBs.
+    """
     found = taints_of(config)
     # Talos sets these on control planes. Each is `value:effect`, or only the effect.
     of_talos = value_at(documents_by_name(config).get("", {}), "machine.nodeTaints")
@@ -49,10 +53,12 @@ def replace(
     after: str,
     certain: bool = True,
 ) -> None:
-    """Replace a node's taints from the `before` configs with the taints from the `after` config.
+    """
+    Update a Node object's taints: remove those of the old machine configs (`before`), and add those
+    of the new one (`after`).
 
-    Taints set by others are kept. Pass `certain=False` if the Node object may come from an earlier
-    server: the node is then checked even if the configs have the same taints.
+    Taints set by others are kept. If all configs have the same taints, nothing is done, unless
+    `certain` is False. Pass that if the Node object may have other taints from an earlier server.
     """
     new = taints_of(after)
     earlier = [taints_of(config) for config in before]
@@ -65,8 +71,8 @@ def replace(
     def change() -> None:
         if (node := api.node(name)) is None:
             return
-        # Include the annotation: a killed run may have set taints that neither the state nor the
-        # config has.
+        # Also remove the taints in Oxide's annotation: a killed run may have set taints that
+        # neither the state nor the config has.
         gone = known.union(node.own_taints.split(","))
         kept = [one for one in node.taints if f"{one.get('key')}:{one.get('effect')}" not in gone]
         is_same = not added(wanted, node.taints) and len(kept + wanted) == len(node.taints)

@@ -1,6 +1,8 @@
-"""Install a different Talos version or schematic on an existing node.
+"""
+Install a different Talos version or schematic on an existing node.
 
-A control plane remains an etcd member. The caller drains the node before and restarts it after.
+A control plane remains an etcd member during the upgrade. The caller drains the node before the
+installation, and restarts it afterwards.
 """
 
 from collections.abc import Callable, Iterator
@@ -47,7 +49,10 @@ class TalosUpgrade:
     running: str
     """The Talos version that the node runs."""
     boots_other: bool
-    """Whether the next boot may start a different Talos. Saved in the state after a failure."""
+    """
+    Whether the next boot may start a different Talos version than the running one. After a failure,
+    this is saved in the Pulumi state.
+    """
 
     def prepare(self, *, has_etcd: bool) -> None:
         """Before the drain: pull the installer image, prepare etcd and take an etcd snapshot."""
@@ -59,8 +64,8 @@ class TalosUpgrade:
             return
         # Do not touch etcd during a leader election or while a member is down.
         node.wait_for_others(goes_down=True)
-        # Prepare etcd before the snapshot: a downgrade converts the data, so that both versions can
-        # restore the snapshot.
+        # Prepare etcd before taking the snapshot: enabling a downgrade converts etcd's data, so
+        # that both the old and the new version can restore the snapshot.
         what = f"etcd to be ready for Talos {version}"
         wait_for(what, node.urn, GATE_TIMEOUT, self.prepare_etcd_minor)
         # Try the other control planes first, which are known to be healthy. If this node's etcd is
@@ -86,8 +91,10 @@ class TalosUpgrade:
         self.boots_other = False
 
     def revert_unbooted(self) -> None:
-        """Reinstall the running Talos if an earlier run may have installed another for next
-        boot.
+        """
+        Undo an installation that an earlier run may have left waiting for the next boot.
+
+        This is done by reinstalling the Talos version that the node is running.
         """
         if not self.boots_other:
             return
@@ -133,7 +140,10 @@ class TalosUpgrade:
             raise OxideError(reason) from None
 
     def _revert(self, old: System, reason: str) -> None:
-        """Reinstall the old Talos, so that an unrelated reboot does not complete the upgrade."""
+        """
+        Reinstall the old Talos version, so that a later reboot does not start the new one
+        unexpectedly.
+        """
         risk = (
             f"Talos {self.wanted.version} may be installed and start with the next reboot of "
             f"{self.node.name}"
@@ -184,7 +194,8 @@ class TalosUpgrade:
         return System(self.running, self.node.machine.schematic() or self.wanted.schematic)
 
     def prepare_etcd_minor(self) -> str | None:
-        """Prepare etcd to accept a member with the desired Talos version.
+        """
+        Prepare etcd to accept a member with the etcd version that the desired Talos includes.
 
         Return why etcd is not ready yet, or None once it is.
         """
@@ -194,7 +205,8 @@ class TalosUpgrade:
         return etcd.prepare_for_minor(self.node.talosctl, self.node.props.control_planes, minor)
 
     def refuse_old_etcd(self) -> None:
-        """Raise if the desired Talos has an etcd that is too old for the node's data.
+        """
+        Raise if the desired Talos version includes an etcd that is too old for the node's data.
 
         This can happen after a failed downgrade.
         """

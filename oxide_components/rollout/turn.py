@@ -1,4 +1,4 @@
-"""Update one node: observe it, compute the steps, and execute them once the gates pass."""
+"""Update one node: observe it, compute the steps, and execute them once the safety checks pass."""
 
 import time
 from collections.abc import Sequence
@@ -40,24 +40,34 @@ class History:
     """Information about a node that only the Pulumi state has, and no API reports."""
 
     config: str = ""
-    """The last applied config. It identifies the taints that Oxide set."""
+    """The last applied config. It tells the taints that Oxide set from those that others set."""
     talos_version: str = ""
     """The Talos version from before an unfinished upgrade. Reverting to it is always allowed."""
     boots_other: bool = False
-    """Whether the node's next boot may start a different Talos than the running one."""
+    """Whether the node's next boot may start a different Talos version than the running one."""
     has_old_taints: bool = False
     """Whether the Node object may have outdated taints, for example from an earlier server."""
     created_as: str = ""
     """The server's type if it was just created, otherwise empty."""
     expects_type: bool = True
-    """Whether the preview showed a server type change. If not, a manually set type is kept."""
+    """
+    Whether the preview showed a server type change. If not, the update keeps a type that was set
+    outside Oxide.
+    """
     expects_talos: bool = True
-    """Whether the preview showed a Talos change. If not, a manually installed version is kept."""
+    """
+    Whether the preview showed a Talos version change. If not, the update keeps a version that was
+    installed outside Oxide.
+    """
 
 
 @dataclass(repr=False)
 class Turn:
-    """Updates one node to its desired state. The caller then waits until the node is healthy."""
+    """
+    One node's part of a rolling update, which brings the node to its desired state.
+
+    Afterwards, the caller has to wait until the node is healthy.
+    """
 
     node: ChangingNode
     planned: WantedNode
@@ -73,14 +83,18 @@ class Turn:
         """Whether the change affects no running service, so that no health check is needed."""
         self._server: BoundServer | None = None
         self._was_marked: bool | None = None
-        """Whether the node was still annotated or cordoned by an earlier run when first
-        observed.
+        """
+        Whether an earlier run had left the node annotated or cordoned. This is set when the node is
+        first observed.
         """
         self._has_restarted = False
 
     @property
     def wanted(self) -> WantedNode:
-        """The desired state, adjusted for any unfinished change in the node's annotation."""
+        """
+        The node's desired state, adjusted for any unfinished change that an earlier run has
+        recorded in the Node object's `oxide/change` annotation.
+        """
         planned, observed, mark = self.planned, self.observed, self.node.mark
         is_unfinished = planned.is_unfinished or bool(self._was_marked)
         keeps_type = not (self.history.expects_type or is_unfinished) and observed.server_type
@@ -243,7 +257,12 @@ class Turn:
         self._restart(todo, config)
 
     def _begin(self, todo: Sequence[Step]) -> None:
-        """Run the checks for the later steps, and undo a Talos installation that is not desired."""
+        """
+        Run the safety and version checks for the steps in `todo`.
+
+        If the steps install no Talos version, also undo any installation that an earlier run has
+        left waiting for the next boot.
+        """
         node = self.node
         node.is_down = bool(todo) and node.stays_down(self.observed)
         upgrade = self._upgrade(installs=Step.INSTALL in todo)
@@ -312,18 +331,30 @@ class Turn:
                 stage_and_restart()
 
     def _snapshot_if_encrypted(self, config: str) -> None:
-        """Take an etcd snapshot, because the disk's key may not survive a server type change."""
+        """
+        Take an etcd snapshot before a server type change if the node's disk is encrypted.
+
+        The encryption key may not survive the change, and etcd's data on this node would be lost.
+        """
         if encrypted_volumes(config):
             etcd_snapshot.take_once(self.node.talosctl, self.node.props)
 
     def _remove_unreadable(self, config: str, version: str) -> None:
-        """Apply the config before a rollback, because any later reboot starts the older Talos."""
+        """
+        Before a Talos downgrade, apply the new config if the older version cannot read the current
+        one.
+
+        This has to happen before the installation, because any reboot after it starts the older
+        version.
+        """
         if unreadable_parts(self.observed.config or "", version):
             self._apply(config, config_changes(self.observed, self.wanted))
 
     def _apply(self, config: str, keys: Sequence[str]) -> bool:
-        """Apply a config without a reboot. If Talos requires one, change nothing and return
-        False.
+        """
+        Apply a config without a reboot, and return True.
+
+        If Talos requires a reboot for this config, change nothing and return False.
         """
         node = self.node
         node.say(f"applying {summary(keys) or 'its config'}")
@@ -358,9 +389,11 @@ class Turn:
                 raise
 
     def _set_taints(self, config: str) -> None:
-        """Update a worker's taints.
+        """
+        Update a worker's taints to those in `config`.
 
-        Call this before applying the config: the old config identifies the taints that Oxide set.
+        Call this before applying the config, because Oxide needs the node's old config to tell its
+        own taints from those that others have set.
         """
         node, live = self.node, self.observed.config or ""
         if not node.is_control_plane:

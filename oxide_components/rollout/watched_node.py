@@ -33,16 +33,20 @@ POWER_CHECK_AFTER = 60.0
 """Seconds to wait for a new server's Talos API before checking at Hetzner that it is running."""
 
 DOWN_AFTER = 20.0
-"""Seconds that a node must stay down before it is allowed to skip the gates."""
+"""
+Seconds that a node must stay down before Oxide changes it without waiting for the other nodes to be
+healthy.
+"""
 
 JOIN_TIMEOUT = 180.0
-"""Seconds to wait for an etcd member that was added but has not started (it has no name yet). After
-that, the member counts as stale.
+"""
+Seconds to wait for an etcd member that was added but has not started, and so has no name yet. After
+that time, Oxide assumes that it belongs to an earlier server, and removes it.
 """
 
 
 class WatchedNode(ClusterNode):
-    """A node with its Talos client, and the methods that wait for it to boot and become healthy."""
+    """A node during an update, with methods that wait for it to boot and become healthy."""
 
     def __init__(self, talosctl: Talosctl, props: NodeInputs, *, is_new: bool = False) -> None:
         super().__init__(KubernetesApi(props.kubeconfig), props, props.node_name)
@@ -55,8 +59,9 @@ class WatchedNode(ClusterNode):
         self.is_new = is_new
         """Whether the server was just created, so that no pods run on it yet."""
         self.is_down = False
-        """Whether the node is already down. If so, it skips the gates, and the Kubernetes API may
-        be unavailable.
+        """
+        Whether the node is already down. If so, its update does not wait for the other nodes to be
+        healthy, and the Kubernetes API may be unavailable.
         """
         self.was_awaited = False
         """Whether a wait for the node's boot has timed out, so that waiting again is pointless."""
@@ -102,9 +107,11 @@ class WatchedNode(ClusterNode):
         self.was_awaited = False
 
     def await_boot(self) -> None:
-        """Like `wait_booted`, but ignore a timeout if the node was already down.
+        """
+        Wait until the node has booted, like `wait_booted`.
 
-        The caller can then try the next repair step.
+        If the node was already down, a timeout is ignored, so that the caller can try the next
+        repair step.
         """
         try:
             self.wait_booted()
@@ -126,7 +133,11 @@ class WatchedNode(ClusterNode):
         return None
 
     def put_back(self) -> None:
-        """Uncordon the node if Oxide cordoned it, and add a control plane to the load balancer."""
+        """
+        Return the node to service.
+
+        Uncordon it if Oxide cordoned it. If it is a control plane, add it to the API load balancer.
+        """
         # Uncordon first, so that the node can run pods even if the call to Hetzner fails.
         try:
             super().put_back()
@@ -143,16 +154,23 @@ class WatchedNode(ClusterNode):
         return int(self.props.server_id)
 
     def expect_sign_of_life(self, before: KubeNode | None) -> None:
-        """Make `finish` wait until the kubelet reports again.
+        """
+        Make `finish` wait for proof that the kubelet still works, such as a renewed lease.
 
-        If the kubelet may restart, pass the Node object from before the change.
+        If the change may restart the kubelet, pass the Node object from before the change as
+        `before`.
         """
         self._sign_of_life = self.health.sign_of_life(
             self.name, before.reported_at if before else None
         )
 
     def finish(self) -> None:
-        """Wait until the node is healthy and has reported since its change, then uncordon it."""
+        """
+        Wait until the node is healthy and its kubelet has reported since the change.
+
+        Then return the node to service, and remove the annotation that marks the change as
+        unfinished.
+        """
         if not self.boot_id:
             # Read the boot ID from Talos: if an earlier run restarted the node, the Node object may
             # still show the old one.
@@ -190,8 +208,11 @@ class WatchedNode(ClusterNode):
         return [one for one in self.props.control_planes if one.name in servers]
 
     def stays_down(self, observed: Observed) -> bool:
-        """Return whether the node stays down, as opposed to a brief outage such as an API
-        restart.
+        """
+        Return whether a node that was observed as down stays down.
+
+        If the outage may be brief, such as an API server restart, wait `DOWN_AFTER` seconds for the
+        node to recover.
         """
         if self.is_new or not observed.is_down:
             return False
@@ -234,7 +255,10 @@ class WatchedNode(ClusterNode):
             self.clear_stale_member()
 
     def clear_stale_member(self) -> None:
-        """Remove the etcd member of an earlier server with this name, so the new one can join."""
+        """
+        Remove an etcd member left by an earlier server of this node, so that the new server can
+        join.
+        """
         me, left_out = self.endpoint, (self.name, *self.props.skip_nodes)
         if me is None:
             return
@@ -279,9 +303,11 @@ class WatchedNode(ClusterNode):
         return comes_true(answers, seconds)
 
     def answers_soon(self) -> bool:
-        """Return whether the node's Talos API responds within a minute.
+        """
+        Return whether the node's Talos API responds within a minute.
 
-        If an earlier run restarted the node, wait for the rest of its `node_timeout`.
+        If an earlier run restarted the node, it may still be booting. In that case, keep waiting
+        until `node_timeout` seconds have passed since the node stopped being Ready.
         """
         if self._answers_within(ANSWER_TIMEOUT):
             return True
