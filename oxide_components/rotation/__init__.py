@@ -1,1 +1,1 @@
-"""The rotation of the Talos and Kubernetes CAs: the keys, and the progress of its passes."""
+"""Rotate the Talos and Kubernetes CAs in three runs, called passes, and track the progress."""

@@ -1,11 +1,16 @@
 """
-The CAs of a cluster with `credentials.generation` above 1, and the pass that a run does.
+The `Authorities` resource: holds a cluster's rotated CAs, and advances their rotation.
 
-Machine configs and credentials are computed from this resource's output. So the state has a key
-before any node gets it, and a pass is an ordinary rolling update of the machine configs.
+A cluster has this resource if `credentials.generation` is above 1. A rotation takes three passes:
+nodes accept the new CAs, then issue certificates with them, then drop the old ones.
 
-A run does at most one pass. Pulumi records the credentials of providers once per run, and the
-stack's outputs only at its end, and those of one pass do not outlast the next but one.
+Machine configs and credentials are computed from this resource's output. Each key is therefore
+saved in the Pulumi state before any node gets it, and a pass is an ordinary rolling update of the
+machine configs.
+
+A run does at most one pass. Pulumi records the providers' credentials once per run, and the stack's
+outputs only at the end of the run. The credentials of one pass still work during the next pass, but
+not during the one after it.
 """
 
 import json
@@ -47,27 +52,31 @@ _EMPTY_KUBECONFIG: Final = "{clusters: [{cluster: {}}], users: [{}]}"
 
 @record
 class AuthoritiesProps(Properties):
-    """The generation that the settings ask for, and the keys."""
+    """The desired `credentials.generation`, and the cluster's original and rotated CAs."""
 
     cluster_name: str
     generation: int
     first_generation: int = 1
-    """The generation that the cluster was created with."""
+    """The value of `credentials.generation` when the cluster was created."""
     original: Secret = ""
-    """The CAs of the cluster's machine secrets, as JSON."""
+    """The CAs from the cluster's machine secrets, before any rotation, as JSON."""
     keyring: Secret | None = None
-    """An output: see `Keyring`."""
+    """Output: the current CAs and client certificates, as a serialized `Keyring`."""
 
 
 class AuthoritiesLifeCycle(LifeCycle[AuthoritiesProps]):
-    """Moves on to the next pass once all nodes have the last one. It never goes back."""
+    """
+    Advances a CA rotation to its next pass once all nodes have completed the current one.
+
+    A rotation never returns to an earlier pass.
+    """
 
     tells_changes = True
     secret_outputs = ("keyring",)
 
     def __init__(self) -> None:
         self._planned: dict[str | None, Keyring] = {}
-        """What `diff` has announced, by URN."""
+        """The keyring that `diff` has chosen for this run, by resource URN. `update` records it."""
 
     def check(self, olds: AuthoritiesProps | None, news: AuthoritiesProps) -> list[str]:
         if olds is None and news.first_generation == 1:
@@ -100,28 +109,40 @@ class Authorities(
     life_cycle=AuthoritiesLifeCycle,
     secret_outputs=AuthoritiesLifeCycle.secret_outputs,
 ):
-    """The rotated CAs of a cluster."""
+    """The CAs that replace a cluster's original ones, and the progress of their rotation."""
 
     keyring: pulumi.Output[str]
 
 
 def first_keyring(generation: int, first_generation: int, original: str) -> str:
-    """A cluster that starts above generation 1 never uses the CAs of its secrets file."""
+    """
+    Generate new CAs for a new `Authorities` resource, and return them as a serialized `Keyring`.
+
+    For a cluster that was created at `credentials.generation` 1, this starts a rotation away from
+    its `original` CAs. A cluster that is created at a higher generation uses the new CAs from the
+    start, and never the CAs in its secrets file.
+    """
     old = json.loads(original) if first_generation == 1 else None
     return Keyring.create(generation, old).dump()
 
 
 def _next(keyring: Keyring, props: AuthoritiesProps) -> Keyring:
-    """A rotation that has started is finished first, also if the generation was raised again."""
+    """
+    Return the keyring for this run: start a CA rotation, advance it, or change nothing.
+
+    A rotation in progress is always finished first, even if `credentials.generation` has been
+    increased again in the meantime.
+    """
     stage = keyring.stage
     if not stage.is_rotating:
         is_raised = props.generation > stage.generation
         return Keyring.create(props.generation, keyring.new) if is_raised else keyring
-    # If the cluster does not answer, the run may be about to repair or restore it.
+    # If the cluster does not respond, stay at the current pass: this run may be about to repair or
+    # restore the cluster.
     with suppress(OxideError):
-        # The credentials of the next pass, which proves that they work.
+        # Connect with the credentials of the next pass, to prove that they work.
         api = _api(keyring.advanced(), props)
-        # Only a state from a backup is more than one pass behind.
+        # This loop advances more than one pass only if the state was restored from a backup.
         while (now := keyring.stage).is_rotating and is_finished(api, now):
             if lagging_reason(api, now):
                 break
@@ -132,7 +153,12 @@ def _next(keyring: Keyring, props: AuthoritiesProps) -> Keyring:
 
 
 def _api(keyring: Keyring, props: AuthoritiesProps) -> KubernetesApi:
-    """Ask Hetzner for the addresses: the resources that know them come later in the run."""
+    """
+    Return a Kubernetes API client that uses the keyring's credentials.
+
+    The control planes' addresses come from Hetzner, because the resources that know them come later
+    in the run.
+    """
     hosts = [
         (name, address)
         for name, server in Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT)

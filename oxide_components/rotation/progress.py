@@ -1,8 +1,9 @@
 """
-How far a rotation has got, as the cluster shows it.
+Record and read the progress of a CA rotation in the cluster itself.
 
-The resource that starts a pass comes first in a run, and cannot read what the last resource has
-recorded. So the end of a pass is noted in a ConfigMap. If a restore loses it, the pass is repeated.
+A rotation takes three runs, called passes. The resource that starts a pass is the first of a run,
+so it cannot read the outputs of the resource that ends a pass. The end of each pass is therefore
+recorded in a ConfigMap. If an etcd restore loses that record, the pass is repeated.
 """
 
 from typing import Final
@@ -17,21 +18,32 @@ _NAME: Final = "oxide-ca-rotation"
 
 
 def note_finished(api: KubernetesApi, stage: Stage) -> None:
-    """Note that a run has brought all resources of the stack to a stage."""
+    """
+    Record in a ConfigMap that all resources of the stack have reached this stage of a CA rotation.
+    """
     note = {"metadata": {"name": _NAME}, "data": {"finished": str(stage)}}
     if api.call("PUT", f"{CONFIG_MAPS}/{_NAME}", note) is None:
         api.call("POST", CONFIG_MAPS, note)
 
 
 def is_finished(api: KubernetesApi, stage: Stage) -> bool:
-    """Whether `note_finished` was called for this pass, or a later one of its rotation."""
+    """
+    Return whether the cluster's ConfigMap records this pass of a CA rotation as finished.
+
+    A record of a later pass of the same rotation counts too.
+    """
     note = api.call("GET", f"{CONFIG_MAPS}/{_NAME}") or {}
     finished = Stage.parse((note.get("data") or {}).get("finished"))
     return finished.generation == stage.generation and finished >= stage
 
 
 def lagging_reason(api: KubernetesApi, stage: Stage) -> str | None:
-    """Name the nodes for which the rotation has to wait, whichever program has created them."""
+    """
+    Return a message that names the nodes for which the CA rotation has to wait, or None.
+
+    These are the nodes that have not reached `stage` or, while the rotation is in progress, are not
+    Ready. Nodes that another Pulumi program has created count too.
+    """
     nodes = api.list_nodes()
     if behind := [node.name for node in nodes if _stage_of(node) < stage]:
         return (

@@ -1,4 +1,8 @@
-"""The end of a run in a cluster that rotates its CAs: what is done, and the next step."""
+"""
+The `RotationPass` resource, which ends each run of a CA rotation.
+
+It records that the run's pass is finished, and tells the user what to do next.
+"""
 
 from dataclasses import replace
 from typing import Final
@@ -15,7 +19,10 @@ from oxide_components.kubernetes.restarts import restart_advice
 from .progress import CONFIG_MAPS, lagging_reason, note_finished
 
 PATIENCE = 15.0
-"""Seconds that Talos may take to copy a node's stage to its Node object."""
+"""
+Seconds to wait for Talos to copy the rotation stage from a node's machine config to the annotations
+of its Node object.
+"""
 
 _ACCESS: Final = '`eval "$(bin/oxide access)"`'
 
@@ -32,20 +39,24 @@ an old copy of the state or of `join` can still forge tokens: keep them out of a
 
 @record
 class RotationPassProps(Properties):
-    """The stage that a run has brought the stack to."""
+    """
+    The stage of a CA rotation that this run has applied to the stack, and the rotation's goal.
+    """
 
     cluster_name: str
     kubeconfig: Secret = ""
     generation: int
-    """The generation that the settings ask for."""
+    """The desired value of `credentials.generation`."""
     first_generation: int = 1
     stage: str
     is_complete: bool = False
-    """An output: whether all nodes have only the CAs of `generation`."""
+    """Output: whether the rotation is complete, so that all nodes have only the new CAs."""
 
 
 class RotationPassLifeCycle(LifeCycle[RotationPassProps]):
-    """Takes part in each run until the rotation is complete."""
+    """
+    Reports the progress of a CA rotation at the end of every run, until the rotation is complete.
+    """
 
     tells_changes = True
 
@@ -54,7 +65,7 @@ class RotationPassLifeCycle(LifeCycle[RotationPassProps]):
 
     def create(self, props: RotationPassProps) -> RotationPassProps:
         if props.stage == str(props.first_generation) == str(props.generation):
-            # A new cluster.
+            # The cluster was created with these CAs, so there is nothing to rotate.
             return replace(props, is_complete=True)
         return _finish(props, is_repeated=False)
 
@@ -63,14 +74,16 @@ class RotationPassLifeCycle(LifeCycle[RotationPassProps]):
 
 
 class RotationPass(Resource[RotationPassProps], life_cycle=RotationPassLifeCycle):
-    """Exists once a pass has reached all resources of the stack."""
+    """Completes once the current pass of a CA rotation has reached all resources of the stack."""
 
 
 def _finish(props: RotationPassProps, *, is_repeated: bool) -> RotationPassProps:
     """
-    Allow the next pass. A run that could not start one, and still could not, fails.
+    Record that the stack has finished a pass of the CA rotation, and tell the user the next step.
 
-    The run that did the pass succeeds: pools of other programs need its outputs to follow.
+    If some nodes have not reached the pass, the run that applied it only warns. That run has to
+    succeed, because pools in other programs need its stack outputs to catch up. A later run that is
+    still at the same pass (`is_repeated`) fails instead.
     """
     api, stage = KubernetesApi(props.kubeconfig), Stage.parse(props.stage)
     note_finished(api, stage)
@@ -88,7 +101,8 @@ def _finish(props: RotationPassProps, *, is_repeated: bool) -> RotationPassProps
         steps.append("Then run `pulumi up` again")
         log_warning(props.urn, f"{unfinished}: {stage.last_pass} is done. {'. '.join(steps)}")
         return props
-    # API servers only add CAs to this ConfigMap of aggregated APIs. They create it again at once.
+    # Delete the ConfigMap with the CAs that aggregated APIs trust, because API servers never remove
+    # old CAs from it. They recreate it immediately.
     api.call("DELETE", f"{CONFIG_MAPS}/extension-apiserver-authentication")
     log_warning(props.urn, _DONE.format(stage.generation))
     return replace(props, is_complete=True)
