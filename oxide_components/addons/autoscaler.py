@@ -1,7 +1,9 @@
-"""Deploy the cluster autoscaler, which creates and deletes the nodes of autoscaled pools.
+"""
+Deploy the cluster autoscaler, which creates and deletes the nodes of autoscaled pools.
 
-It reads the settings for new servers from a Secret. For that format, and for how it names and
-labels servers, see cluster-autoscaler/cloudprovider/hetzner in kubernetes/autoscaler.
+The autoscaler reads the settings for new servers from a Secret. For the Secret's format, and for
+how the autoscaler names and labels servers, see cluster-autoscaler/cloudprovider/hetzner in
+kubernetes/autoscaler.
 """
 
 from collections.abc import Mapping, Sequence
@@ -63,7 +65,9 @@ CLUSTER_RULES: Final = [
     # The upstream example for Hetzner omits these rules, and the autoscaler hangs without them.
     may(READ, "resource.k8s.io", "resourceslices", "deviceclasses", "resourceclaims"),
 ]
-"""The autoscaler's ClusterRole rules: the part of the official chart's rules that is needed."""
+"""
+The autoscaler's ClusterRole rules: those rules of the official chart that it needs at Hetzner.
+"""
 
 NAMESPACE_RULES: Final = [
     may(["create", "list", "watch"], "", "configmaps"),
@@ -87,7 +91,10 @@ class NodeGroup:
     expected: pulumi.Output[dict[str, Any]]
     """The labels and taints of new nodes (secret). See `ExpectedNode`."""
     config: pulumi.Input[str]
-    """Value of the `config` label on new servers."""
+    """
+    Value of the `config` label on new servers. Oxide uses it to find servers with an outdated
+    machine config.
+    """
     fallback_types: Sequence[str] = ()
     """Fallback server types. Each gets its own node group, because a group has only one type."""
 
@@ -104,8 +111,10 @@ class NodeGroup:
 
     @property
     def types(self) -> dict[str, str]:
-        """The server type of each of the pool's node groups, by group name, in order of
-        preference.
+        """
+        The server type of each of the pool's node groups, by group name.
+
+        The pool's own type comes first, followed by the fallback types in order of preference.
         """
         fallbacks = {f"{self.name}-{one}": one for one in self.fallback_types}
         return {self.name: self.pool.server_type, **fallbacks}
@@ -151,8 +160,8 @@ def autoscaler(
         environment["HCLOUD_FIREWALL"] = objects.id_text(firewall_id)
     annotations = {
         **credentials.annotations,
-        # Restart the pod when the file changes. The hash is safe to show, because the file contains
-        # random secrets.
+        # Restart the pod when the config file changes. The hash is safe to show: the secrets in the
+        # file are random, so they cannot be guessed from it.
         "oxide/config": pulumi.Output.unsecret(file.apply(fingerprint)),
     }
     deployment: pulumi.Resource = kubernetes.apps.v1.Deployment(
@@ -208,9 +217,12 @@ def _has_fallbacks(groups: Sequence[NodeGroup]) -> bool:
 def _priorities(
     name: str, groups: Sequence[NodeGroup], opts: pulumi.ResourceOptions
 ) -> pulumi.Resource:
-    """Declare the ConfigMap that ranks node groups by preferred server type.
+    """
+    Declare the ConfigMap that makes the autoscaler try a pool's server types in order of
+    preference.
 
-    After a failed scale-up, the autoscaler skips that group for a while.
+    If a scale-up fails, the autoscaler skips that node group for a while, and so uses the next
+    type.
     """
     ranks = zip_longest(*(group.types for group in groups))
     priorities = {100 - n: [f"^{one}$" for one in rank if one] for n, rank in enumerate(ranks)}

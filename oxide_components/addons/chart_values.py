@@ -83,7 +83,8 @@ def csi_values(
             # No PDB for a single replica: it would block every drain of its node.
             "podDisruptionBudget": {"create": replicas > 1},
             "hcloudToken": {"existingSecret": {"name": credentials.secret_name, "key": "token"}},
-            # Only for PVCs without a pod. Otherwise the volume is created where the pod runs.
+            # This location applies only to PVCs without a pod. Other volumes are created in the
+            # location where their pod runs.
             "hcloudVolumeDefaultLocation": config.location,
             # A destroy finds the cluster's volumes by these labels.
             "volumeExtraLabels": {LABEL_CLUSTER: config.cluster_name, LABEL_NETWORK: network_id},
@@ -106,7 +107,11 @@ def _storage_class(name: str, driver: CsiAddon) -> dict[str, Any]:
 
 
 def metrics_server_values(*, schedulable_workers: int) -> dict[str, Any]:
-    """Return the Helm values for metrics-server, which verifies kubelet certificates by default."""
+    """
+    Return the Helm values for the metrics-server chart.
+
+    They keep the chart's default of verifying the kubelets' certificates.
+    """
     replicas = 2 if schedulable_workers > 1 else 1
     return {
         "replicas": replicas,

@@ -1,4 +1,4 @@
-"""Wait until the cloud controller has initialized each node, so that it can run pods."""
+"""Wait until the cloud controller has initialized each node, so that the node can run pods."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -14,7 +14,10 @@ UNINITIALISED = "node.cloudprovider.kubernetes.io/uninitialized"
 """Taint of a node that waits for the cloud controller."""
 
 TIMEOUT = 300.0
-"""Seconds to wait for the cloud controller per node. Its own pod may be rescheduled first."""
+"""
+Seconds to wait for the cloud controller to initialize one node. This allows for the controller's
+own pod being rescheduled first.
+"""
 
 
 @record
@@ -31,10 +34,12 @@ class CloudNodesProps(Properties):
 
 
 class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
-    """Makes sure that the cloud controller has initialized every node.
+    """
+    Makes sure that the cloud controller has initialized every node.
 
-    Nodes that registered before the controller was enabled get the `uninitialized` taint, one at a
-    time. That works because a node's provider ID can be set once, at any time.
+    The controller initializes only nodes with the `uninitialized` taint. So nodes that registered
+    before it was enabled get that taint, one at a time. That works because Kubernetes allows
+    setting an empty provider ID at any time.
     """
 
     def diff(self, olds: CloudNodesProps, news: CloudNodesProps) -> bool:

@@ -41,7 +41,9 @@ class Credentials:
 def hcloud_credentials(
     name: str, account: Account, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions
 ) -> Credentials:
-    """Declare the Secret that Hetzner's charts expect, with the token of the cluster's account."""
+    """
+    Declare the Secret with the Hetzner API token and network ID that Hetzner's Helm charts expect.
+    """
     account = account.with_environment()
     if not account.token:
         raise pulumi.RunError(

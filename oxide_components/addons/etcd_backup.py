@@ -25,9 +25,10 @@ _WORK_DIRECTORY: Final = "/tmp"  # noqa: S108  # inside the container
 def etcd_backup(
     name: str, config: ClusterConfig, kubeconfig: pulumi.Input[str], opts: pulumi.ResourceOptions
 ) -> list[pulumi.Resource]:
-    """Declare the backup CronJob and its credentials, if a schedule and a bucket are set.
+    """
+    Declare the etcd backup CronJob and its credentials, if a schedule and a bucket are set.
 
-    The control planes' machine configs must already allow its access to the Talos API.
+    The control planes' machine configs must already allow the job's pods to use the Talos API.
     """
     bucket = bucket_of(config.backup.bucket, config.cluster_name)
     if not config.backup.schedule or bucket is None:

@@ -1,8 +1,9 @@
-"""Compute the labels and taints that new nodes of an autoscaled pool will have.
+"""
+Compute the labels and taints that new nodes of an autoscaled pool will have.
 
-The autoscaler creates a server only if a pending pod would fit on it, and for an empty pool it
-relies on this data. For what it adds itself, see `TemplateNodeInfo` in
-cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
+The autoscaler creates a server only if a pending pod would fit on it. For an empty pool, it has no
+node to look at, and relies on this data. For the labels that the autoscaler adds itself, see
+`TemplateNodeInfo` in cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,7 +30,9 @@ _DATACENTERS: Final = {
     "hil": "hil-dc1",
     "sin": "sin-dc1",
 }
-"""The zone label of nodes in each location. In other locations, the zone is the location.
+"""
+The value of the nodes' zone label, by Hetzner location. In a location that is not listed, the
+label's value is the location's name.
 
 Source: internal/legacydatacenter of hetznercloud/hcloud-cloud-controller-manager, August 2026.
 """
@@ -40,8 +43,10 @@ _NO_ZONE: Final = "env.HCLOUD_INSTANCES_ZONE_LABEL_ENABLED.value"
 
 @record
 class ExpectedNode:
-    """The labels and taints of a future node, without the hostname that the autoscaler
-    generates.
+    """
+    The labels and taints that a new node of an autoscaled pool will have.
+
+    The hostname label is missing, because the autoscaler generates the name.
     """
 
     labels: Mapping[str, str]

@@ -56,8 +56,8 @@ _CHECKSUMS: Final[Mapping[str, Mapping[str, str]]] = {
         "standard/tcproutes": "d5104d0cf30e924f5e3c9e2e76abd46876401c34ca33b9e79321523eee78c7f6",
         "standard/udproutes": "4b80684c2bf8ef4b0a2a3ab45164ac9f96258fc69912645ff50ced595b0aa6de",
         # Use the experimental CRD: the standard one dropped v1alpha2, without which Cilium 1.19's
-        # operator crashes. That version still runs when the CRDs are updated, and again after a
-        # rollback.
+        # operator crashes. Cilium 1.19 is still running when an upgrade updates the CRDs, and runs
+        # again after a rollback.
         "experimental/tlsroutes": "c7fcddb73966fc83ad7001eff8bb910d8a640c7c1f280254e88b93541fc9a82b",
     },
 }
@@ -74,8 +74,9 @@ class GatewayApiProps(Properties):
     version: str
     """Version of the Gateway API, such as v1.4.1."""
     manifest: str | None = None
-    """Path of a YAML file with the CRDs, or a URL ending in `#sha256=CHECKSUM`. None downloads the
-    official files.
+    """
+    Path of a YAML file with the CRDs, or a URL ending in `#sha256=CHECKSUM`. If None, the official
+    files are downloaded.
     """
     digest: str | None = None
     """Hash of a local manifest, so that changing the file's content triggers an update."""
@@ -83,12 +84,19 @@ class GatewayApiProps(Properties):
 
 
 class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
-    """Applies the CRDs. It never deletes them, because that would delete all Gateways and
-    routes.
+    """
+    Applies the Gateway API CRDs.
+
+    It never deletes them, because that would delete all Gateways and routes.
     """
 
     def check(self, olds: GatewayApiProps | None, news: GatewayApiProps) -> Iterable[str]:
-        """Download the CRDs in the preview, so that a failure comes before any node is removed."""
+        """
+        Check in the preview that the CRDs can be loaded.
+
+        Otherwise a failed download would stop the update only after it has changed or removed
+        nodes.
+        """
         if not is_known(news.version) or (olds and not self.diff(olds, news)):
             return []
         reason = unavailable_reason(news.version, news.manifest or _OFFICIAL, news.urn)
@@ -205,7 +213,12 @@ def _shown(source: str | None) -> str:
 
 
 def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | None) -> bool:
-    """Apply a CRD unless the cluster has a newer or experimental one. Return True if applied."""
+    """
+    Apply one CRD, and return whether it was applied.
+
+    It is skipped if the cluster has a newer version, or if it would replace a CRD from the
+    experimental channel with one from the standard channel.
+    """
     name = definition["metadata"]["name"]
     if found := api.call("GET", f"{DEFINITIONS}/{name}"):
         present = found["metadata"].get("annotations") or {}

@@ -36,12 +36,13 @@ def metadata_rules(exceptions: Sequence[Mapping[str, Any]] = ()) -> list[dict[st
 
 
 def protected_selectors(exceptions: Sequence[Mapping[str, Any]]) -> list[Literals]:
-    """Return selectors that together match all pods outside the exceptions.
+    """
+    Return label selectors that together match all pods except those in `exceptions`.
 
-    Each selector is a set of label pairs to exclude. Selectors only support AND, and a pod is
-    outside an exception if its namespace or any one label differs. So every combination of one
-    difference per exception is a selector. Supersets of other combinations are dropped as
-    redundant.
+    Each selector is a set of (key, value) labels that a pod must not have. A pod is outside one
+    exception if its namespace or any one label differs, but a selector cannot express OR. So there
+    is one selector for each way to pick one namespace or label from every exception. A selector
+    that is a superset of another is redundant, and is dropped.
     """
     choices = [
         [

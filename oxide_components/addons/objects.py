@@ -69,9 +69,11 @@ def named(name: str, **more: Any) -> dict[str, Any]:
 def fixed_secret(
     name: str, metadata: Mapping[str, Any], texts: Mapping[str, Any], opts: pulumi.ResourceOptions
 ) -> Any:
-    """Declare a Secret with a fixed name, which Pulumi deletes before replacing it.
+    """
+    Declare a Secret with a fixed name.
 
-    The Kubernetes SDK encrypts its data in the state.
+    To replace it, Pulumi deletes the old Secret first. The Kubernetes SDK encrypts the Secret's
+    data in the Pulumi state.
     """
     opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(delete_before_replace=True))
     return kubernetes.core.v1.Secret(name, metadata=metadata, string_data=texts, opts=opts)
@@ -83,7 +85,7 @@ def variables(values: Mapping[str, pulumi.Input[str]]) -> list[dict[str, Any]]:
 
 
 def id_text(id_: pulumi.Input[int]) -> pulumi.Output[str]:
-    """Convert a Hetzner ID to a string. Pulumi passes all numbers as floats."""
+    """Convert a Hetzner ID to a string, without the `.0` of the float that Pulumi passes it as."""
     return pulumi.Output.from_input(id_).apply(lambda number: str(int(number)))
 
 

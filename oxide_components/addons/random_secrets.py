@@ -31,7 +31,10 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
     """Sets the passphrase once and never changes it, because encrypted volumes depend on it."""
 
     def create(self, props: PassphraseProps) -> PassphraseProps:
-        """Reuse the cluster's passphrase, as after an etcd restore, or else generate a new one."""
+        """
+        Generate a passphrase, unless the cluster already has one, for example after an etcd
+        restore.
+        """
         try:
             found = KubernetesApi(props.kubeconfig or "").items(_LOOK_UP)
         except ApiUnavailableError as error:
@@ -59,7 +62,11 @@ class Passphrase(
 
 
 def key_text(key_id: int) -> str:
-    """Generate an IPsec key in Cilium's format. The `+` derives a separate key per node pair."""
+    """
+    Generate an IPsec key in Cilium's format.
+
+    The `+` after the key ID makes Cilium derive a separate key for each pair of nodes.
+    """
     # AES-128-GCM for ESP (RFC 4106): a 16-byte key, a 4-byte salt and a 128-bit integrity tag.
     return f"{key_id}+ rfc4106(gcm(aes)) {secrets.token_hex(20)} 128"
 
@@ -78,7 +85,7 @@ class IpsecKeyLifeCycle(LifeCycle[IpsecKeyProps]):
     """Generates an IPsec key, which is stored encrypted in the state and in a Kubernetes Secret."""
 
     def diff(self, olds: IpsecKeyProps, news: IpsecKeyProps) -> bool:
-        """Return whether the key ID has changed, which generates a new key."""
+        """Return whether the key ID has changed. If so, the update generates a new key."""
         return olds.key_id != news.key_id
 
     def create(self, props: IpsecKeyProps) -> IpsecKeyProps:

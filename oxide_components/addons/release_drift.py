@@ -74,7 +74,12 @@ class ReleaseDrift(Resource[ReleaseDriftProps], life_cycle=ReleaseDriftLifeCycle
 
 
 def _missing(api: KubernetesApi, props: ReleaseDriftProps) -> list[ReleaseObject]:
-    """Return the deleted objects. Uninstalled releases are left to the Kubernetes provider."""
+    """
+    Return the objects of the Helm releases that were deleted from the cluster.
+
+    A release that was uninstalled altogether is skipped, because the Kubernetes provider handles
+    it.
+    """
     objects = (one for name in props.releases for one in release_objects(api, name) or ())
     return [one for one in objects if one.live is None]
 

@@ -33,7 +33,9 @@ from .release_drift import ReleaseDrift, ReleaseDriftProps
 
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
-    """Return the enabled add-ons that cannot be disabled while objects depend on them."""
+    """
+    Return the enabled add-ons that must stay enabled while Services or volumes depend on them.
+    """
     controller, driver = config.addons.cloud_controller, config.addons.csi
     wanted = {
         CLOUD_CONTROLLER: controller is not None,
@@ -46,9 +48,11 @@ def guarded_addons(config: ClusterConfig) -> list[str]:
 def cloud_cleanup(
     config: ClusterConfig, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions, scope: Scope
 ) -> pulumi.Resource:
-    """Declare the `CloudCleanup` resource. Servers must depend on it, and it on the subnets.
+    """
+    Declare the `CloudCleanup` resource, which deletes leftover Hetzner objects on destroy.
 
-    It is declared even without add-ons, because they may have been disabled, or installed by the
+    The servers must depend on this resource, and this resource on the subnets. It is declared even
+    if no add-on is enabled, because a controller may have been enabled earlier, or installed by the
     user.
     """
     has_routes = config.cilium.routing_mode == "native"
@@ -66,11 +70,12 @@ def cloud_cleanup(
 
 
 class Addons:
-    """Declares a cluster's add-ons, except Cilium.
+    """
+    Declares a cluster's add-ons, except Cilium.
 
-    The cloud controller is declared immediately, because it must precede Cilium: nodes run no
-    ordinary pods until it has initialized them. `in_cluster` holds the options for all Kubernetes
-    resources (provider and `deleted_with`).
+    The constructor declares the cloud controller, because it must be installed before Cilium: nodes
+    run no ordinary pods until the controller has initialized them. `in_cluster` holds the options
+    for all Kubernetes resources (provider and `deleted_with`).
     """
 
     credentials: Credentials | None = None
@@ -97,8 +102,10 @@ class Addons:
             self.before_cilium = [self._release("cloud-controller", controller, values, in_cluster)]
 
     def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
-        """Declare the `ReleaseDrift` resource. Node updates wait for it, because they need
-        Cilium.
+        """
+        Declare the `ReleaseDrift` resource, which restores objects deleted from Helm releases.
+
+        Node updates wait for it, because a node cannot become healthy without Cilium.
         """
         addons = self._config.addons
         charts = (self._config.cilium, addons.cloud_controller, addons.csi, addons.metrics_server)
@@ -111,7 +118,11 @@ class Addons:
         return ReleaseDrift(self._scope.name("release-drift"), props, opts)
 
     def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
-        """Declare the kubelet certificate approver, which must run before node configs need it."""
+        """
+        Declare the kubelet certificate approver, if it is enabled.
+
+        It has to be running before the machine configs make the kubelets request certificates.
+        """
         if not self._config.signs_kubelet_certificates:
             return []
         opts = options_after(self._in_cluster, [cilium])
@@ -170,7 +181,8 @@ class Addons:
             own = pulumi.Output.secret(addon.values)
         found: pulumi.Resource = helm_release(
             self._scope.name(name),
-            # Always use the official chart's name, even if the user has set a different chart.
+            # Always name the release after the official chart, even if the user has set a different
+            # chart.
             name=type(addon).chart,
             version=addon.version,
             chart=self._config.stored("addons", addon.chart),
@@ -192,12 +204,15 @@ def destroy_guard(
     beside: pulumi.Output[Sequence[pulumi.Resource]],
     scope: Scope,
 ) -> None:
-    """Declare the `DestroyGuard`, which is deleted first and stops a destroy that would fail.
+    """
+    Declare the `DestroyGuard`, which is deleted first and stops a destroy that would fail.
+
+    The guard must depend on all other resources, directly or indirectly, or Pulumi deletes them
+    even if the guard fails.
 
     Args:
-        last: The cluster's resources that nothing else depends on. Pulumi still deletes any
-            resource that the guard does not depend on.
-        beside: The corresponding resources of pools that are declared separately.
+        last: The cluster's resources that nothing else depends on.
+        beside: The same for the pools that are declared separately from the cluster.
     """
     DestroyGuard(
         scope.name("destroy-guard"),

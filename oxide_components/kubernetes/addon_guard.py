@@ -22,7 +22,7 @@ class _Users(NamedTuple):
     kind: str
     """A kind in the core API group, such as Service."""
     are: Callable[[Mapping[str, Any]], bool]
-    """Returns whether an object with this spec depends on the add-on."""
+    """A function that takes an object's `spec`, and returns whether it depends on the add-on."""
     refusal: str
     """Template of the error message, with the placeholders `{count}` and `{names}`."""
 
@@ -55,9 +55,11 @@ _USERS = {
 
 
 def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig: str) -> list[str]:
-    """Return an error message for each add-on that is being disabled but is still in use.
+    """
+    Return an error message for each add-on that is being disabled but is still in use.
 
-    The cluster is queried only if an add-on is in `before` and not in `after`.
+    `before` and `after` list the enabled add-ons. The cluster is queried only if one is being
+    disabled.
     """
     gone = [name for name in before if name not in after]
     if CSI in gone:

@@ -31,7 +31,10 @@ _MAX_IDLE = 30.0
 """Idle seconds after which connections are reopened, because a NAT may have dropped them."""
 
 _timed_out: set[str] = set()
-"""Servers whose last request timed out. All clients try them last, to wait for them only once."""
+"""
+API servers whose last request timed out. All clients try these last, so that a server that is down
+does not delay every request.
+"""
 
 
 class ApiUnavailableError(OxideError):
@@ -61,10 +64,12 @@ class KubernetesApi:
     def request(
         self, method: str, path: str, body: _Body = None, content_type: str = _JSON
     ) -> tuple[int, bytes]:
-        """Send a request to each server in turn, and return the first status and body below 500.
+        """
+        Send a request to each API server in turn, until one responds with a status below 500.
 
+        Return that status and the response body. If every response is a 5xx, return the last one.
         The request must be idempotent, because it is repeated after a connection error or a 5xx
-        status. If every response is a 5xx, the last one is returned.
+        status.
         """
         reasons = []
         failed = None
@@ -215,9 +220,10 @@ class KubernetesApi:
 
 
 def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
-    """Return a connection pool for a server that honours HTTPS_PROXY and NO_PROXY.
+    """
+    Return a connection pool for an API server. The pool honours HTTPS_PROXY and NO_PROXY.
 
-    The proxy only tunnels the connection, so TLS is end to end.
+    A proxy only tunnels the connection, so TLS is end to end.
     """
     # Use requests: the standard library does not support CIDRs in NO_PROXY.
     from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
@@ -242,7 +248,11 @@ def _reason(error: BaseException) -> str:
 
 
 def refusal_text(status: int, body: bytes) -> str:
-    """Format a Status response as one line. Its causes are preferred over its generic message."""
+    """
+    Format an error response of the Kubernetes API (a Status object) as one line.
+
+    If the response lists detailed causes, these are used instead of its generic message.
+    """
     try:
         parsed = json.loads(body)
         causes = (parsed.get("details") or {}).get("causes") or []

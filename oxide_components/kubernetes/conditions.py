@@ -16,7 +16,11 @@ from .api import ApiUnavailableError, KubernetesApi
 
 
 class NoMatchError(ApiUnavailableError):
-    """A condition matches no object. That counts as unmet, or a typo would disable the check."""
+    """
+    A `rollout.waitFor` condition matches no object.
+
+    Such a condition counts as unmet, because otherwise a typo would silently disable it.
+    """
 
 
 @dataclass
@@ -97,7 +101,11 @@ class ConditionCheck:
 
 
 def unmet_conditions(api: KubernetesApi, conditions: Sequence[WaitCondition]) -> list[str]:
-    """Return a line for each condition that fails now. Raises ApiUnavailableError."""
+    """
+    Return a message for each `rollout.waitFor` condition that is currently unmet.
+
+    Raises ApiUnavailableError if the cluster cannot be queried.
+    """
     lines = []
     for index, condition in enumerate(conditions):
         try:

@@ -30,9 +30,11 @@ def missing_reason(api: KubernetesApi, definition: str) -> str | None:
 def once_defined(
     logical_name: str, definition: str, source: str, kubeconfig: pulumi.Input[str], timeout: float
 ) -> pulumi.ResourceHookBinding:
-    """Return a hook that delays a resource's creation until its CRD is established.
+    """
+    Return a Pulumi hook that delays the creation of a custom resource until its CRD is established.
 
-    `definition` is the CRD's name. `source` names the controller that creates it, for messages.
+    `definition` is the CRD's name. `source` is the controller that creates the CRD, and is only
+    used in messages.
     """
 
     async def wait(_args: pulumi.ResourceHookArgs) -> None:

@@ -26,8 +26,9 @@ _FIX = (
 )
 
 KUBELET_TIMEOUT = 60.0
-"""Seconds after its grace period at which a drain stops waiting for a pod on a NotReady node. No
-kubelet is left there to terminate it.
+"""
+Seconds that a drain keeps waiting for a terminating pod on a NotReady node, after the pod's grace
+period has ended. Such a node has no working kubelet to finish the termination.
 """
 
 VOLUME_TIMEOUT = 60.0
@@ -94,8 +95,9 @@ def drain(
         pods = _still_there(api, node, pods, due)
         if moving is None:
             volumes, moving = api.volumes_of(pods), set(map(_uid, pods))
-        # Evict late arrivals only once per owner. A pod may have been scheduled just before the
-        # cordon, but one that tolerates the cordon or sets nodeName returns after every eviction.
+        # Evict pods that appear during the drain only once per owner. Such a pod may have been
+        # scheduled just before the cordon. But one that tolerates the cordon or sets nodeName would
+        # return after every eviction.
         late = [pod for pod in pods if _uid(pod) not in moving and not tolerations_of(pod, CORDON)]
         moving.update(_uid(pod) for pod in late if _owner(pod) not in had_late_pods)
         had_late_pods.update(map(_owner, late))
@@ -119,9 +121,12 @@ def drain(
 def _still_there(
     api: KubernetesApi, node: str, pods: Sequence[dict[str, Any]], due: dict[str, float]
 ) -> list[dict[str, Any]]:
-    """Return the pods still worth waiting for, without those stuck terminating on a dead node.
+    """
+    Return the pods that the drain still has to wait for.
 
-    That is safe because a drained node is stopped afterwards. `due` holds each pod's deadline.
+    Pods that are stuck terminating on a NotReady node are left out. That is safe because a drained
+    node is stopped afterwards. `due` holds the time at which each pod counts as stuck, by UID, and
+    this function adds to it.
     """
     now = time.monotonic()
     for pod in pods:
@@ -144,7 +149,11 @@ def pods_on(api: KubernetesApi, node: str) -> list[dict[str, Any]]:
 def pods_to_move(
     api: KubernetesApi, node: str, *, comes_back: bool = False
 ) -> list[dict[str, Any]]:
-    """Return the pods that a drain of the node evicts. See `drain` for `comes_back`."""
+    """
+    Return the pods that a drain of the node evicts.
+
+    If the node only restarts (`comes_back`), pods without a controller are not evicted.
+    """
     return [
         pod
         for pod in pods_on(api, node)
@@ -153,7 +162,11 @@ def pods_to_move(
 
 
 def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | None:
-    """Try once to evict each pod. Return the remaining pods with their reasons, or None."""
+    """
+    Try once to evict each pod.
+
+    Return a message that lists each pod and why it is still there, or None if there are no pods.
+    """
     holding = {}
     for pod in pods:
         metadata = pod["metadata"]

@@ -15,12 +15,15 @@ from oxide_components.errors import OxideError
 from .api import MERGE_PATCH, KubernetesApi, refusal_text
 
 NAMESPACE = "kube-system"
-"""Namespace of all add-ons. It is the only one in which Talos allows host networking."""
+"""Namespace of all add-ons. It is the only namespace in which Talos allows host networking."""
 
 _SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
 
 NEXT_IS_OURS = "oxide/next-revision"
-"""Annotation on a revision: the number of the next revision, which `pulumi up` is creating."""
+"""
+Annotation that Oxide sets on a Helm revision just before an upgrade. It holds the number of the
+next revision, and so shows that `pulumi up` has started that revision, not a user.
+"""
 
 _DEPLOYED = "deployed"
 _FAILED = "failed"
@@ -81,10 +84,12 @@ class HelmHistory:
         return (revisions[-1].release.get("config") or {}) if revisions else {}
 
     def share(self, secrets: Mapping[str, bool]) -> None:
-        """Label existing Secrets as part of the release, because Helm rejects objects of others.
+        """
+        Label existing Secrets as part of the release, because Helm refuses to update objects that
+        it does not own.
 
-        `secrets` maps each name to whether Helm must keep the Secret when the chart drops it. That
-        is needed if a controller in the cluster renews it from then on.
+        `secrets` maps each Secret's name to whether Helm must keep it when the chart no longer
+        contains it. That is needed if a controller in the cluster renews the Secret from then on.
         """
         for name, is_kept in secrets.items():
             metadata = owned_by(self._release)
@@ -92,7 +97,9 @@ class HelmHistory:
             self._api.request("PATCH", f"{_SECRETS}/{name}", {"metadata": metadata}, MERGE_PATCH)
 
     def clear_for_install(self) -> list[str]:
-        """Delete the history of a release that is not in the state, so that Helm can install it.
+        """
+        Delete the history of a release that is not in the Pulumi state, so that Helm can install
+        it.
 
         The release's objects remain, and the new revision adopts them. Return one log line per
         deleted revision.
@@ -108,15 +115,17 @@ class HelmHistory:
     def clear_for_upgrade(
         self, now: datetime, abandoned_after: timedelta, end_orphans: Callable[[], object]
     ) -> list[str]:
-        """Repair the history, so that the next upgrade starts from the last attempted revision.
+        """
+        Repair the history, so that the next upgrade starts from the last attempted revision.
 
-        Helm rejects any operation while one is pending. After a failed one, it compares with the
-        last deployed revision, and so keeps the changes that the failed one made.
+        Helm rejects any operation while another is pending. After a failed upgrade, Helm computes
+        its changes against the last deployed revision, and so never undoes what the failed upgrade
+        did.
 
-        A pending operation that `pulumi up` started counts as killed, because a stack has only one
-        update at a time. One that a user started with Helm raises an error until it is older than
-        `abandoned_after`. `end_orphans` stops the processes that a killed run left on this machine.
-        Return log lines that describe the repair.
+        A pending operation that `pulumi up` started is assumed to be dead, because a stack has only
+        one update at a time. A pending operation that a user started with Helm raises an error
+        until it is older than `abandoned_after`. `end_orphans` stops the processes that a killed
+        run left on this machine. Return log lines that describe the repair.
         """
         revisions = self.revisions()
         killed = revisions[-1] if revisions and revisions[-1].status in _UNFINISHED else None
@@ -128,7 +137,7 @@ class HelmHistory:
                     f"another Helm operation is in progress on {self._release} (revision "
                     f"{killed.number}, {killed.status}), not started by this stack; run `pulumi "
                     f"up` again when it has ended, or after {free:%Y-%m-%d %H:%M} UTC, when it "
-                    "counts as killed"
+                    "is assumed to be abandoned"
                 )
             end_orphans()
             # Read again: a process that was just stopped may have changed or finished the revision.

@@ -38,7 +38,8 @@ def helm_release(
     shared_secrets: Mapping[str, bool] = MappingProxyType({}),
     take_ownership: bool = False,
 ) -> kubernetes.helm.v3.Release:
-    """Declare a Helm release in kube-system.
+    """
+    Declare a Helm release in kube-system.
 
     Args:
         name: The Helm release name. It is explicit, so Pulumi's auto-naming does not affect Helm's
@@ -46,15 +47,17 @@ def helm_release(
         repository: None if the chart is a path or an oci:// URL.
         kubeconfig: Used to clean up after a killed Helm operation. If None, such an operation
             blocks Helm.
-        timeout: Seconds that Helm waits for pods. Also the age at which a pending operation of
-            another Helm client counts as killed.
+        timeout: Seconds that Helm waits for pods. A pending operation of another Helm client is
+            assumed to be abandoned once it is this old.
         shared_secrets: Secrets that either Helm or a controller writes, depending on the values.
             See `HelmHistory.share`.
         take_ownership: Adopt objects of the chart that already exist. Only used on creation.
     """
 
     def checked(found: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
-        """Return the values, after checking that none newly disables a security feature."""
+        """
+        Return the Helm values, or fail if they disable a security feature that is enabled now.
+        """
         if kubeconfig is None or not any(weaknesses(name, found)):
             return found
         # Use the kubeconfig only here: depending on it makes the values unknown in a first preview.
@@ -115,7 +118,8 @@ def _refuse_new_weaknesses(
         api = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT)
         recorded = HelmHistory(api, release).values()
     except OxideError:
-        # Let them pass: the settings check has warned, and an unreachable cluster gets no upgrade.
+        # Accept the values: the settings validation has already warned about them, and an
+        # unreachable cluster cannot be upgraded anyway.
         return values
     if new := set(weaknesses(release, values)) - set(weaknesses(release, recorded)):
         reasons = [f"{one.setting} {one.reason}; {one.fix}" for one in new]

@@ -30,10 +30,12 @@ class Credentials:
 def external_kubeconfig(
     raw: str, cluster_name: str, hosts: Sequence[tuple[str, str]], first_host: str | None
 ) -> str:
-    """Rewrite Talos' kubeconfig for external use, with one context per (name, address) host.
+    """
+    Rewrite the kubeconfig from Talos so that it works from outside the cluster.
 
-    The current context is `admin@<cluster_name>`. It points to `first_host` (a DNS name or an IP
-    address), or else to the first of `hosts`.
+    Each (name, address) pair in `hosts` gets a context. The current context is
+    `admin@<cluster_name>`. It points to `first_host` (a DNS name or an IP address), or else to the
+    first of `hosts`.
     """
     user_name = f"admin@{cluster_name}"
     try:
@@ -61,7 +63,9 @@ def external_kubeconfig(
 
 
 def credentials(kubeconfig: str) -> Credentials:
-    """Parse the servers and client credentials from a kubeconfig of `external_kubeconfig`."""
+    """
+    Parse the servers and client credentials from a kubeconfig that `external_kubeconfig` wrote.
+    """
     try:
         parsed = go_yaml.load(kubeconfig)
         user = parsed["users"][0]["user"]

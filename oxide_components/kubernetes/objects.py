@@ -9,10 +9,10 @@ from typing import Any, Final
 from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 
 CORDONED: Final = "oxide/cordoned"
-"""Annotation on a node that Oxide has cordoned. Oxide never uncordons a node without it."""
+"""Annotation on a node that Oxide has cordoned. Oxide uncordons only nodes that have it."""
 
 CHANGING: Final = "oxide/change"
-"""Annotation of a node whose change has started and has not finished."""
+"""Annotation on a node whose update has started but not finished."""
 
 TAINTS: Final = "oxide/taints"
 """Annotation that lists the taints that Oxide last set on a node, as comma-separated
@@ -20,10 +20,15 @@ TAINTS: Final = "oxide/taints"
 """
 
 BY_OXIDE: Final = "oxide"
-"""Oxide's value for the exclude-from-load-balancers label. Any other value is a user's."""
+"""
+The value that Oxide gives the exclude-from-load-balancers label. Any other value means that a user
+has set the label.
+"""
 
 NETWORK_NOT_READY: Final = "node.cilium.io/agent-not-ready"
-"""Taint that Cilium's operator sets while a node's Cilium agent is down, even if it is Ready."""
+"""
+Taint that Cilium's operator sets while a node's Cilium agent is down. The node may still be Ready.
+"""
 
 _SYSTEM_NAME = re.compile(r"^Talos \((v[^)]+)\)$")
 """Extracts the Talos version from a Node's `osImage`."""
@@ -41,7 +46,10 @@ class KubeNode:
         self.labels: Mapping[str, str] = metadata.get("labels") or {}
         self.resource_version: str = metadata.get("resourceVersion", "")
         self.has_cordon_annotation = CORDONED in (metadata.get("annotations") or {})
-        """Whether it has the `oxide/cordoned` annotation, which `kubectl uncordon` leaves."""
+        """
+        Whether the node has the `oxide/cordoned` annotation. `kubectl uncordon` does not remove it,
+        so the node may no longer be cordoned.
+        """
 
         self.change: str = (metadata.get("annotations") or {}).get(CHANGING, "")
         self.own_taints: str = (metadata.get("annotations") or {}).get(TAINTS, "")

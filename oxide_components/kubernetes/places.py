@@ -1,4 +1,8 @@
-"""Predict whether the pods of some nodes can be rescheduled: yes, not now, or never."""
+"""
+Predict whether the pods of nodes that are removed or restarted can run on other nodes.
+
+For each pod, the answer is yes, not now, or never.
+"""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -31,7 +35,7 @@ from .scheduling import (
 )
 
 PLACE_TIMEOUT = 60.0
-"""Seconds that a removal waits for a suitable node to become available."""
+"""Seconds that a node removal waits for another node that can run the pods to become available."""
 
 _AUTOSCALER: Final = (
     "/apis/apps/v1/namespaces/kube-system/deployments"
@@ -64,11 +68,17 @@ class Verdict:
     node: str
     answer: Answer
     needs: str = ""
-    """For NEVER: the selectors and volumes that no node matches. Empty if taints are the reason."""
+    """
+    If the answer is NEVER: the pod's selectors and volume requirements that no node matches. Empty
+    if the pod is only kept off the other nodes by their taints.
+    """
     blocked_by: Mapping[str, str] = field(default_factory=dict)
-    """For NOT_NOW: why each suitable node is unavailable, by node name."""
+    """If the answer is NOT_NOW: why each suitable node is unavailable, by node name."""
     stays: bool = False
-    """Whether the drain skips the pod, because its PDB would wait forever for a replacement."""
+    """
+    Whether the drain leaves the pod on its node. No other node accepts the pod, so its PDB would
+    wait forever for a replacement.
+    """
 
     def __str__(self) -> str:
         if self.answer is not Answer.NEVER or self.blocked_by:
@@ -85,11 +95,17 @@ class Placement:
     lone_pods: Sequence[str] = ()
     """Pods without a controller, which nothing recreates."""
     erased: Mapping[_Claim, str] = field(default_factory=dict)
-    """PVCs whose data is on the disk of one of the nodes, with the name of that node."""
+    """PVCs whose data is on the local disk of a removed node, each with that node's name."""
     claims: Sequence[str] = ()
-    """PVCs whose data is kept but that no other node can attach, except those of blocked pods."""
+    """
+    PVCs whose data survives the removal, but whose volumes no remaining node can attach. PVCs of
+    pods that are already reported as unschedulable are left out.
+    """
     has_other_workers: bool = False
-    """Whether fixed workers remain. Otherwise the control planes become schedulable."""
+    """
+    Whether any worker of a fixed-size pool remains. If none does, the control planes become
+    schedulable.
+    """
 
     def pods(self, answer: Answer) -> list[Verdict]:
         return [one for one in self.verdicts if one.answer is answer]
@@ -117,7 +133,10 @@ class Placement:
         )
 
     def never_reason(self) -> str | None:
-        """Return an error message if a removal would erase data or strand pods, else None."""
+        """
+        Return an error message if a removal would erase data, or leave pods that no node can ever
+        run. Otherwise return None.
+        """
         if self.erased:
             return self.erased_reason()
         # If no workers remain, ignore taints: the control planes become schedulable in this run.
@@ -145,7 +164,9 @@ class Placement:
         )
 
     def let_wait(self, pods: Sequence[Verdict]) -> str:
-        """Return advice for continuing anyway: drain the pods' nodes manually."""
+        """
+        Return advice for users who accept that these pods stay pending: drain their nodes by hand.
+        """
         command = self._drain_command(_nodes_of(pods))
         return f"If these pods can stay pending, drain their nodes yourself: {command}"
 
@@ -162,13 +183,19 @@ class Change:
     """The other node changes of the same run, which affect where pods can be rescheduled."""
 
     coming: Sequence[Place] = ()
-    """Nodes that are created first. One with a node group label represents that whole group."""
+    """
+    Nodes that are created before the removal. A node with a node group label stands for that whole
+    group of the cluster autoscaler.
+    """
     leaving: Collection[str] = ()
     """Names of other nodes that are removed too."""
     ended_groups: Collection[str] = ()
     """Node groups of the cluster autoscaler that are removed with all their nodes."""
     staying: Sequence[PlannedNode] = ()
-    """Nodes that should exist. One that has no Node object counts as temporarily unavailable."""
+    """
+    Nodes that are meant to remain in the cluster. If one has no Node object, it counts as
+    temporarily unavailable.
+    """
 
 
 def placement(
@@ -178,10 +205,12 @@ def placement(
     *,
     comes_back: bool = False,
 ) -> Placement:
-    """Predict where the pods of the named nodes can run if these nodes are removed.
+    """
+    Predict where the pods of the named nodes can run if these nodes are removed.
 
     If the nodes only restart (`comes_back`), their volumes are safe and pods without a controller
-    are not evicted. CPU, memory and pod affinity are ignored; PDBs cover those during the drain.
+    are not evicted. CPU, memory and pod affinity are ignored. If a pod stays pending because of
+    those, its PDB stops the drain.
     """
     change = change or Change()
     nodes = {node.name: node for node in api.list_nodes()}
@@ -219,8 +248,8 @@ def placement(
                 if comes_back or verdict.answer is not Answer.NOT_NOW:
                     continue
             if comes_back and verdict.answer is Answer.NOT_NOW and _is_broken(nodes.get(name)):
-                # Do not block the restart: the node's pods are already down, and it may repair
-                # them.
+                # Do not block the restart: the node's pods are already down, and the restart may
+                # bring them back.
                 verdict = replace(verdict, answer=Answer.NEVER, stays=True)
             verdicts.append(verdict)
             refused |= claims_of(pod) if verdict.needs else set()
@@ -267,7 +296,11 @@ def wait_for_removal(
 def refuse_left_behind(
     api: KubernetesApi, names: Collection[str], change: Change, urn: str | None
 ) -> None:
-    """Run `wait_for_removal` before any node is changed, and raise only UntouchedErrors."""
+    """
+    Before any node is changed, wait until the named nodes' pods can all be rescheduled.
+
+    Every failure is raised as an UntouchedError, which tells the caller that nothing was changed.
+    """
     try:
         wait_for_removal(api, names, change, urn)
     except LeftBehindError as error:
@@ -286,9 +319,11 @@ def _verdict(
     others: Sequence[Place],
     scalable: Sequence[Place],
 ) -> Verdict:
-    """Decide whether one pod can be rescheduled.
+    """
+    Decide whether one pod can be rescheduled.
 
-    `scalable` nodes count only if no other node fits, because the autoscaler may never create them.
+    `scalable` holds the nodes that the autoscaler could create. They count only if no other node
+    fits, because the autoscaler may never create them.
     """
     bonds = [(f"PVC {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
     if terms := selector_terms(pod):
@@ -304,7 +339,8 @@ def _verdict(
         return replace(verdict, answer=Answer.NOT_NOW, blocked_by=dict(reversed(problems)))
     if problems or any(map(fits, scalable)):
         return verdict
-    # If the pod tolerates no node, check whether one would fit without its taints.
+    # If every node has a taint that the pod does not tolerate, check whether a node would fit
+    # without its taints.
     places = [*(tolerated or others), *scalable]
     # List all requirements if each matches some node, but no node matches them all.
     unmet = [one for one in bonds if not any(place.suits(one[1]) for place in places)] or bonds
@@ -365,7 +401,11 @@ def _nodes_of(pods: Iterable[Verdict]) -> list[str]:
 
 
 def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list[Place]:
-    """Return the expected workers that have no Node object. Tainted control planes are ignored."""
+    """
+    Return placeholders for the expected workers that have no Node object.
+
+    Control planes are left out, because their taints keep ordinary pods off them.
+    """
     return [
         replace(Place.planned(one.location, one.pool, one.name), problem="is not in the cluster")
         for one in expected

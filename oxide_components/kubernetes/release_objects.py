@@ -1,4 +1,6 @@
-"""Find the objects of a Helm release that were deleted. Helm itself does not detect that."""
+"""
+Find the objects of a Helm release that were deleted from the cluster, which Helm does not notice.
+"""
 
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -57,7 +59,11 @@ class ReleaseObject:
 
 
 def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | None:
-    """Fetch each object of a release, in Helm's order. Return None if it is not installed."""
+    """
+    Fetch each object of a Helm release from the cluster, in the order of the release's manifest.
+
+    Return None if the release is not installed.
+    """
     revisions = HelmHistory(api, release).revisions()
     if not revisions:
         return None
@@ -106,6 +112,6 @@ def _root(api_version: str) -> str:
 
 
 def _kinds(api: KubernetesApi, api_version: str) -> dict[str, Mapping[str, Any]]:
-    """Return the resources of an API version by their kinds, without subresources."""
+    """Return the resource types that an API version serves, by kind. Subresources are left out."""
     listed = (api.call("GET", _root(api_version)) or {}).get("resources") or ()
     return {one["kind"]: one for one in listed if "/" not in one["name"]}

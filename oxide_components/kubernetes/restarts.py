@@ -1,7 +1,9 @@
-"""Restart system pods after the Kubernetes CA has changed.
+"""
+Restart system pods after the Kubernetes CA has changed.
 
-Talos gives pods only the issuing CA, and most programs read it once at startup. A pod that calls
-the API therefore has to restart after the API servers have switched to the new CA.
+Talos gives pods only the CA that currently issues certificates, and most programs read it once at
+startup. A pod that calls the API therefore has to restart after the API servers have switched to
+the new CA.
 """
 
 import hashlib
@@ -17,7 +19,10 @@ _APPS: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}"
 _RESTARTED_FOR: Final = "oxide/restarted-for-ca"
 
 _AWAITED: Final = ("daemonsets/cilium", "deployments/cilium-operator", "deployments/coredns")
-"""The workloads to wait for, because other pods need them. Others may already have been broken."""
+"""
+The workloads that must be ready again after their restart, because other pods need them. Oxide does
+not wait for the rest, which may have been broken before the restart.
+"""
 
 _WITHOUT_API: Final = ("daemonsets/cilium-envoy",)
 """Workloads that are not restarted: Envoy carries user traffic, and never calls the API."""
@@ -31,7 +36,7 @@ def unpublished_reason(api: KubernetesApi, authority: str) -> str | None:
 
 
 def workloads(api: KubernetesApi) -> list[str]:
-    """Return the Deployments and DaemonSets in kube-system, in the order of their restarts."""
+    """Return the Deployments and DaemonSets in kube-system to restart, in the order of restart."""
     names = {
         f"{kind}/{one['metadata']['name']}"
         for kind in ("deployments", "daemonsets")
@@ -41,7 +46,12 @@ def workloads(api: KubernetesApi) -> list[str]:
 
 
 def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
-    """Restart a workload, at most once per CA. Return why its rollout is not ready, or None."""
+    """
+    Restart a workload in kube-system, unless it has already been restarted for this CA.
+
+    Return why its new pods are not ready yet. Return None once they are, or if Oxide does not wait
+    for this workload.
+    """
     annotations = {_RESTARTED_FOR: hashlib.sha256(authority.encode()).hexdigest()[:16]}
     patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
     found = api.call("PATCH", f"{_APPS}/{name}", patch, MERGE_PATCH)

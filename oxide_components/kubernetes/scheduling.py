@@ -13,7 +13,7 @@ LOCATION: Final = "csi.hetzner.cloud/location"
 _REGION: Final = "topology.kubernetes.io/region"
 """The cloud controller's location label. It is set earlier than the CSI driver's."""
 _ZONE: Final = "topology.kubernetes.io/zone"
-"""The cloud controller's label with the location and a number, such as fsn1-dc14."""
+"""Node label in which the cloud controller stores the datacenter, such as fsn1-dc14."""
 HOST: Final = "kubernetes.io/hostname"
 
 CORDON: Final = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
@@ -35,7 +35,10 @@ _TEMPORARY: Final = frozenset(
         NETWORK_NOT_READY,
     }
 )
-"""Taints that describe the condition of a node, not which pods belong on it."""
+"""
+Taints that report a node's temporary condition, such as not-ready, rather than reserve the node for
+certain pods.
+"""
 
 Pod = Mapping[str, Any]
 Taint = Mapping[str, Any]
@@ -50,7 +53,10 @@ class Place:
     labels: Mapping[str, str]
     taints: Collection[Taint] = ()
     is_planned: bool = False
-    """Whether the node does not exist yet. If so, a requirement on an unknown label matches."""
+    """
+    Whether the node does not exist yet. Not all of its labels are known then, so it is assumed to
+    meet any requirement on a label that is missing here.
+    """
     problem: str = ""
     """The reason why the node accepts no pods right now, such as "is cordoned". Empty if none."""
 
@@ -106,8 +112,8 @@ class Place:
                 return value is not None
             case "DoesNotExist":
                 return value is None
-        # Treat Gt and Lt as matching. They compare numbers, which Oxide's and Hetzner's labels are
-        # not.
+        # Treat the operators Gt and Lt as matching. They compare numbers, and no label that Oxide
+        # or Hetzner sets is a number.
         return True
 
 

@@ -5,10 +5,12 @@ from typing import Final
 from .api import KubernetesApi
 
 INVENTORY: Final = "/api/v1/namespaces/kube-system/configmaps/talos-bootstrap-manifests-inventory"
-"""The ConfigMap in which Talos 1.13 and later list the objects created from manifests.
+"""
+The ConfigMap in which Talos 1.13 and later list the objects created from manifests.
 
 Talos only adds to the list. By default, `talosctl upgrade-k8s` deletes every listed object that is
-no longer in a manifest. If the ConfigMap is missing, both rebuild it from the current manifests.
+no longer in a manifest. If the ConfigMap is missing, both Talos and talosctl rebuild it from the
+current manifests.
 """
 
 
@@ -16,14 +18,18 @@ _COREDNS_FIELDS: Final = (
     ("/api/v1/namespaces/kube-system/configmaps", "f:data", "Corefile"),
     ("/apis/apps/v1/namespaces/kube-system/deployments", "f:spec", "replicas"),
 )
-"""CoreDNS fields that users often edit, as (list path, parent field, field)."""
+"""
+CoreDNS fields that users often edit. Each entry has the API path that lists the objects, the parent
+field as `managedFields` names it, and the field.
+"""
 
 
 def coredns_reset_warning(api: KubernetesApi) -> str | None:
-    """Return a warning if CoreDNS has manual changes that `talosctl upgrade-k8s` will revert.
+    """
+    Return a warning if CoreDNS has manual changes that `talosctl upgrade-k8s` will revert.
 
-    No flag prevents that. A field counts as changed if Talos manages the object but no longer owns
-    the field.
+    talosctl has no flag to keep them. A field counts as changed if, according to `managedFields`,
+    Talos manages the object but no longer owns the field.
     """
     changed = []
     for path, parent, field in _COREDNS_FIELDS:

@@ -1,1 +1,4 @@
-"""Resources that guard a destroy and delete the objects that controllers created at Hetzner."""
+"""
+Resources that check whether `pulumi destroy` can succeed, and delete the Hetzner objects that the
+cluster's controllers have created.
+"""

@@ -70,18 +70,22 @@ class ClusterNetwork(Properties):
         return any(ip_address(address) in IPv4Network(subnet) for subnet in self.subnets)
 
     def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
-        """Return whether this cluster's cloud controller created the load balancer for a Service.
+        """
+        Return whether this cluster's cloud controller created the load balancer for a Service.
 
-        Its labels do not name the cluster. In a shared network, another cluster's load balancer can
-        get an IP in these subnets, so its targets are checked too.
+        Such a load balancer has no label with the cluster's name, so it is recognized by its IP in
+        the cluster's subnets. In a shared network, another cluster's load balancer can get an IP
+        there too, so it must also target none of the `other_servers`.
         """
         targets = {one.server.id for one in balancer.targets or () if one.server}
         is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
         return SERVICE_LABEL in balancer.labels and is_ours
 
     def in_the_way(self, things: Sequence[HetznerObject]) -> list[str]:
-        """Return error messages for servers and load balancers that block the network's
-        deletion.
+        """
+        Return error messages for foreign servers and load balancers in the cluster's network.
+
+        They block the deletion of the network. Each message tells the user how to remove them.
         """
         joined = [
             one.name
@@ -110,13 +114,22 @@ class CloudCleanupProps(ClusterNetwork):
     """Settings that determine which Hetzner objects a destroy cleans up."""
 
     pod_cidr: str
-    """The pod CIDR. Network routes into it may belong to the cluster."""
+    """
+    The cluster's pod CIDR. Routes in the Hetzner network whose destination is inside it may belong
+    to this cluster.
+    """
     route_prefix_length: int | None = None
-    """Prefix length of the routes to nodes. 0 without native routing, None in older states."""
+    """
+    Prefix length of the network routes to the nodes' pod CIDRs. It is 0 if the cluster does not use
+    native routing, and None in states from older Oxide releases.
+    """
     delete_volumes: bool
     """Whether a destroy also deletes the cluster's volumes."""
     encrypted_volumes: bool = False
-    """Whether the cluster has an encrypted storage class. A destroy deletes its passphrase."""
+    """
+    Whether the cluster has an encrypted storage class. A destroy deletes the passphrase of those
+    volumes, so the user is warned if any volume is kept.
+    """
 
 
 class Leftovers:
@@ -150,7 +163,11 @@ class Leftovers:
             )
 
     def clear(self) -> list[str]:
-        """Delete all objects that are not to be kept, and return an error for each that failed."""
+        """
+        Delete the load balancers, routes and volumes, except those that are to be kept.
+
+        Return an error message for each deletion that failed.
+        """
         failures: list[str] = []
         for balancer in self._balancers:
             with _noted(failures, f"load balancer {balancer.name} of a Service"):
@@ -241,9 +258,11 @@ class Leftovers:
 
 
 class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
-    """Deletes the cluster's load balancers, routes and optionally volumes, unless protected.
+    """
+    On destroy, deletes the cluster's load balancers, its routes and, if requested, its volumes.
 
-    It only uses the Hetzner API, so it works even if the cluster is down.
+    Objects with deletion protection are kept. Only the Hetzner API is used, so this works even if
+    the cluster is down.
     """
 
     def diff(self, olds: CloudCleanupProps, news: CloudCleanupProps) -> bool:
@@ -274,8 +293,8 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
                 "destroy` again"
             ) from None
         if foreign:
-            # Fail and stay in the state: these servers may use the objects, and no later run could
-            # clean up without this resource.
+            # Fail, so that this resource stays in the state. These servers may still use the
+            # objects, and without this resource no later run could clean up.
             reasons = "; ".join(props.in_the_way(foreign))
             raise OxideError(f"{reasons}. Then run `pulumi destroy` again")
         if failures := leftovers.clear():
@@ -283,9 +302,11 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
 
 
 class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle):
-    """Deleting this resource deletes the Hetzner objects that the cluster's controllers created.
+    """
+    Deleting this resource deletes the Hetzner objects that the cluster's controllers created.
 
-    Servers must depend on it, and it on the subnets, so that it is deleted between the two.
+    A destroy has to delete it after the servers and before the subnets. So the servers must depend
+    on this resource, and this resource on the subnets.
     """
 
 
@@ -309,7 +330,11 @@ def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
 
 @contextmanager
 def _noted(failures: list[str], what: str) -> Iterator[None]:
-    """Append a Hetzner error from the block to `failures` and continue. Ignore "not found"."""
+    """
+    Catch a Hetzner error in the `with` block, and append its message to `failures`.
+
+    A "not found" error is ignored, because the object is already gone.
+    """
     try:
         with unless_gone():
             yield

@@ -1,4 +1,8 @@
-"""The first resource that `pulumi destroy` deletes. It fails early if the destroy would fail."""
+"""
+The `DestroyGuard` resource, which stops a `pulumi destroy` that would fail halfway.
+
+Pulumi deletes this resource first, and its deletion fails if anything would block the rest.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -22,7 +26,10 @@ from oxide_components.hetzner.project import Project
 from .cloud_cleanup import ClusterNetwork
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
-"""The other kinds of Hetzner objects that the stack creates, identified by their labels."""
+"""
+The kinds of Hetzner objects that the stack creates besides servers and the network. They are
+identified by their labels.
+"""
 
 
 @record
@@ -32,19 +39,23 @@ class DestroyGuardProps(ClusterNetwork):
     pools: Sequence[str]
     """Names of the pools that the stack manages."""
     stack: str
-    """Value of the stack label on the stack's servers."""
+    """Value of the Hetzner label that identifies this stack on its servers."""
     own_network: bool = False
-    """Whether the network is deleted with the cluster. For older states, its label is checked."""
+    """
+    Whether the network is deleted with the cluster. States from older Oxide releases lack this
+    property, so the network's cluster label is checked too.
+    """
     delete_volumes: bool = False
     """Whether a destroy also deletes the cluster's volumes."""
     is_gone: bool | None = None
     """Whether a refresh found none of the cluster's objects at Hetzner."""
 
     def is_own(self, server: BoundServer, *, is_marked: bool) -> bool:
-        """Return whether this stack or its autoscaler created a server.
+        """
+        Return whether this stack or its cluster autoscaler created a server.
 
-        Set `is_marked` if any server in the network has the stack's label. Otherwise all servers of
-        the cluster count.
+        Pass `is_marked=True` if any server in the network has the label that identifies this stack.
+        If none has, every server of the cluster counts as this stack's.
         """
         labels = server.labels
         return belongs(labels, self.cluster_name, self.run.cluster(self.cluster_name).uid) and (
@@ -56,10 +67,12 @@ class DestroyGuardProps(ClusterNetwork):
 
 
 def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
-    """Return an error message for each object that would block a destroy or that others use.
+    """
+    Return an error message for each Hetzner object that would block a destroy, or that the destroy
+    would delete although something outside the cluster uses it.
 
-    A label distinguishes this stack's nodes from those of other stacks. If no server has it, the
-    cluster is already partly destroyed, and all its nodes count as this stack's.
+    A label distinguishes this stack's nodes from those of other stacks. If no server has that
+    label, the cluster is already partly destroyed, and all its nodes count as this stack's.
     """
     cluster, network_id = props.cluster_name, int(props.network_id)
     network = project.network(network_id)
@@ -77,8 +90,8 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     marked = [one for one in inside if one.labels.get(naming.LABEL_STACK) == props.stack]
     known = [network, *marked] if network_goes else marked
     uids = (one.labels.get(naming.LABEL_UID) for one in known)
-    # Read the UID from labels, because a destroy skips `ClusterIdentity`. `CloudCleanup` needs it
-    # too.
+    # Read the cluster's UID from labels, because the `ClusterIdentity` resource that normally
+    # provides it does not run in a destroy. Store it for `CloudCleanup` too.
     project.uid = props.run.cluster(cluster).uid = next(filter(None, uids), project.uid)
     nodes = [one for one in inside if props.is_own(one, is_marked=bool(marked))]
     foreign: list[HetznerObject] = [("server", one) for one in inside if one not in nodes]
@@ -113,9 +126,11 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
 
 
 def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:
-    """Return whether the project has none of the cluster's objects.
+    """
+    Return whether the token's Hetzner project has none of the cluster's objects.
 
-    Every deletion would then succeed without doing anything, and empty the state.
+    The token may then belong to another project. A destroy with it would empty the Pulumi state
+    without deleting anything.
     """
     return project.network(int(props.network_id)) is None and not project.own("server", *_LABELLED)
 
@@ -132,7 +147,11 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         return replace(olds, is_gone=None) != news
 
     def read(self, props: DestroyGuardProps) -> DestroyGuardProps:
-        """Log what would block a destroy. The preview of a destroy never calls the provider."""
+        """
+        In a refresh, log what would block a destroy.
+
+        The preview of a destroy cannot do that, because it never calls the provider.
+        """
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             project = Project.for_preview(props.run, props.cluster_name)
