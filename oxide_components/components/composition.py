@@ -12,7 +12,12 @@ import pulumi
 from oxide_components.clients.account import Account, account_of
 from oxide_components.engine.argument_keys import unknown_arguments
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.program_end import at_program_end, running_program
+from oxide_components.engine.program_end import (
+    at_program_end,
+    exit_on_interrupt,
+    owns_process,
+    running_program,
+)
 from oxide_components.errors import ConfigError, Problem
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.hetzner.api import SERVER
@@ -56,6 +61,8 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     specs, account = _Specs(plane, title, cilium_spec), account_of(plane.options)
     config = with_run_error(specs.validated)(account)
     _claim_name(config.cluster_name, plane)
+    if owns_process():
+        exit_on_interrupt()
     scope = Operations(plane, labelled(lambda: identity.uid)).scope
     identity = declare_identity(config, scope, _unless_misordered(plane))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}

@@ -1,12 +1,34 @@
-"""Runs code after a Pulumi program has declared all of its resources."""
+"""The end of a Pulumi program: code that runs after its declarations, and its interruption."""
 
 import asyncio
+import os
+import signal
+import threading
+import traceback
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import pulumi
 
 _T = TypeVar("_T")
+
+SHOWN: Final = 32
+"""The exit code that tells Pulumi's Python host that the error has already been shown."""
+
+
+def exit_on_interrupt() -> None:
+    """Exit without a traceback. Pulumi interrupts the program whenever a resource fails."""
+    signal.signal(signal.SIGINT, lambda *_: os._exit(SHOWN))
+
+
+def owns_process() -> bool:
+    """Whether Pulumi has started this process for the program, and nothing handles interrupts."""
+    *_, (outermost, _) = traceback.walk_stack(None)
+    return (
+        outermost.f_code.co_filename.endswith("pulumi-language-python-exec")
+        and threading.current_thread() is threading.main_thread()
+        and signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    )
 
 
 def at_program_end(

@@ -2,8 +2,6 @@
 
 import atexit
 import gc
-import os
-import signal
 import sys
 from typing import TYPE_CHECKING
 
@@ -11,15 +9,13 @@ import pulumi
 
 from oxide_components.clients.account import account_of
 from oxide_components.engine.debug_messages import drop_hidden_debug_messages
+from oxide_components.engine.program_end import SHOWN, exit_on_interrupt
 from oxide_components.engine.resource import start_plugin
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
 
 if TYPE_CHECKING:
     from oxide_components.components.cluster import Cluster
-
-SHOWN = 32
-"""The exit code that tells Pulumi's Python host that the error has already been shown."""
 
 
 def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
@@ -31,8 +27,7 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
     If settings are invalid, this reports all problems and exits the program. It also makes Ctrl-C
     exit the program without a traceback.
     """
-    # Pulumi's host interrupts the program whenever a resource fails, not only on Ctrl-C.
-    signal.signal(signal.SIGINT, lambda *_: os._exit(SHOWN))
+    exit_on_interrupt()
     # Skip the garbage collection at exit, which takes a tenth of a run without changes.
     atexit.register(gc.freeze)
     drop_hidden_debug_messages()

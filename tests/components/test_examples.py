@@ -36,7 +36,7 @@ def _offline(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setenv("HCLOUD_TOKEN", "planted")
     monkeypatch.setattr("oxide_components.settings.cluster_config._hetzner", lambda _: None)
     monkeypatch.setattr(admin_address, "_fetch", lambda _url: "93.184.216.34")
-    monkeypatch.setattr(program.signal, "signal", lambda *_: None)
+    monkeypatch.setattr(program, "exit_on_interrupt", lambda: None)
     # The mocks keep one stack, with the outputs of earlier tests.
     monkeypatch.setattr("oxide_components.components.summary._exports", dict)
     yield

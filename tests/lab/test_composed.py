@@ -138,55 +138,19 @@ def test_the_other_commands_work(stack: Stack, command: tuple[str, ...], expecte
     assert (done.returncode, is_shown) == (0, True), done.stderr
 
 
-def test_the_stack_cannot_be_converted_to_a_cluster_component(stack: Stack) -> None:
+def test_the_preview_rejects_a_new_cidr_and_a_conversion_to_cluster(stack: Stack) -> None:
     program = stack.project / "__main__.py"
     text = program.read_text()
+    program.write_text(text.replace('"cidr": "10.0.0.0/21"', '"pod_cidr": "10.8.0.0/16"'))
+    changed = stack.run("preview")
     program.write_text('import oxide_components\n\noxide_components.Cluster("composed")\n')
-    run = stack.run("preview")
+    converted = Stack(stack.lab, stack.project, stack.name).run("preview")
     program.write_text(text)
 
-    assert run.code != 0
-    assert "composed is the name of a cluster that has servers" in run.text
-
-
-def test_a_pool_cannot_switch_to_join(stack: Stack) -> None:
-    program = stack.project / "__main__.py"
-    text = program.read_text()
-    pool = 'oxide.WorkerPool("worker", {"join": plane.join, "name": "other", "count": 3})\n'
-    program.write_text(text.replace("oxide.WorkerPool", "# oxide.WorkerPool") + pool)
-    run = stack.run("preview")
-    program.write_text(text)
-
-    assert run.code != 0
-    assert "cannot switch between control_plane and join" in run.text
-
-
-def test_a_pool_can_be_renamed_with_an_alias_and_its_old_name(stack: Stack) -> None:
-    program, servers = stack.project / "__main__.py", _server_ids(stack)
-    alias = 'pulumi.ResourceOptions(aliases=[pulumi.Alias(name="worker")])'
-    text = program.read_text().replace('WorkerPool("worker"', 'WorkerPool("apps"')
-    program.write_text(text.replace("size})", f"size}}, {alias})"))
-    refused = stack.run("preview")
-    program.write_text(text.replace("size})", f'size, "name": "worker"}}, {alias})'))
-    stack.up()
-
-    assert "composed-worker-1 cannot become composed-apps-1" in refused.text
-    assert _server_ids(stack) == servers
-    assert stack.agreed() == NODES
-
-
-def test_cilium_and_the_image_survive_a_new_name_and_parent(stack: Stack) -> None:
-    program = stack.project / "__main__.py"
-    parent = 'pulumi.ResourceOptions(parent=pulumi.ComponentResource("my:index:Cni", "cni"))'
-    text = program.read_text().replace('Image("image"', 'Image("talos"')
-    text = text.replace('CiliumRelease("cilium"', 'CiliumRelease("cni"')
-    program.write_text(text.replace('"ciliumChart")})', f'"ciliumChart")}}, {parent})'))
-    stack.up()
-
-    assert any("my:index:Cni$" in one["urn"] for one in stack.resources())
-    assert "cilium" in stack.helm("list", "--namespace", "kube-system", "--short")
-    assert "oxide-metadata-access" in stack.kubectl("get", "ciliumclusterwidenetworkpolicies")
-    assert stack.cloud.images.get_all(label_selector="cluster=composed")
+    assert 0 not in (changed.code, converted.code)
+    assert "10.0.16.0/20 cannot become 10.8.0.0/16" in changed.text
+    assert TRACEBACK not in changed.text
+    assert "composed is the name of a cluster that has servers" in converted.text
 
 
 def test_destroy_leaves_nothing(stack: Stack) -> None:

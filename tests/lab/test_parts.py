@@ -13,6 +13,7 @@ import pytest
 from lab.instance import Lab
 from oxide_components.facts.image_factory import schematic_id, schematic_of
 from tests.released import WHEELS
+from tests.soak import SOAK
 
 from . import node_events
 from .examples import install, virtualenv_with
@@ -22,6 +23,8 @@ from .stacks import Stack, ready_rows, typed
 from .versions_seen import running
 
 NODES = ["parts-cp-1", "parts-worker-1"]
+KUBERNETES = "1.37.2" if SOAK else "1.36.8"
+"""Only a soak has a version that is newer than the default of 0.3.0."""
 
 
 @pytest.fixture(scope="module")
@@ -61,16 +64,18 @@ def test_an_invalid_patch_is_rejected_and_a_removed_worker_leaves_no_node(stack:
 
 def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
     program = stack.project / "__main__.py"
-    versions = '{**born, "talos_version": "v1.14.9", "kubernetes_version": "1.36.9"}'
+    new = {"talos_version": "v1.14.9", "kubernetes_version": KUBERNETES, "untested_versions": True}
     patch = '"config_patches": ["machine: {nodeLabels: {tier: control}}"]'
-    text = program.read_text().replace('"identity", born', f'"identity", {versions}')
+    text = program.read_text().replace('"identity", born', f'"identity", born | {new}')
     program.write_text(text.replace('"server_type": "cx33"', f'"server_type": "cx43", {patch}'))
     start = node_events.last_order(stack.lab)
     stack.up()
 
     nodes = stack.nodes()
     assert running(stack) == dict.fromkeys(NODES, "v1.14.9")
-    assert {one["status"]["nodeInfo"]["kubeletVersion"] for one in nodes.values()} == {"v1.36.9"}
+    assert {one["status"]["nodeInfo"]["kubeletVersion"] for one in nodes.values()} == {
+        f"v{KUBERNETES}"
+    }
     assert nodes["parts-cp-1"]["metadata"]["labels"]["tier"] == "control"
     assert stack.cloud.servers.get_by_name("parts-cp-1").server_type.name == "cx43"
     events = node_events.of_stack(stack, "cordon", "uncordon", after=start)
