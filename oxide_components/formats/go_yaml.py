@@ -39,7 +39,7 @@ _OVERHEAD: Final = 8
 
 
 class LimitError(yaml.YAMLError):
-    """A YAML text exceeds a size or depth limit. The message never quotes the input."""
+    """A YAML string exceeds a size or depth limit. The message never quotes the input."""
 
 
 _TAG: Final = "tag:yaml.org,2002:"
