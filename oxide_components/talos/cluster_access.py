@@ -40,8 +40,11 @@ class ClusterAccess(Properties):
 
     @property
     def _lock_key(self) -> str:
-        """A key that is unique per cluster: its name and first IP, plus its CA if the IP is
-        private.
+        """
+        The key that identifies this cluster's lock.
+
+        It consists of the cluster's name and the first control plane's IP address. A private IP
+        address is not unique, so in that case the key also includes the Talos CA.
         """
         first = self.control_planes[0]
         key = f"{self.cluster_name} {first.public_address}"

@@ -80,11 +80,14 @@ def changed_keys(old: str, new: str) -> list[str]:
 
 
 def reboot_keys(keys: Iterable[str]) -> list[str]:
-    """Return the changed keys that need a reboot, in their original order.
+    """
+    Return the changed config keys that need a reboot, in their original order.
 
-    These are all keys of the main document except `_IMMEDIATE`. The rule is `CanApplyImmediate` in
-    siderolabs/talos (internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go), the same in
-    1.12 and 1.13. Talos 1.14 accepts every change, but running services keep their old settings.
+    These are all keys of the main document, except those listed in `_IMMEDIATE`. The rule comes
+    from `CanApplyImmediate` in siderolabs/talos
+    (internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go), and is the same in 1.12 and
+    1.13. Talos 1.14 accepts every change without a reboot, but running services keep their old
+    settings.
     """
     return [
         key for key in keys if _is_below(key, _MAIN_SECTIONS) and not _is_below(key, _IMMEDIATE)
@@ -188,10 +191,12 @@ def _is_below(key: str, paths: Iterable[str]) -> bool:
 
 
 def with_versions_of(live: str, wanted: str) -> str:
-    """Return the `wanted` config with the Kubernetes image tags of the `live` config.
+    """
+    Return the `wanted` config with the Kubernetes image tags of the `live` config.
 
     Applying new tags directly would upgrade all of a node's components at once, without the checks,
-    order and pre-pulls of `talosctl upgrade-k8s`. A changed registry or repository is kept.
+    ordering and image pre-pulls of `talosctl upgrade-k8s`. Only the tags are replaced: each image's
+    registry and repository still come from `wanted`.
     """
     documents = load_documents(wanted)
     main, running = _main(documents), _main(load_documents(live))

@@ -13,7 +13,10 @@ from oxide_components.settings.checks.machine_config_patches import SECRET_PATHS
 from .config_diff import documents_by_name, load_documents
 
 Path = tuple[str, ...]
-"""The kind of a document (empty for the main one), and the keys down to a value."""
+"""
+The location of a value in a machine config: the document's kind (empty for the main document),
+followed by the keys that lead to the value.
+"""
 
 _ENTRY: Final = "[]"
 """The path element that stands for any list entry."""
@@ -29,30 +32,42 @@ _FREE_FORM: Final = frozenset(
         *("httpHeaders", "staticPodURLHeader"),
     }
 )
-"""Keys below which Talos accepts any text, so that secrets cannot be recognized."""
+"""
+Config keys whose values are free-form text. Secrets in them cannot be recognized, so everything
+under these keys is masked.
+"""
 
 _SECRET_WORD: Final = r"pass(?:w|phrase|\b)|pwd|token|secret|(?:auth|credentials?|key|psk)\b"
 _SECRET_KEY: Final = re.compile(rf"(?i)(?!.*publickey$).*(?:{_SECRET_WORD}|username$)")
 _SECRET_VALUE: Final = re.compile(
-    # Several lines: a script, a manifest or a PEM block.
+    # A multi-line value, such as a script, a manifest or a PEM block.
     r"\n."
-    # An assignment, such as a kernel argument.
+    # An assignment to a name that suggests a secret, such as in a kernel argument.
     rf"|(?i:(?:{_SECRET_WORD}|talos\.environment|talos\.config)[\w.\"'-]*\s*[=:]|bearer\s)"
-    # A random string. Digests and schematic ids have no capital letters.
+    # A random-looking string. Digests and schematic IDs do not match, because they have no capital
+    # letters.
     r"|(?<![\w+=-])(?=[\w+=-]*[a-z])(?=[\w+=-]*[A-Z])(?=[\w+=-]*\d)[\w+=-]{24}"
 )
 _TAINTS: Final = frozenset({"registerWithTaints", "tolerations"})
-"""Lists whose entries have a `key` that is not a secret."""
+"""Config lists whose entries have a `key` field that holds a taint's name, not a secret."""
 
 _FIELD_NAME: Final = re.compile(r"[a-z][A-Za-z]*")
 _SHORTEST_PART: Final = 6
-"""A shorter secret is masked where it is a whole value, and not inside of other values."""
+"""
+Minimum length of a secret that is also masked inside other values. A shorter secret is masked only
+where it is the whole value.
+"""
 
 _PLACEHOLDER: Final = re.compile(r"oxide-masked-\d+-")
 
 
 class Masks:
-    """Masks the values that are secret by their path, by their form, or by their origin."""
+    """
+    Masks the secrets in machine configs.
+
+    A value counts as secret if its config key is known to hold secrets, if it looks like a secret,
+    or if it comes from a Pulumi secret.
+    """
 
     def __init__(self, secrets: Iterable[str]) -> None:
         """`secrets` are the patches and other strings that Pulumi treats as secrets."""
@@ -61,7 +76,8 @@ class Masks:
         for secret in secrets:
             self._values |= {secret.strip(), *go_yaml.values(secret)} - {""}
             with suppress(go_yaml.YAMLError):
-                # Talos rewrites some values of a patch, such as durations. Their paths stay.
+                # Also mask by path: Talos rewrites some values of a patch, such as durations, so
+                # the value alone may no longer match.
                 self._paths |= {_keys(path) for path, _ in _leaves(go_yaml.load_all(secret))}
         self._parts = [one for one in self._values if len(one) >= _SHORTEST_PART]
         self._branches = {path[:end] for path in self._paths for end in range(2, len(path) + 1)}
@@ -73,10 +89,12 @@ class Masks:
 
     def diff(self, live: str, desired: str, earlier: "Masks") -> list[str]:
         """
-        Return the hunks of a unified diff. A changed secret is a changed line.
+        Return the hunks of a unified diff from the `live` to the `desired` config, with secrets
+        masked.
 
-        `earlier` has the secrets of the last update, as far as they are known. Because they may be
-        incomplete, a value that only the node has is shown only if a visible value replaces it.
+        A secret that changes still shows up as a changed line. `earlier` knows the secrets of the
+        last update, but may miss some. A value that is only in the `live` config is therefore
+        masked, unless the `desired` config replaces it with a value that is not secret.
         """
         old, new = map(_comparable, (live, desired))
         leaves = _leaves(new)
@@ -111,7 +129,10 @@ class Masks:
         return (isinstance(value, str) and value in self._values) or self._has_secret(text)
 
     def _is_secret_key(self, path: Path) -> bool:
-        """Whether a key comes from a secret, such as the name of a label in a secret patch."""
+        """
+        Return whether a mapping key itself comes from a secret, like a label name in a secret
+        patch.
+        """
         key = path[-1]
         if _FIELD_NAME.fullmatch(key):
             return False
@@ -127,7 +148,7 @@ class Masks:
         is_secret: Callable[[Path, Any], bool],
         is_secret_key: Callable[[Path], bool],
     ) -> str:
-        """Return the text with a numbered placeholder for each secret."""
+        """Return the documents as YAML, with a numbered placeholder in place of each secret."""
 
         def walk(path: Path, value: Any) -> Any:
             if isinstance(value, list):
@@ -147,7 +168,7 @@ class Masks:
 
 
 def plain_diff(live: str, desired: str) -> list[str]:
-    """Return the hunks of a unified diff, with secrets."""
+    """Return the hunks of a unified diff between two machine configs, without masking secrets."""
     return _hunks(*(go_yaml.dump_all(_comparable(one)) for one in (live, desired)))
 
 
@@ -165,7 +186,11 @@ def _can_be_secret(path: Path, value: Any) -> bool:
 
 
 def _comparable(config: str) -> list[Any]:
-    """Return the documents in an order that does not depend on who has written them."""
+    """
+    Parse a machine config, and sort its documents and keys.
+
+    Equal configs then look the same, whether Talos or Oxide has serialized them.
+    """
     documents = documents_by_name(config)
     return go_yaml.load_all(
         go_yaml.dump_all((documents[name] for name in sorted(documents)), sort_keys=True)
@@ -193,5 +218,9 @@ def _kind(document: Any) -> str:
 
 
 def _keys(path: Path) -> Path:
-    """Return a path without list entries. Talos accepts some values with and without a list."""
+    """
+    Return a config path without the elements that stand for list entries.
+
+    Talos accepts some fields both as a single value and as a list, and both forms have to match.
+    """
     return tuple(key for key in path if key != _ENTRY)

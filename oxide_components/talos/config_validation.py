@@ -1,8 +1,10 @@
 """
-Validates one finished machine config per node profile with talosctl, before any server gets it.
+Validate machine configs with talosctl, before any server gets them.
 
-The config is generated from the real patches and throwaway secrets, so that the first preview has
-one too. Only new and changed profiles are validated: a preview without changes starts no talosctl.
+One complete config is validated per node profile, which holds the patches of one pool or of the
+control planes. The config is generated from the real patches and dummy secrets, so that this also
+works in the first preview. Only new and changed profiles are validated: a preview without changes
+does not start talosctl.
 """
 
 import json
@@ -46,7 +48,10 @@ _FIXES: Final = {
 """Constant parts of Talos' messages about common mistakes, and the fix for each."""
 
 _NOISE: Final = re.compile(r"WARNING: .*|generating PKI.*|.*\b\d+ errors? occurred:|\|.*|")
-"""Lines of talosctl's output that are not errors. A line with a bar quotes the config."""
+"""
+Matches the lines of talosctl's output that are not errors. A line that starts with `|` quotes the
+config.
+"""
 
 _DECODING: Final = re.compile(r"error (decoding|parsing)|failed to (generate|load)")
 _POSITION: Final = re.compile(r"error parsing config JSON patch: | \(line \d+\)|line \d+: ")
@@ -54,26 +59,35 @@ _POSITION: Final = re.compile(r"error parsing config JSON patch: | \(line \d+\)|
 
 @record
 class ValidatedProps(Properties):
-    """Properties of a resource that validates machine configs in its check."""
+    """Properties of a resource that validates machine configs in its `check` method."""
 
     node_profiles: Secret = ""
-    """See `packed_profiles`. Empty in the state of an earlier release."""
+    """
+    The patches of each pool and of the control planes, as encoded by `packed_profiles`. Empty in
+    states from Oxide releases that did not validate configs.
+    """
     talos_version: str = ""
     contract: str = ""
     awaits_talosctl: bool | None = None
-    """Whether the profiles are still to be validated, because no suitable talosctl was found."""
+    """
+    Whether validation was skipped because no suitable talosctl was found. A later run then has to
+    do it.
+    """
 
 
 _P = TypeVar("_P", bound=ValidatedProps)
 
 
 def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
-    """Return the profiles as the value of `node_profiles`."""
+    """Serialize and compress node profiles, for the resource property `node_profiles`."""
     return pack(json.dumps([asdict(profile) for profile in profiles]))
 
 
 def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
-    """Return the inputs with `awaits_talosctl` set if a later run has to validate them."""
+    """
+    Return the new inputs, with `awaits_talosctl` set if the machine configs need validation but no
+    suitable talosctl is installed. A later run then validates them.
+    """
     if _is_due(olds, news) and client_problem(news.talos_version):
         return replace(news, awaits_talosctl=True)
     return news
@@ -87,9 +101,10 @@ def config_refusals(
     warn: bool = False,
 ) -> list[str]:
     """
-    Return messages about new problems. Problems that the state already has are logged as warnings.
+    Validate the machine configs, and return an error message for each new problem.
 
-    `warn` also logs the warnings of Oxide's own checks, for callers whose settings have not.
+    Problems that the previous configs already had are only logged as warnings. Set `warn` to also
+    log the warnings of Oxide's own checks, if the caller's settings validation has not done so.
     """
     if not _is_due(olds, news):
         return []
@@ -132,11 +147,14 @@ def _profiles(props: ValidatedProps | None) -> list[NodeProfile]:
 def _own_problems(
     olds: ValidatedProps | None, news: ValidatedProps
 ) -> tuple[list[Problem], list[Problem]]:
-    """Return the errors and the warnings of Oxide's own checks."""
+    """
+    Run Oxide's own checks of the patches, without talosctl. Return the errors and the warnings.
+    """
 
     def problems(props: ValidatedProps) -> Iterator[tuple[tuple[str, ...], Problem]]:
         for profile in _profiles(props):
-            # Problems are compared with their values, which the message of a secret leaves out.
+            # Identify problems by their unmasked values, which are left out of the messages about
+            # secret patches.
             plain = replace(
                 profile, patches=[replace(one, is_secret=False) for one in profile.patches]
             )
@@ -144,11 +162,12 @@ def _own_problems(
             yield from zip(keys, profile_problems(profile, props.talos_version), strict=True)
 
     def identity(problem: Problem) -> tuple[str, ...]:
-        # An entry moves when another one is inserted before it.
+        # Ignore list indexes: an entry moves when another one is inserted before it.
         return re.sub(r"\[\d+\]", "", problem.setting), problem.value, problem.reason
 
     found = list(problems(news))
-    # An earlier release recorded no profiles, so the cluster may have any of these.
+    # If the state is from a release that recorded no profiles, the running cluster may already have
+    # any of these problems.
     before = [] if olds is None else problems(olds) if olds.node_profiles else found
     known = {key for key, one in before if one.level == ONLY_NEW}
     refused = [one for key, one in found if one.level != WARNING and key not in known]
@@ -156,7 +175,11 @@ def _own_problems(
 
 
 def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[Problem]:
-    """Return talosctl's errors, with one problem for all pools that have the same error."""
+    """
+    Validate the changed machine configs with talosctl, and return the errors as problems.
+
+    Pools that have the same error share one problem.
+    """
     validated = _validated(olds, news)
     changed = [
         one
@@ -179,8 +202,9 @@ def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[P
             if profile.pool in validated:
                 tolerated = validator.errors(validated[profile.pool])
             elif olds and not olds.node_profiles and not (profile.has_servers and is_same_minor):
-                # An earlier release may have accepted them, unless nodes would have to run with
-                # a config that their own version of Talos rejects.
+                # An earlier Oxide release may have accepted these patches, so only warn. The
+                # exception is a config that existing nodes would have to run although their own
+                # Talos version rejects it.
                 tolerated = rejections
             for error, patch in rejections.items():
                 level: Level = WARNING if error in tolerated else "refused"
@@ -200,7 +224,12 @@ def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[P
 
 
 def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str) -> list[Problem]:
-    """Reject kinds that Oxide does not know if talosctl may know more kinds than the nodes do."""
+    """
+    Return a problem for each config document whose kind neither Oxide nor talosctl can check.
+
+    A talosctl of a different minor version than the nodes may accept kinds that the nodes reject.
+    In that case, only the kinds that Oxide knows are allowed.
+    """
     unknown = [
         document
         for profile in profiles
@@ -214,7 +243,11 @@ def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str)
 
 
 def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, NodeProfile]:
-    """Return the recorded profiles by pool, if they were validated for the same Talos minor."""
+    """
+    Return the node profiles that an earlier run has validated, by pool name.
+
+    The result is empty if that run skipped the validation, or used a different Talos minor version.
+    """
     if not olds or olds.awaits_talosctl or _minor(olds.talos_version) != _minor(news.talos_version):
         return {}
     return {profile.pool: profile for profile in _profiles(olds)}
@@ -235,7 +268,7 @@ def _nodes(profiles: Sequence[NodeProfile]) -> str:
 
 
 def _shown(error: str, patch: Patch, patches: Sequence[Patch]) -> str:
-    """Return Talos' error without any value from the user's patches."""
+    """Return a Talos error message with all values from the user's patches removed."""
     if constant := next((text for text in _FIXES if text in error), None):
         return constant
     values = go_yaml.values(*(one.text for one in patches if one.setting))
@@ -256,7 +289,9 @@ class _Validator:
         self._secrets = json.dumps(_as_secrets_file(throwaway_secrets()))
 
     def rejections(self, profile: NodeProfile) -> dict[str, Patch]:
-        """Return each error in a profile's config, with the patch that introduces it."""
+        """
+        Validate a node profile's machine config, and map each error to the patch that causes it.
+        """
 
         @cache
         def errors_up_to(index: int) -> list[str]:
@@ -270,7 +305,11 @@ class _Validator:
         return {error: origin(error) for error in errors_up_to(last)}
 
     def errors(self, profile: NodeProfile) -> list[str]:
-        """Return Talos' errors about a profile's config. They may quote secrets."""
+        """
+        Generate and validate a node profile's machine config, and return talosctl's error messages.
+
+        The messages may quote secrets.
+        """
         role = "worker" if profile.is_worker else "control-plane"
         with ExitStack() as files:
 
@@ -282,7 +321,8 @@ class _Validator:
                     *("gen", "config", "preview", "https://preview:6443", "--output=-"),
                     f"--output-types={role.replace('-', '')}",
                     f"--talos-version={self._contract}",
-                    # It only sets image tags, which talosctl does not validate.
+                    # Any Kubernetes version works: it only sets image tags, which talosctl does not
+                    # validate.
                     f"--kubernetes-version={DEFAULT_KUBERNETES_VERSION}",
                     f"--with-secrets={file(self._secrets)}",
                     "--with-docs=false",
@@ -300,14 +340,17 @@ class _Validator:
 def _parsed(output: str) -> list[str]:
     """Return the errors in talosctl's output."""
     if decoding := _DECODING.search(output):
-        # A single error, which may list unknown keys as YAML. Its line numbers are not the patch's.
+        # A decoding failure is a single error, which may list unknown keys as YAML. Remove its line
+        # numbers, because they do not refer to the user's patch.
         return [_POSITION.sub("", output[decoding.start() :]).strip()]
     lines = (line.strip().removeprefix("* ") for line in output.splitlines())
     return [line.removeprefix("v1alpha1.Config: ") for line in lines if not _NOISE.fullmatch(line)]
 
 
 def _as_secrets_file(value: Any) -> Any:
-    """Convert the provider's machine secrets to the keys of talosctl's secrets.yaml."""
+    """
+    Rename the keys of the Talos provider's machine secrets to those of talosctl's secrets.yaml.
+    """
     if not isinstance(value, Mapping):
         return value
     return {

@@ -1,8 +1,8 @@
 """
-The channel through which a preview gives its machine configs to `oxide config`.
+Pass machine configs from a Pulumi preview to the `oxide config` command that started it.
 
-It is a Unix socket in a private directory. Pulumi's logs, events and outputs are not used, because
-a backend may store them.
+They travel over a Unix socket in a private directory. Pulumi's logs, events and outputs are not
+used, because a backend may store them, and the configs contain secrets.
 """
 
 import json
@@ -39,7 +39,9 @@ class DesiredConfig:
     """The config as YAML. Empty if it depends on a resource that does not exist yet."""
     has_placeholder_secrets: bool = False
     unknown_patches: int = 0
-    """The number of patches that are left out, because the preview does not know them."""
+    """
+    The number of patches that are missing from `text`, because they are unknown in the preview.
+    """
 
     @property
     def name(self) -> str:
@@ -48,7 +50,7 @@ class DesiredConfig:
 
 @dataclass
 class Received:
-    """The configs and secrets that the program and its plugins have sent."""
+    """The machine configs and secrets that `oxide config` has received from a preview."""
 
     configs: list[DesiredConfig] = field(default_factory=list)
     secrets: set[str] = field(default_factory=set, repr=False)
@@ -61,7 +63,11 @@ def is_requested() -> bool:
 
 
 def send(*, config: DesiredConfig | None = None, secrets: Sequence[Any] = ()) -> None:
-    """Send a config, and values whose strings must be masked. Returns once they have arrived."""
+    """
+    Send a machine config to the `oxide config` command, and wait until it has been received.
+
+    The command masks every string in `secrets` in its output.
+    """
     message = {"config": config and asdict(config), "secrets": list(strings_in(secrets))}
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(os.environ[SOCKET])
@@ -101,7 +107,7 @@ def receiving() -> Iterator[Received]:
 
 
 def strings_in(value: Any) -> Iterator[str]:
-    """Yield the strings of a structure, without its keys."""
+    """Yield all strings in nested dicts, lists and tuples. Dict keys are skipped."""
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict | list | tuple):

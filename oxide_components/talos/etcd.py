@@ -19,7 +19,10 @@ from .talosctl import NoAnswerError, Talosctl, TalosError, ask
 
 _DATA = "/var/lib/etcd"
 _DISK = "/var/lib"
-"""A directory on the same partition (EPHEMERAL). It is empty only while that is not mounted."""
+"""
+A directory on the EPHEMERAL partition, which also holds etcd's data. The directory is empty only
+while the partition is not mounted.
+"""
 
 _USUAL_TIME = 3.0
 """Seconds within which etcd normally responds, unless it is down or its disk is slow."""
@@ -93,10 +96,11 @@ def _entries(talosctl: Talosctl, node: Endpoint, directory: str) -> list[str] | 
 
 
 def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
-    """Run `talosctl etcd <what>` on a control plane, and return the output.
+    """
+    Run `talosctl etcd <what>` on a control plane, and return the output.
 
-    If etcd is not running, Talos only times out or reports a missing certificate. The error then
-    contains the service's last event instead, such as "Waiting for time sync".
+    If etcd is not running, talosctl only times out or reports a missing certificate. In that case
+    the TalosError quotes the etcd service's last event instead, such as "Waiting for time sync".
     """
     try:
         return ask(talosctl, node, "etcd", what, timeout=_USUAL_TIME)
@@ -151,7 +155,7 @@ def member_of(found: Sequence[Member], node: Endpoint | PlannedNode) -> Member |
 
 @dataclass(frozen=True, kw_only=True)
 class Quorum:
-    """Compares the votes of some healthy control planes with the size of the etcd cluster."""
+    """Tells whether a given set of healthy control planes has enough votes for etcd's quorum."""
 
     members: int
     """Total number of voting members."""
@@ -170,7 +174,11 @@ class Quorum:
 
 
 def quorum_of(found: Sequence[Member], nodes: Sequence[Endpoint]) -> Quorum:
-    """Count the votes of `nodes` among the `found` members. Learners do not vote."""
+    """
+    Count how many of etcd's voting members are among these control planes (`nodes`).
+
+    `found` is etcd's full member list. Learners do not vote.
+    """
     voters = [member for member in found if not member.learner]
     voting = sum(member_of(voters, node) is not None for node in nodes)
     return Quorum(members=len(voters), voting=voting)
@@ -185,11 +193,13 @@ def remove_member(talosctl: Talosctl, via: Endpoint, member: Member) -> None:
 def prepare_for_minor(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], minor: Minor
 ) -> str | None:
-    """Prepare etcd to accept members of this minor version. Return why it is not ready, or None.
+    """
+    Prepare etcd to accept members that run the given etcd minor version.
 
-    etcd raises its cluster version once all members are upgraded, and older members cannot start
-    after that. A downgrade has to be enabled while all members are up. This function keeps no
-    state, so it can resume what another run started.
+    Return why etcd is not ready yet, or None once it is. etcd raises its cluster version once all
+    members are upgraded, and older members cannot start after that. So for an older version, a
+    downgrade has to be enabled while all members are up. This function keeps no state, so it can
+    resume what another run started.
     """
     silent, states = [], []
     for node in control_planes:
@@ -228,7 +238,9 @@ def _downgrade(talosctl: Talosctl, via: Endpoint, *words: str) -> str:
 
 
 def minor_needed_by_data(talosctl: Talosctl, node: Endpoint) -> Minor | None:
-    """Return the etcd minor version that a node's data needs, if its own etcd is too old for it.
+    """
+    If etcd cannot start on a node because the data is from a newer etcd, return the minor version
+    that the data needs.
 
     Return None if etcd is running, or fails for a different reason.
     """

@@ -1,7 +1,7 @@
 """
-CAs and client certificates, in the formats of Talos.
+Create CAs and client certificates in the formats that Talos uses.
 
-`cryptography` is slow to import, so import this module where it is used.
+`cryptography` is slow to load, so import this module only inside the functions that use it.
 """
 
 import base64
@@ -15,20 +15,27 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 KeyPair = Mapping[str, str]
-"""`cert` and `key`, each as PEM in base64."""
+"""A certificate (`cert`) and its private key (`key`), each as Base64-encoded PEM."""
 
 _CA_LIFETIME: Final = timedelta(days=3650)
 _CLIENT_LIFETIME: Final = timedelta(days=365)
 _RENEWAL: Final = timedelta(days=30)
 _CLOCK_SKEW: Final = timedelta(hours=1)
-"""This machine's clock may be ahead of the nodes' clocks."""
+"""
+Certificates are backdated by this much, because this machine's clock may be ahead of the nodes'
+clocks.
+"""
 
 _PKCS8, _ED25519 = b" PRIVATE KEY-", b" ED25519 PRIVATE KEY-"
 """Talos stores Ed25519 keys as PKCS #8, with a PEM label of its own."""
 
 
 def new_authority(organization: str, name: str) -> KeyPair:
-    """Create a CA. As in Talos, its own CA has an Ed25519 key, and the others have ECDSA keys."""
+    """
+    Create a self-signed CA.
+
+    The key types are those that Talos uses: Ed25519 for the Talos CA, and ECDSA for all others.
+    """
     key = _new_key(is_ed25519=organization == "talos")
     subject = _name(organization, name)
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
@@ -37,7 +44,7 @@ def new_authority(organization: str, name: str) -> KeyPair:
 
 
 def new_client(authority: KeyPair, group: str) -> KeyPair:
-    """Issue a client certificate for an administrator with a Talos role or a Kubernetes group."""
+    """Issue an admin client certificate. `group` is the Talos role or Kubernetes group to grant."""
     pem = base64.b64decode(authority["key"]).replace(_ED25519, _PKCS8)
     signer, issuer = serialization.load_pem_private_key(pem, None), _certificate(authority)
     key = _new_key(is_ed25519=False)

@@ -1,5 +1,7 @@
 """
-The CAs of a cluster that has rotated them, and what nodes and clients get of them in each pass.
+The old and new CAs of a CA rotation, and which of them nodes and clients use.
+
+A rotation takes three runs, called passes:
 
     pass      nodes issue with   nodes accept   clients show   clients trust
     (before)  old                old            old            old
@@ -7,7 +9,7 @@ The CAs of a cluster that has rotated them, and what nodes and clients get of th
     ISSUE     new                both           new            both
     DROP      new                new            new            new
 
-So the credentials of each pass work until the next pass is finished.
+The client credentials of each pass therefore keep working until the next pass is finished.
 """
 
 import base64
@@ -20,15 +22,21 @@ from oxide_components.facts.rotation import ANNOTATION, Pass, Stage
 from oxide_components.formats import go_yaml
 
 Keys = Mapping[str, Mapping[str, str]]
-"""The `cert` and `key` of each CA and each client of one credentials generation."""
+"""One set of CAs and their client certificates, by name. Each entry has a `cert` and a `key`."""
 
 AUTHORITIES: Final = {"os": "talos", "k8s": "kubernetes", "k8s_aggregator": "front-proxy"}
-"""The certificate organization of each rotated CA, by the CA's name in the machine secrets."""
+"""
+The CAs that a rotation replaces. Maps each CA's name in the machine secrets to the organization in
+its certificate.
+"""
 
 _CLIENTS: Final = {"os": "os:admin", "k8s": "system:masters"}
 
 _ROTATION: Final = "rotation"
-"""The key that holds the extra rotation data in machine secrets and client configurations."""
+"""
+The dict key under which Oxide adds the data of a CA rotation to machine secrets and client
+configurations.
+"""
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -38,7 +46,7 @@ class Keyring:
     stage: Stage
     new: Keys
     old: Keys | None = None
-    """The previous generation's keys. None once the old CAs are dropped."""
+    """The CAs and client certificates that the rotation replaces. None once they are dropped."""
 
     @classmethod
     def load(cls, text: str) -> "Keyring":
@@ -50,7 +58,12 @@ class Keyring:
 
     @classmethod
     def create(cls, generation: int, old: Keys | None) -> "Keyring":
-        """Create CAs, for the first pass of a rotation or, without `old`, for a new cluster."""
+        """
+        Generate new CAs and client certificates.
+
+        With `old` keys, the result is the first pass of a rotation away from them. Without, it is
+        the keyring of a new cluster.
+        """
         from .key_pairs import new_authority
 
         name = f"generation {generation}"
@@ -64,7 +77,9 @@ class Keyring:
         return replace(self, stage=stage, old=self.old if stage.is_rotating else None)
 
     def renewed(self) -> "Keyring":
-        """Issue the client certificates that are missing or expire soon."""
+        """
+        Return a copy with new client certificates in place of any that are missing or expire soon.
+        """
         return replace(self, new=_with_clients(self.new), old=self.old and _with_clients(self.old))
 
     @property
@@ -72,7 +87,11 @@ class Keyring:
         return self.old if self.old and self.stage.last_pass == Pass.ACCEPT else self.new
 
     def machine_secrets(self, original: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the machine secrets of this stage. See also `rotation_patches`."""
+        """
+        Return the `original` machine secrets with the CAs that issue certificates at this stage.
+
+        The result has an extra `rotation` key, from which `rotation_patches` builds a config patch.
+        """
         certs = {**original["certs"], **{name: self._issuing[name] for name in AUTHORITIES}}
         rotation = {"stage": str(self.stage)}
         if self.old:
@@ -85,8 +104,10 @@ class Keyring:
         return without_rotation(replace(self, old=None).machine_secrets(original))
 
     def client_configuration(self) -> dict[str, Any]:
-        """Return the Talos client credentials, with the Kubernetes ones under the `rotation`
-        key.
+        """
+        Return the Talos client credentials for this stage of the rotation.
+
+        The Kubernetes client credentials are included under the extra key `rotation`.
         """
         return {**self._client("os"), _ROTATION: self._client("k8s")}
 
@@ -118,22 +139,31 @@ def without_rotation(value: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def rotation_patches(machine_secrets: Mapping[str, Any], *, is_worker: bool) -> list[str]:
-    """Return the patch with the stage and the accepted CAs, if the cluster has rotated its CAs."""
+    """
+    Return the machine config patch for a CA rotation, or an empty list if there has been none.
+
+    The patch annotates the node with the rotation's stage, and lists the additional CAs to accept.
+    """
     if not (rotation := machine_secrets.get(_ROTATION)):
         return []
     stage = Stage.parse(rotation["stage"])
     patch: dict[str, Any] = {"machine": {"nodeAnnotations": {ANNOTATION: str(stage)}}}
     if stage.is_rotating:
         patch["machine"]["acceptedCAs"] = [{"crt": rotation["os"]}]
-        # A kubelet gets a new certificate only when its node drops the old CA. If workers did that
-        # after the API servers, all of them would be cut off at once.
+        # Workers drop the old Kubernetes CA one pass early, because a kubelet gets a new
+        # certificate only then. If they dropped it after the API servers, all workers would be cut
+        # off at once.
         if not (is_worker and stage.last_pass == Pass.ISSUE):
             patch["cluster"] = {"acceptedCAs": [{"crt": rotation["k8s"]}]}
     return [go_yaml.dump(patch)]
 
 
 def rotated_kubeconfig(kubeconfig: str, client_configuration: Mapping[str, Any]) -> str:
-    """Return a kubeconfig with the credentials of the stage, if the cluster has rotated its CAs."""
+    """
+    Return the kubeconfig with the Kubernetes credentials from `client_configuration`.
+
+    If the cluster has never rotated its CAs, return the kubeconfig unchanged.
+    """
     if not (client := client_configuration.get(_ROTATION)):
         return kubeconfig
     parsed = go_yaml.load(kubeconfig)
@@ -147,7 +177,7 @@ def rotated_kubeconfig(kubeconfig: str, client_configuration: Mapping[str, Any])
 
 
 def rotated_talosconfig(talosconfig: str, client_configuration: Mapping[str, Any]) -> str:
-    """Return a talosconfig with these credentials."""
+    """Return the talosconfig with the CA and client certificate from `client_configuration`."""
     parsed = go_yaml.load(talosconfig)
     names = {"ca": "ca_certificate", "crt": "client_certificate", "key": "client_key"}
     for context in parsed["contexts"].values():

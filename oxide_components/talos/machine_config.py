@@ -23,8 +23,8 @@ from oxide_components.settings.schema.settings import Settings
 
 Document = dict[str, Any]
 
-# The private link's DHCP lease may add the same route with metric 1024, which would block a route
-# with an equal metric.
+# The metric differs from 1024 on purpose. The private link's DHCP lease may add the same route with
+# that metric, which would block a second route with an equal one.
 METADATA_ROUTE = {"destination": "169.254.169.254/32", "gateway": "172.31.1.1", "metric": 512}
 """Routes Hetzner's metadata service over the public link, never over the private one."""
 
@@ -53,31 +53,34 @@ class ClusterFacts(Ranges):
     """Public DNS name of the Kubernetes API, for its certificates. Default: none."""
     network_gateway: NotRequired[str]
     """
-    The network's gateway (its first IP address), for nodes without public IP addresses. Default:
-    none.
+    Gateway of the private network, which is its first IP address. Nodes without public IP addresses
+    use it as their default route. Default: none.
     """
     schedulable_control_planes: NotRequired[bool]
     """Allow ordinary pods on control planes. Default: false."""
     external_cloud_provider: NotRequired[bool]
     """
-    Let a cloud controller initialize the nodes. They run no ordinary pods until it has. Default:
-    false.
+    Let a cloud controller initialize the nodes. A node runs no ordinary pods until it has been
+    initialized. Default: false.
     """
     kubelet_serving_certificates: NotRequired[bool]
-    """Let kubelets request serving certificates, which need an approver. Default: false."""
+    """
+    Let kubelets request serving certificates from Kubernetes. A controller in the cluster has to
+    approve the requests. Default: false.
+    """
     disk_encryption: NotRequired[bool]
     """Encrypt the partitions STATE and EPHEMERAL of new servers. Default: false."""
     workload_isolation: NotRequired[bool]
-    """Run the kubelet and pods apart from Talos' services. Needs Talos 1.14. Default: false."""
+    """Isolate the kubelet and pods from Talos' own services. Needs Talos 1.14. Default: false."""
     filesystem_trim: NotRequired[bool]
     """Trim the filesystems once a week. Needs Talos 1.14. Default: false."""
 
 
 def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFacts:
-    """Return the values that all machine configs take from a stack's settings."""
+    """Return the cluster-wide values for machine configs, computed from a stack's settings."""
     plan = settings.address_plan
     addresses = plan.control_plane_addresses(settings.control_planes)
-    # mypy does not know that the ranges lack the optional keys.
+    # mypy cannot tell that `plan.texts` contains none of the optional keys.
     facts: ClusterFacts = {
         **plan.texts,  # type: ignore[typeddict-item]
         "name": settings.cluster_name,
@@ -90,7 +93,8 @@ def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFac
         "external_cloud_provider": settings.addons.cloud_controller is not None,
         "kubelet_serving_certificates": settings.signs_kubelet_certificates,
     }
-    # Only if enabled, so that the output `join` of other stacks does not change.
+    # Add these keys only if they are enabled, so that the `join` output does not change for stacks
+    # that do not use them.
     if settings.talos.disk_encryption:
         facts["disk_encryption"] = True
     if settings.talos.workload_isolation:
@@ -102,10 +106,13 @@ def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFac
 
 @dataclass(frozen=True, kw_only=True)
 class NodeFacts:
-    """The values that differ between the machine configs of a cluster."""
+    """The values in a machine config that are specific to one node or its pool."""
 
     name: str
-    """Server name, hostname and node name. If empty, the node takes it from Hetzner's metadata."""
+    """
+    The server name, which is also the hostname and the Kubernetes node name. If empty, the node
+    reads its name from Hetzner's metadata service.
+    """
     pool: str
     public: bool = True
     """Whether the node has public IP addresses."""
@@ -116,12 +123,17 @@ class NodeFacts:
 
 
 def cluster_endpoint(cluster_name: str) -> str:
-    """Return the cluster endpoint. The token issuer and certificates depend on it."""
+    """
+    Return the URL at which nodes reach the Kubernetes API.
+
+    It must not change, because it is the issuer of service account tokens, and its hostname is in
+    the certificates.
+    """
     return f"https://{api_hostname(cluster_name)}:{KUBERNETES_API_PORT}"
 
 
 def control_plane_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
-    """Return the documents of a control plane, the main one first."""
+    """Return the config documents that Oxide adds for a control plane, the main document first."""
     machine = _machine(cluster, node)
     if cluster.get("schedulable_control_planes"):
         # There are no workers, so load balancers must be allowed to target control planes.
@@ -155,7 +167,7 @@ def etcd_backup_patch(namespace: str) -> str:
 
 
 def worker_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
-    """Return the documents of a worker, the main one first."""
+    """Return the config documents that Oxide adds for a worker, the main document first."""
     machine = _machine(cluster, node)
     if node.taints:
         # A worker's kubelet may set taints only while it registers (NodeRestriction).
@@ -169,9 +181,14 @@ def to_patch(documents: Sequence[Document]) -> str:
 
 
 def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts) -> NodeProfile:
-    """Return the profile with Oxide's documents for one of its nodes as the first patch."""
+    """
+    Return the node profile with Oxide's own patch inserted before the user's patches.
+
+    Oxide's patch is built for `node`, which represents all nodes of the profile.
+    """
     documents = worker_documents if profile.is_worker else control_plane_documents
-    # The version is only the installer's tag. A fixed one keeps the profile the same in upgrades.
+    # Use a dummy Talos version, so that upgrades do not change the profile. It only sets the tag of
+    # the installer image.
     text = to_patch(documents({**cluster, "talos_version": "v1.0.0"}, node))
     return replace(profile, patches=(Patch(text=text), *profile.patches))
 
@@ -207,7 +224,9 @@ def _documents(
     cluster: ClusterFacts, node: NodeFacts, machine: dict[str, Any], **of_role: Any
 ) -> list[Document]:
     """
-    Return all documents of a node. `of_role` has the keys of its role in the section `cluster`.
+    Return all config documents that Oxide adds for a node.
+
+    `of_role` holds the keys of the `cluster` section that only this kind of node gets.
     """
     network = {
         "cni": {"name": "none"},
@@ -216,7 +235,7 @@ def _documents(
     }
     main = {"machine": machine, "cluster": {"network": network, **of_role}}
     if cluster.get("external_cloud_provider"):
-        # Talos gives the flag to kubelets and to the controller manager.
+        # Talos then sets `--cloud-provider=external` on kubelets and the controller manager.
         main["cluster"]["externalCloudProvider"] = {"enabled": True}
     return [
         main,
@@ -240,12 +259,16 @@ def _optional_documents(cluster: ClusterFacts) -> Iterator[Document]:
     if cluster.get("workload_isolation"):
         yield _document("SecurityProfileConfig", workloadIsolation=True)
     if cluster.get("filesystem_trim"):
-        # In the form in which Talos writes it back, so that it never shows up as drift.
+        # Write the interval as Talos normalizes it, so that it never shows up as drift.
         yield _document("FilesystemTrimConfig", interval="168h0m0s")
 
 
 def _links(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
-    """Return documents for all links: the first one disables Talos' default DHCP on every link."""
+    """
+    Return the config documents for all of the node's network links.
+
+    Every link needs its own, because configuring one link disables Talos' default DHCP on all.
+    """
     if node.public:
         return [*_link("eth0", routes=[METADATA_ROUTE]), *_link("eth1", mtu=PRIVATE_NETWORK_MTU)]
     default_route = {"gateway": cluster.get("network_gateway")}

@@ -1,4 +1,6 @@
-"""Query many nodes with one talosctl process, because starting it costs more than a request."""
+"""
+Query many nodes with one talosctl process, because starting talosctl is slower than a request.
+"""
 
 import json
 from collections.abc import Iterator, Sequence
@@ -11,7 +13,8 @@ from .talosctl import Talosctl, TalosError
 
 
 class TalosNodes:
-    """Queries several nodes at once. Each method maps private IPs to the nodes' values.
+    """
+    Queries several nodes with one talosctl call. Each method returns its results by private IP.
 
     talosctl queries the nodes in sequence, so one hanging node fails the whole call with a
     TalosError.

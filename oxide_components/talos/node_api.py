@@ -60,10 +60,11 @@ def service_of(answer: str) -> Service:
 
 
 class TalosNode:
-    """The Talos API of one node. Methods raise TalosError if a call fails or cannot be routed.
+    """
+    The Talos API of one node. Methods raise TalosError if a call fails or cannot be routed.
 
-    `address` is the node's private IP. A control plane is reached through the other control planes
-    first, because they stay up while it restarts.
+    `address` is the node's private IP. If the node is a control plane, requests go through the
+    other control planes first, because those stay up while it restarts.
     """
 
     def __init__(
@@ -93,9 +94,11 @@ class TalosNode:
             raise TalosError(f"{self.name} did not return a machine config") from None
 
     def apply(self, config: str, *, staged: bool = False) -> bool:
-        """Apply a config without a reboot, or stage it for the next boot.
+        """
+        Apply a config without a reboot or, with `staged`, save it for the next boot.
 
-        Return False, and change nothing, if an unstaged config requires a reboot.
+        Return True on success. If the config is not staged and requires a reboot, change nothing
+        and return False.
         """
         mode = "staged" if staged else "no-reboot"
         with self._talosctl.file(config) as file:
@@ -137,8 +140,10 @@ class TalosNode:
         return ""
 
     def reboot(self) -> None:
-        """Request a reboot. A lost connection is ignored: the node may go down before it
-        replies.
+        """
+        Request a reboot.
+
+        A lost connection is ignored, because the node may go down before it replies.
         """
         try:
             self.run_once("reboot", "--wait=false", timeout=60)
@@ -147,7 +152,11 @@ class TalosNode:
                 raise
 
     def ask(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> str:
-        """Run an idempotent talosctl command, retrying it through each control plane."""
+        """
+        Run an idempotent talosctl command on the node, and return its output.
+
+        Each control plane is tried as the endpoint until one succeeds.
+        """
         return self._through(*args, timeout=timeout)[1]
 
     def run_once(self, *args: str, timeout: float = 30) -> str:
@@ -164,7 +173,11 @@ class TalosNode:
         )
 
     def _through(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> tuple[Endpoint, str]:
-        """Try a command through each control plane. Return the first that works, and the output."""
+        """
+        Run a command on the node, trying each control plane as the endpoint.
+
+        Return the first control plane through which it succeeds, and the command's output.
+        """
         error = TalosError(f"{self.name}: no control plane is available as an endpoint")
         for via in self._endpoints:
             try:
@@ -182,5 +195,9 @@ class TalosNode:
 
 
 def is_lost(error: Exception) -> bool:
-    """Return whether an error is a lost connection or timeout, so the call may have succeeded."""
+    """
+    Return whether an error is a lost connection or a timeout.
+
+    After such an error, the node may still have carried out the request.
+    """
     return isinstance(error, TalosError) and bool(_LOST.search(str(error)))

@@ -1,7 +1,8 @@
 """
-Lets the Talos provider parse the patches of a new cluster in the first preview.
+Check in a new cluster's first preview that the Talos provider can parse its config patches.
 
-`config_validation` uses talosctl, which can be newer than the provider and accept more keys.
+The `config_validation` module does not prove that: it uses talosctl, which can be newer than the
+provider and accept more keys.
 """
 
 from collections.abc import Collection, Sequence
@@ -21,10 +22,11 @@ def preview_patches(
     parent: pulumi.Resource,
 ) -> None:
     """
-    Fail in the preview on patches that the provider would reject halfway through the creation.
+    Fail the preview if the Talos provider rejects a config patch.
 
-    `patches` has the machine type and the patches of each kind of node. If the secrets are known,
-    the preview generates the real configs instead.
+    Otherwise the error would only come halfway through the cluster's creation. `patches` has a pair
+    of machine type and patches for each kind of node. Once the machine secrets exist, this does
+    nothing, because the preview then generates the real configs.
     """
 
     async def read(machine_type: str, texts: Sequence[str]) -> str | None:
@@ -35,8 +37,8 @@ def preview_patches(
             cluster_name="preview",
             cluster_endpoint="https://preview:6443",
             machine_secrets=throwaway_secrets(),
-            # Pulumi skips an invoke with outputs of a resource that does not exist yet, even known
-            # ones.
+            # Pass plain values: Pulumi skips an invoke that uses outputs of a resource that does
+            # not exist yet, even if their values are known.
             config_contract=str(await config_contract.future()),
             kubernetes_version=str(await kubernetes_version.future()),
             patches=texts,

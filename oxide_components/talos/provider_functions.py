@@ -1,8 +1,9 @@
 """
-Invokes of the Talos provider.
+Call the Talos provider's functions that generate machine configs and talosconfigs.
 
-The SDK returns the provider's outputs with snake_case keys, and does not convert them back when
-they are arguments of an invoke, which rejects them.
+The Pulumi SDK converts the keys of the provider's outputs to snake_case, but does not convert them
+back when they are passed to a function. The provider rejects snake_case keys, so this module
+converts them.
 """
 
 import re
@@ -77,7 +78,9 @@ def talosconfig(
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
     """
-    Return a talosconfig (secret), with public IP addresses as endpoints and private ones as nodes.
+    Return a talosconfig as a secret output.
+
+    `endpoints` are the public IP addresses to connect to, and `nodes` are private IP addresses.
     """
     result = client.get_configuration_output(
         cluster_name=cluster_name,
@@ -96,7 +99,7 @@ def _for_functions(value: Mapping[str, Any]) -> Any:
 
 
 def _with_provider_names(value: Any) -> Any:
-    """Convert the keys of a mapping to the provider's, such as k8s_aggregator to k8sAggregator."""
+    """Convert all keys in nested mappings to the provider's camelCase, such as k8sAggregator."""
     if not isinstance(value, Mapping):
         return value
     return {

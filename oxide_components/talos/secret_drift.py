@@ -1,4 +1,8 @@
-"""Detect secrets that changed on a node, as with `talosctl rotate-ca`, so Oxide keeps them."""
+"""
+Detect secrets that were changed on a node outside Oxide, for example by `talosctl rotate-ca`.
+
+Oxide then stops instead of overwriting them with the old secrets from the Pulumi state.
+"""
 
 import shlex
 from collections.abc import Mapping
@@ -24,7 +28,12 @@ def stage_of(config: str) -> Stage:
 
 
 def outdated_reason(live: str, wanted: str) -> str | None:
-    """Describe why a config would bring back CAs that a rotation has replaced."""
+    """
+    Return an error message if the node's `live` config is at a later stage of a CA rotation than
+    the `wanted` config, else None.
+
+    Applying `wanted` would bring back the CAs that the rotation has replaced.
+    """
     has, wants = stage_of(live), stage_of(wanted)
     if has <= wants:
         return None
@@ -47,7 +56,11 @@ def drift(live: str, wanted: str) -> str | None:
 
 
 def drift_fix(role: str, address: str, cluster: str = "", stack: str = "") -> str:
-    """Return advice for a node whose secrets differ: keep the new ones, or restore the old."""
+    """
+    Return advice for a node whose secrets differ from those in the Pulumi state.
+
+    It explains how to keep the node's new secrets, and how to restore the old ones.
+    """
     options = ["--patch", role]
     for option, value in (("--cluster", cluster), ("--stack", stack)):
         options += [option, value] if value else []
@@ -92,7 +105,11 @@ def _accepts(document: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
 
 
 def _secret(document: Mapping[str, Any], path: str) -> object:
-    """Return the value at a path, treating empty strings as missing, because Talos uses both."""
+    """
+    Return the value at a config path, or None if it is missing or empty.
+
+    Talos writes an unset secret either way, so the two must compare as equal.
+    """
     value = value_at(document, path)
     if isinstance(value, Mapping):
         value = {key: part for key, part in value.items() if part}

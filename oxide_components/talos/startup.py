@@ -18,7 +18,10 @@ _LONGEST: Final = 400
 
 
 def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
-    """Describe a service that is not running or a component that crashes. Empty if none does."""
+    """
+    Return a message about a Talos service that is not running on the node, or a control plane
+    component that keeps crashing. Return an empty string if there is neither.
+    """
     with suppress(TalosError):
         for name in ("etcd", "kubelet") if is_control_plane else ("kubelet",):
             if not (service := node.service(name)).is_running:

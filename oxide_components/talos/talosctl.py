@@ -44,7 +44,12 @@ def write_private(path: Path, text: str) -> None:
 
 
 class TalosError(OxideError):
-    """A talosctl call failed. The message has its last line, and `output` its full output."""
+    """
+    A talosctl call failed.
+
+    The error message includes the last line that talosctl printed. The `output` attribute holds
+    everything that it printed.
+    """
 
     def __init__(self, message: str, output: str = "") -> None:
         super().__init__(message)
@@ -90,7 +95,9 @@ class Talosctl:
         return found[0]
 
     def generate(self, *args: str) -> str:
-        """Run `talosctl gen` and return its output. See `offline` for errors."""
+        """
+        Run `talosctl gen` and return its output. Failures are reported as in the `offline` method.
+        """
         return self.offline("gen", *args)
 
     def offline(self, *args: str) -> str:
@@ -149,7 +156,10 @@ def end_running() -> None:
 
 @functools.cache
 def client_problem(talos_version: str) -> str | None:
-    """Return an error message if talosctl is missing or unfit for this Talos version, else None."""
+    """
+    Return an error message if talosctl is not installed, or if its version is incompatible with
+    this Talos version. Otherwise return None.
+    """
     if shutil.which("talosctl") is None:
         return _MISSING
     return talosctl_problem(Talosctl("").client_version(), talos_version)

@@ -7,7 +7,11 @@ from typing import Any
 
 
 def throwaway_secrets() -> Mapping[str, Any]:
-    """Return dummy machine secrets. The CA is a real one, because Talos signs with it."""
+    """
+    Return dummy machine secrets.
+
+    They contain a valid, newly generated CA, because Talos signs certificates with it.
+    """
     # Import lazily: few previews need it.
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization

@@ -88,8 +88,10 @@ def _volume(documents: list[Any], name: str) -> dict[str, Any]:
 
 
 def for_running_node(live: str, wanted: str) -> str:
-    """Return the `wanted` config for a running node, keeping its Kubernetes versions and
-    encryption.
+    """
+    Return the `wanted` config, adjusted so that it is safe to apply to a running node.
+
+    The Kubernetes versions and the system disk encryption are taken from the node's `live` config.
     """
     return with_encryption_of(live, with_versions_of(live, wanted))
 
@@ -115,9 +117,11 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
 
 
 def locked_out(before: str, after: str) -> list[str]:
-    """Return the encrypted volumes that keep none of their keys from `before` to `after`.
+    """
+    Return the encrypted volumes that have no encryption key in common in the two configs.
 
-    Talos unlocks a volume with a key of the new config, and only then updates the other keys.
+    Talos could no longer unlock such a volume: it needs an existing key that is also in the new
+    config, and only then updates the other keys.
     """
     if "ncryption" not in before:
         return []
@@ -137,15 +141,21 @@ def _keys_by_volume(config: Mapping[str, Any]) -> dict[str, set[str]]:
 
 
 def _key_identity(key: Mapping[str, Any]) -> str:
-    """Return what determines a key. A key server's address and the TPM's options can change."""
+    """
+    Return a string that is equal for two config entries if they describe the same encryption key.
+
+    The address of a key server and the TPM options are left out, because they can change.
+    """
     kinds = [kind for kind in ("nodeID", "static", "kms", "tpm") if key.get(kind) is not None]
     passphrase = value_at(key, "static.passphrase")
     return repr((key.get("slot") or 0, kinds, str(passphrase), bool(key.get("lockToState"))))
 
 
 def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
-    """Return the volumes that `config` encrypts. Additional volumes count only if in `other`
-    too.
+    """
+    Return the names of the volumes that `config` encrypts.
+
+    A volume that not every node has is included only if the `other` config defines it too.
     """
     main = value_at(config.get(""), "machine.systemDiskEncryption") or {}
     documents = {
@@ -160,8 +170,10 @@ def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
 def _changes(
     volume: str, old: Mapping[str, Any], new: Mapping[str, Any], *, grows: bool
 ) -> Iterator[str]:
-    """Yield the unsupported changes of one volume. `grows` is the default of
-    `provisioning.grow`.
+    """
+    Yield a message for each change of one volume that Talos cannot apply.
+
+    `grows` is the default value of `provisioning.grow` for this volume.
     """
     for path, default in _AT_CREATION:
         if (value_at(old, path) or default) != (value_at(new, path) or default):
@@ -190,7 +202,11 @@ def _no_room(volume: str, new: Mapping[str, Any], system: Mapping[str, Any]) -> 
 
 
 def _is_larger(size: object, other: object) -> bool:
-    """Return whether `size` is larger than `other`. False if only one of them is a percentage."""
+    """
+    Return whether `size` is larger than `other`.
+
+    A percentage and an absolute size cannot be compared, so the result is then False.
+    """
     (unit, value), (other_unit, other_value) = _parsed(size), _parsed(other)
     return value > other_value and (unit == other_unit or not other_value)
 
