@@ -21,7 +21,10 @@ _CREDENTIAL = re.compile(r"\b(?![0-9a-f]{64})[A-Za-z0-9]{64}\b|(?i:AGE-SECRET-KE
 _KEY = re.compile(r"[a-z_][a-z0-9_-]*", re.IGNORECASE)
 _HUMP = re.compile(r"(?<=[a-z0-9])([A-Z])")
 _OWN_NAMES = re.compile(r"^.*?(?= |\.(?:labels|annotations|values)\b|$)")
-"""Matches the start of a setting's path that Oxide defines, without user, Talos or chart keys."""
+"""
+Matches the part of a setting's path whose names Oxide defines. It ends before keys that come from
+the user, from Talos or from a Helm chart.
+"""
 
 _UNKNOWN_KEYS = re.compile(r"(?<=unknown keys found) during decoding:")
 _QUOTED_VALUE = re.compile(r"(!!\w+) `.*?`(?= into | as a |$)", re.DOTALL)
@@ -104,7 +107,10 @@ class Problem:
     namespace: str = ""
     """The config namespace of the key, if it differs from that of the cluster's settings."""
     is_erasable: bool = False
-    """Whether any `pulumi config set` would erase the evidence when it rewrites the stack file."""
+    """
+    Whether the mistake is visible only in the stack file's original spelling, such as `1.20`. Any
+    `pulumi config set` rewrites the file, and so would hide it.
+    """
     replacement: str = ""
     """The corrected value, which follows the fix. It is left out for a secret setting."""
 
@@ -132,7 +138,7 @@ class Problem:
 def inside(path: str, key: str) -> str:
     """Append a key to a config path, quoted as `pulumi config --path` requires."""
     if not _KEY.fullmatch(key):
-        # Pulumi's paths have no other escape.
+        # Pulumi's path syntax escapes only double quotes.
         escaped = key.replace('"', r"\"")
         return f'{path}["{escaped}"]'
     return f"{path}.{key}" if path else key
@@ -196,10 +202,10 @@ def without_credentials(text: str) -> str:
 
 def redacted(text: str, values: Collection[str]) -> str:
     """
-    Replace these values, and fragments of them, with `[secret]` in a message.
+    Replace these secret values, and fragments of them, with `[secret]` in a message.
 
-    Go programs print a value whole or in part, often in quotes. An unquoted fragment of only
-    letters is kept, because it cannot be distinguished from a word of the message.
+    Go programs print a value whole or in part, often in quotes. An unquoted fragment that consists
+    only of letters is kept, because it looks like an ordinary word of the message.
     """
 
     def is_part(part: str) -> bool:

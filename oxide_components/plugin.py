@@ -8,7 +8,8 @@ The engine starts it in every run.
 
 import gc
 
-# The plugin mostly imports modules. By default, Python spends a tenth of that time on collections.
+# Collect garbage less often. The plugin spends most of its time importing modules, and by default a
+# tenth of that goes to garbage collection.
 gc.set_threshold(200_000)
 
 import argparse

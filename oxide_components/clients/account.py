@@ -53,10 +53,10 @@ class Account:
 
 def account_of(opts: "pulumi.ResourceOptions | None") -> Account:
     """
-    Return the account in which the hcloud resources of a component with these options are created.
+    Return the Hetzner account that a component with these resource options uses.
 
-    The result has no values from the environment, so that they stay out of the state. A value that
-    a preview does not know is Pulumi's placeholder for unknown values.
+    Values from environment variables are left out, so that they do not end up in the state. If a
+    preview does not know the token or endpoint yet, it is Pulumi's placeholder for unknown values.
     """
     import pulumi
     from pulumi.output import Unknown

@@ -6,10 +6,16 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 NOTICE: Final = timedelta(days=28)
-"""How long before a certificate expires Oxide warns. The providers renew it in its last month."""
+"""
+How long before a certificate's expiry Oxide starts to warn. The Pulumi providers renew a
+certificate during its last month.
+"""
 
 RENEWAL: Final = 'run `pulumi up` without `--refresh`, then `eval "$(bin/oxide access)"`'
-"""The fix for an expired certificate. A refresh would run before the renewal, and so would fail."""
+"""
+The advice for an expired certificate. It excludes `--refresh`, which would use the expired
+certificate before the update renews it.
+"""
 
 _CLIENT: Final = re.compile(r"\b(?:client-certificate-data|crt)\W+([\w+/=]+)")
 _AUTHORITY: Final = re.compile(r"\b(?:certificate-authority-data|ca)\"?:\W+([\w+/=]+)")

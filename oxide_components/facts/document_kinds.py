@@ -10,7 +10,7 @@ from typing import Final
 from .versions import Minor
 
 NEWER_TALOS: Final = Minor(1, 14)
-"""The first Talos that reads documents which the provider does not."""
+"""The first Talos version with document kinds that Pulumi's Talos provider cannot read."""
 
 SYSTEM_VOLUMES: Final = ("STATE", "EPHEMERAL")
 """The partitions of every node: one for its machine config, and one for all other data."""
@@ -28,7 +28,7 @@ PROVIDER_KINDS: Final = frozenset(
     WireguardConfig ZswapConfig
     """.split()  # noqa: SIM905
 )
-"""Kinds that the provider and Talos 1.13 read."""
+"""The document kinds that Pulumi's Talos provider and Talos 1.13 can read."""
 
 NEWER_KEYS: Final = {
     "DHCPv4Config": ("ignoreRoutes",),
@@ -53,7 +53,10 @@ NEWER_KEYS: Final = {
         "trim",
     ),
 }
-"""Keys and values that Talos 1.14 adds to these kinds. A path continues in each entry of a list."""
+"""
+The keys (`path`) and values (`path=value`) that Talos 1.14 adds to existing document kinds. If a
+path crosses a list, the rest of it applies to each entry.
+"""
 
 NEWER_KINDS: Final = frozenset(
     """
@@ -132,8 +135,9 @@ CONFLICTING_KINDS: Final[dict[str, str | dict[str, str]]] = {
     "UnattendedInstallConfig": {},
 }
 """
-Kinds of Talos 1.14 that replace a part of the main document which Oxide's machine configs have.
+The document kinds of Talos 1.14 that supersede fields which Oxide sets in the main (v1alpha1)
+document.
 
-Talos rejects a config with both forms, or ignores the document. Each kind has the path of that
-part, or one path for each of its keys that the main document can express.
+If a config has both, Talos rejects it or ignores the new document. Each kind maps to the path of
+the old field, or to one path for each key that has an equivalent in the main document.
 """

@@ -52,10 +52,13 @@ FOR_CURRENT: Final = " for the current address"
 """The suffix of the description of each rule for the `current` entry of adminCidrs."""
 
 OPEN_FIREWALL: Final = "pulumi up --target '**Firewall**'"
-"""The command that updates the firewalls without reaching the cluster."""
+"""The command that updates only the firewalls. It works even if the cluster is unreachable."""
 
 _WIDE: Final = {4: 2**24, 6: 2**112}
-"""The number of addresses in an IPv4 /8 and an IPv6 /16, which no operator's network reaches."""
+"""
+The size from which a set of CIDRs counts as a large part of the internet: an IPv4 /8 or an IPv6
+/16. No administrator's network is that large.
+"""
 
 
 @dataclass(frozen=True, order=True)
@@ -74,7 +77,11 @@ class Rule:
 
     @property
     def traffic(self) -> tuple[str, ...]:
-        """The direction, protocol, port and CIDRs. Two rules with equal values are duplicates."""
+        """
+        The traffic that the rule matches: direction, protocol, port and CIDRs.
+
+        Two rules that match the same traffic are duplicates.
+        """
         peers = self.source_ips if self.direction == "in" else self.destination_ips
         return (self.direction, self.protocol, self.port, *peers)
 
@@ -111,9 +118,10 @@ def rules_for(
 
 def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:
     """
-    Add rules that allow the CIDR `current` to reach the APIs, unless other rules allow it already.
+    Add rules that allow `current`, this machine's CIDR, to reach the Kubernetes and Talos APIs.
 
-    They are separate rules, so that a plan can tell a new address from drift.
+    No rule is added if another one already allows it. The new rules are separate, so that
+    `oxide plan` can distinguish a change of this machine's IP address from drift.
     """
     own = ip_network(current)
 
@@ -127,7 +135,7 @@ def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:
         for port, name in _APIS[role].items()
         if not is_allowed(port)
     ]
-    # If `current` is the only entry of adminCidrs, the administrators' rules are empty.
+    # Drop rules without CIDRs, which remain if `current` is the only entry of adminCidrs.
     return [*(one for one in rules if one.source_ips or one.destination_ips), *added]
 
 

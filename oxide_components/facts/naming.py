@@ -42,7 +42,8 @@ LABEL_KUBERNETES: Final = "kubernetes-upgraded-to"
 """The label on control planes with the version of the last finished Kubernetes upgrade."""
 LABEL_NETWORK: Final = "network"
 """
-The label on volumes with the cluster's network ID. A later cluster may reuse the cluster name.
+The label on volumes that holds the cluster's network ID. The cluster name alone is not enough,
+because a later cluster may reuse it.
 """
 LABEL_STACK: Final = "stack"
 """
@@ -126,7 +127,7 @@ def node_name(server: str, labels: Mapping[str, str]) -> str:
         # An autoscaled server has no index.
         return server
     if re.fullmatch(rf"{re.escape(f'{cluster}-{pool}')}(-g\d+)?-{index}", server):
-        # Keep the name: servers from earlier releases have no generation label.
+        # Trust a name of this form: servers from earlier releases have no generation label.
         return server
     return server_name(cluster, pool, int(index), int(labels.get(LABEL_GENERATION, 1)))
 
@@ -183,8 +184,8 @@ def labels(
     """
     Return the labels for a Hetzner resource of a cluster. Servers also get role, pool and index.
 
-    `hetzner.server` adds the stack label, and `hetzner.ownership` the cluster's uid. The next
-    `pulumi up` applies a label that is added here to existing resources, except for autoscaled
+    The stack label is added in `hetzner.server`, and the uid label in `hetzner.ownership`. If you
+    add a label here, the next `pulumi up` applies it to existing resources, except for autoscaled
     servers and Talos snapshots.
     """
     found = {

@@ -32,7 +32,8 @@ class PlannedNode:
     """The node's 1-based number in its pool. Scaling down removes the highest number first."""
     location: str = ""
     """
-    The Hetzner location. Servers cannot move, so the preview rejects a change to a known value.
+    The Hetzner location. Servers cannot move, so a preview rejects a change if it knows the new
+    location.
     """
     private_address: str = ""
     """The static private IP address. Empty if Hetzner assigns one."""
@@ -55,7 +56,10 @@ class WantedNode:
     talos_version: str
     schematic_id: str = ""
     needs_schematic: bool = False
-    """Whether a different schematic triggers an install even if the Talos version is unchanged."""
+    """
+    Whether a different Image Factory schematic triggers a Talos install even if the Talos version
+    is unchanged.
+    """
     is_held: bool = False
     """Whether Talos upgrades are paused for this node, for example by `rollout.pause`."""
     has_changed: bool = False
@@ -64,5 +68,6 @@ class WantedNode:
     """Whether an earlier run has started to change the node, and has not finished."""
     reverts_change: bool = False
     """
-    Whether the unfinished change had another config or Talos version, and may have broken the node.
+    Whether this update replaces an unfinished change that had a different config or Talos version.
+    That change may have broken the node.
     """

@@ -1,17 +1,20 @@
-"""The passes of a rotation of the CAs, and how a node shows which one it has."""
+"""The three passes of a CA rotation, and the annotation that records a node's progress."""
 
 import re
 from enum import IntEnum
 from typing import Final, NamedTuple
 
 ANNOTATION: Final = "oxide/ca"
-"""The stage of a node. It is part of the machine config, and Talos copies it to the Node object."""
+"""
+The node annotation that holds the node's `Stage` of the CA rotation. It is part of the machine
+config, and Talos copies it to the Node object.
+"""
 
 PAGE: Final = "docs/rotation.md"
 
 
 class Pass(IntEnum):
-    """One rolling update of a rotation. Each `pulumi up` does one."""
+    """One of the three steps of a CA rotation. Each is a rolling update in its own `pulumi up`."""
 
     ACCEPT = 1
     ISSUE = 2
@@ -24,7 +27,9 @@ class Pass(IntEnum):
 
 class Stage(NamedTuple):
     """
-    A generation of the CAs, and the last pass of the rotation to it. Later stages are greater.
+    The progress of a CA rotation: the generation of the new CAs, and the latest pass.
+
+    Stages can be compared: a later one is greater.
     """
 
     generation: int = 1
@@ -39,7 +44,7 @@ class Stage(NamedTuple):
 
     @property
     def is_rotating(self) -> bool:
-        """Whether two generations of CAs are valid."""
+        """Whether a rotation is in progress, so that both the old and the new CAs are trusted."""
         return self.last_pass != Pass.DROP
 
     def __str__(self) -> str:

@@ -166,8 +166,8 @@ TALOS_RELEASES: Final = {Minor(1, 13): "1.13.13", Minor(1, 14): "1.14.8"}
 
 MINIMUM_TALOS: Final = Minor(1, 13)
 """
-The oldest supported Talos. It can install without rebooting, so Oxide can check the other nodes
-between the install and the reboot.
+The oldest supported Talos version. It can install an upgrade without rebooting, so Oxide can check
+the other nodes between the install and the reboot.
 """
 
 PROVIDER_CONTRACT: Final = Minor(1, 13)

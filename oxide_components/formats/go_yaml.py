@@ -25,7 +25,7 @@ YAMLError = yaml.YAMLError
 """The exception for invalid YAML. Its message may quote the input."""
 
 MAX_SIZE: Final = 2**20
-"""The maximum size of a setting, or of a YAML text with its aliases expanded."""
+"""The maximum size of a setting, or of a YAML string after its aliases have been expanded."""
 MAX_SIZE_TEXT: Final = "1 MiB"
 
 MAX_DEPTH: Final = 100
@@ -137,7 +137,7 @@ def _text(loader: Any, node: yaml.ScalarNode) -> str:
 _Loader.add_constructor(f"{_TAG}int", _integer)
 _Loader.add_constructor(f"{_TAG}float", _float)
 for _kind in ("timestamp", "merge"):
-    # Load these as strings, which is what users mean in a config.
+    # Load dates and the merge key `<<` as strings, which is what users mean in a config.
     _Loader.add_constructor(_TAG + _kind, _text)
 
 
@@ -157,9 +157,7 @@ def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
 
 
 def scalars(text: str) -> Iterator[tuple[tuple[str, ...], yaml.ScalarNode, bool]]:
-    """
-    Yield the key path, the node and an is-key flag for each scalar. Invalid YAML yields nothing.
-    """
+    """Yield (path, YAML node, whether it is a key) for each scalar. Invalid YAML yields nothing."""
 
     def walk(node: yaml.Node, path: tuple[str, ...]) -> Iterator[Any]:
         if isinstance(node, yaml.MappingNode):
@@ -194,16 +192,17 @@ def values(*texts: str) -> list[str]:
 
 def _checked(text: str | bytes) -> str | bytes:
     """
-    Check a text's size and depth without expanding its aliases, and return it for parsing.
+    Check the size and depth of a YAML string without expanding its aliases, and return the string.
 
     Raises LimitError if it exceeds a limit.
     """
     # libyaml accepts no subclass of str.
     text = str(text) if isinstance(text, str) else text
     size, has_aliases = 0, False
-    # Size and height of each anchor's node; None until the node has ended.
+    # The size and nesting depth of each anchored node. None while the node is still being parsed.
     anchors: dict[str | None, tuple[int, int] | None] = {}
-    # Anchor, size at its start and height so far of each collection that has not ended.
+    # For each list or mapping that is still open: its anchor, the value of `size` where it began,
+    # and its nesting depth so far.
     unfinished: list[tuple[str | None, int, int]] = []
     for event in yaml.parse(text, _Loader):
         height = 0
@@ -240,7 +239,7 @@ def compose_all(text: str | bytes) -> list[yaml.Node]:
 
 
 def load_all(text: str | bytes) -> list[Any]:
-    """Parse all YAML documents in a text. Raises YAMLError."""
+    """Parse all YAML documents in a string. Raises YAMLError."""
     try:
         return list(yaml.load_all(_checked(text), _Loader))
     except (ValueError, LookupError) as error:

@@ -1,9 +1,10 @@
 """
-Documents that the Talos provider cannot read: kinds and keys that are newer than its library.
+Handles machine config documents that are too new for Pulumi's Talos provider.
 
-They are taken out of the patches and added to the config that the provider generates. talosctl
-could merge them, but its output differs between versions, and an autoscaled pool replaces its nodes
-when the text of its config changes.
+The provider cannot read kinds and keys that are newer than its Talos library. Oxide takes such
+documents out of the patches, and merges them into the config that the provider generates. talosctl
+could merge them too, but its output differs between versions, and an autoscaled pool replaces its
+nodes when the text of its config changes.
 """
 
 import re
@@ -30,7 +31,11 @@ _Identity = tuple[str, str]
 
 
 def newer_part(document: Mapping[str, Any]) -> str | None:
-    """Return the kind, or the kind and key, that Talos 1.13 cannot read. None if it reads all."""
+    """
+    Return what Talos 1.13 cannot read in a document: its kind, or `kind.key` for a single key.
+
+    Return None if Talos 1.13 can read the whole document.
+    """
     kind = document.get("kind")
     if not isinstance(kind, str) or kind in CONFLICTING_KINDS:
         return None
@@ -44,19 +49,26 @@ def newer_part(document: Mapping[str, Any]) -> str | None:
 
 
 def newer_parts(config: str) -> list[str]:
-    """Return `newer_part` of each document of a config that has one, without duplicates."""
+    """
+    Return the kinds and keys in a machine config that Talos 1.13 cannot read, without duplicates.
+    """
     parts = (_classified(text)[1] for text in _texts(config))
     return list(dict.fromkeys(filter(None, parts)))
 
 
 def unreadable_parts(config: str, talos_version: str | None) -> list[str]:
-    """Return the `newer_parts` of a config if this version of Talos is too old for them."""
+    """Return the kinds and keys in a machine config that this Talos version is too old to read."""
     version = parse_talos(talos_version or "")
     return newer_parts(config) if version and version.series < NEWER_TALOS else []
 
 
 def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return the patches for the provider, and the documents for `with_documents`."""
+    """
+    Split patches into those that the Talos provider can read, and documents that are too new for
+    it.
+
+    Apply the second list to the generated config with `with_documents`.
+    """
     for_provider: list[str] = []
     newer: list[str] = []
     moved: set[_Identity | None] = set()
@@ -64,7 +76,7 @@ def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
         kept = []
         for text in (texts := _texts(patch)):
             identity, part = _classified(text)
-            # Later patches of a moved document follow it, to keep their order.
+            # Once a document is in `newer`, later patches of it go there too, to keep their order.
             if part or identity in moved:
                 moved.add(identity)
                 newer.append(text)
@@ -79,10 +91,10 @@ def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
 
 def with_documents(config: str, documents: Sequence[str]) -> str:
     """
-    Apply single documents to a config as strategic merge patches.
+    Apply YAML documents to a machine config as strategic merge patches.
 
-    A document that is not merged keeps its text, because Talos reads `1.10` in a string field as it
-    is written.
+    A document that needs no merging is copied verbatim. Reformatting could change its meaning: for
+    example, Talos keeps an unquoted `1.10` in a string field as "1.10".
     """
     if not documents:
         return config
@@ -152,8 +164,13 @@ def _is_empty(text: str) -> bool:
 
 
 def _classified(text: str) -> tuple[_Identity | None, str | None]:
-    """Return kind and name of a document, and its `newer_part`. The main document has neither."""
-    # Each preview passes here for every node, and the main document is the slowest to parse.
+    """
+    Return a document's (kind, name), and what Talos 1.13 cannot read in it.
+
+    Both are None for the main (v1alpha1) document.
+    """
+    # Shortcut: every preview calls this for every node, and the main document is the slowest to
+    # parse.
     if "kind" not in text or text.startswith("version: v1alpha1\n"):
         return None, None
     return _parsed(text)

@@ -1,4 +1,7 @@
-"""Reads the text of a machine config patch, and repairs what editors and web pages do to it."""
+"""
+Parses the text of a machine config patch, and repairs damage from editors and from copying out of
+web pages.
+"""
 
 import json
 import re
@@ -12,24 +15,32 @@ from . import go_yaml
 
 _BLANKS: Final = "\u00a0\u1680\u2000-\u200b\u202f\u205f\u3000\ufeff"
 """
-Unicode spaces from web pages and word processors, for a character class. YAML reads them as
-letters.
+The Unicode spaces that web pages and word processors insert, for use in a regex character class.
+YAML treats them as ordinary characters.
 """
 
 _QUOTES: Final = "\u2018-\u201f\u00ab\u00bb"
-"""Typographic quotes, for a character class. YAML reads them as letters."""
+"""
+Typographic quotes, for use in a regex character class. YAML treats them as ordinary characters.
+"""
 
 _AROUND_VALUES: Final = re.compile(
     rf"^[ \t{_BLANKS}]*(?:-[ \t{_BLANKS}]+)*(?:[\w./-]+:(?=[ \t{_BLANKS}]))?[ \t{_BLANKS}]*|[{_BLANKS}]+$",
     re.M,
 )
-"""The parts of a line before and after its value. Only there are spaces part of the structure."""
+"""
+Matches the parts of a YAML line before and after its value. Unicode spaces can safely be replaced
+only there, because inside the value they are content.
+"""
 
 _BLOCK: Final = re.compile(r"[|>][-+0-9]*[ \t]*(?:#.*)?$", re.M)
 """The start of a block scalar, whose spaces are content."""
 
 _PART: Final = re.compile(rf"(?:-|[\w./-]+:)[{_BLANKS}]")
-"""The start of a value that was meant as a list or mapping entry, but has a Unicode space."""
+"""
+Matches a `-` or `key:` that is followed by a Unicode space. YAML reads it as the start of a string
+instead of a list or mapping entry.
+"""
 
 _SLASH: Final = re.compile(r"(?<!\\)(?:\\\\)*\\/")
 
@@ -39,7 +50,7 @@ _FIXED_PROBLEM: Final = re.compile(
     r"|found (?:unknown escape character|unexpected end of stream)"
     r"|found character that cannot start any token"
 )
-"""Parser messages that quote nothing from the text."""
+"""Matches the YAML parser's messages that are safe to show, because they do not quote the input."""
 
 _CAUSES: Final = (
     ("[\0\ufffd]", "is not encoded as UTF-8", "save it as UTF-8"),
@@ -61,7 +72,9 @@ def patch_text(patch: object) -> str | None:
 
 
 def flaw(text: str) -> tuple[str, str, str] | None:
-    """Return position, reason and fix if Talos would reject or misread the text, else None."""
+    """
+    Return (position, reason, fix) if Talos would reject or misread a patch's YAML, otherwise None.
+    """
     try:
         documents = go_yaml.compose_all(text)
         go_yaml.load_all(text)
@@ -91,7 +104,7 @@ def _parser_reason(error: Exception) -> tuple[str, str]:
 
 
 def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
-    """Yield the result of `flaw` for one YAML node."""
+    """Yield (position, reason, fix) for each mistake in one YAML node. Some items may be None."""
     start = node.start_mark
     line = f"line {start.line + 1}"
     if isinstance(node, yaml.MappingNode):
@@ -143,7 +156,11 @@ def _is_garbled(text: str) -> bool:
 
 
 def _cause(text: str, first: int, end: int) -> tuple[str, str, str] | None:
-    """Return the result of `flaw` for the first line in a range that matches one of `_CAUSES`."""
+    """
+    Return (position, reason, fix) for the first line in a range that has a known bad character.
+
+    Return None if no line matches a pattern in `_CAUSES`.
+    """
     lines = re.split("\r\n|[\r\n\x85\u2028\u2029]", text)
     for number in range(max(first, 0), min(end, len(lines))):
         for pattern, reason, fix in _CAUSES:
@@ -153,7 +170,10 @@ def _cause(text: str, first: int, end: int) -> tuple[str, str, str] | None:
 
 
 def _readings(text: str) -> Iterator[str]:
-    """Yield the text, then each repair of it that is unambiguous."""
+    """
+    Yield the original text of a patch, then repaired versions of it. Only unambiguous repairs are
+    made.
+    """
     yield text
     with suppress(ValueError, RecursionError):
         # JSON has escapes that YAML lacks.
@@ -162,7 +182,8 @@ def _readings(text: str) -> Iterator[str]:
     text = re.sub("\r\n?", "\n", text.replace("\0", "").lstrip("\ufffd\ufeff"))
     text = re.sub(r"^\s*```.*\n|\n\s*```\s*$", "", text)
     yield _dates_quoted(text)
-    # The width of a tab is unknown in mixed indentation, and spaces in a block are content.
+    # Do not repair whitespace if tabs and spaces are mixed (the tab width is unknown), or if there
+    # is a block scalar (its spaces are content).
     indents = re.findall(r"^([^\S\n]+)\S", text, re.M)
     mixed = any("\t" in one for one in indents) and any(one.strip("\t") for one in indents)
     if not mixed and not _BLOCK.search(text):

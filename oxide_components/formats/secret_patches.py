@@ -1,5 +1,7 @@
 """
-Messages about secret patches. They name the entry, the line and a fixed reason, never content.
+Builds error messages about patches that are stored as secrets.
+
+A message names the setting, the line number and a fixed reason, and never quotes the patch.
 """
 
 import re
@@ -12,7 +14,10 @@ from . import go_yaml
 
 _POSITION: Final = re.compile(r"line [0-9]+|the text|the key|the document")
 _CHECKED_PATH: Final = re.compile(r" (?:machine|cluster)(?:\.[\w-]+)+")
-"""The path that a check is about. Keys that the user has chosen follow it in brackets."""
+"""
+Matches the machine config path in a problem, such as `machine.nodeLabels`. It excludes keys that
+the user has chosen, which follow in brackets.
+"""
 
 _TALOS_REASONS: Final = {
     "unknown keys found": "has an unknown key, or a comma in a value without quotes",
@@ -32,7 +37,10 @@ class SecretPatch(str):
     entry: str
     """The setting that holds it, such as `talos.patches.all[0]`."""
     has_lines: bool
-    """False if it was given as a mapping: the user has never seen this text."""
+    """
+    Whether messages can cite line numbers. False if the patch was given as a mapping, because Oxide
+    then generated this text.
+    """
 
     @classmethod
     def at(cls, entry: str, text: str, *, has_lines: bool) -> Self:
@@ -68,7 +76,12 @@ class SecretPatch(str):
 
 
 def talos_reason(message: str, patches: Sequence[str]) -> str:
-    """Return the part of Talos' message that is safe to show for a config with these patches."""
+    """
+    Return a Talos error about a machine config in a form that is safe to show.
+
+    Config values are removed. If the error may concern a secret patch, only the patch's setting,
+    its line and a fixed reason remain.
+    """
     places = list(_places(message, patches)) or [(patch, 0) for patch in patches]
     secret = [
         f"{patch.entry} line {line}" if line and patch.has_lines else patch.entry
@@ -82,7 +95,7 @@ def talos_reason(message: str, patches: Sequence[str]) -> str:
 
 
 def fixed_reason(message: str) -> str:
-    """Return the kind of error that Talos reports, in words that contain nothing of the config."""
+    """Map a Talos error message to a fixed reason that quotes nothing from the config."""
     return next(text for pattern, text in _TALOS_REASONS.items() if re.search(pattern, message))
 
 
@@ -93,7 +106,11 @@ def lines_of(message: str, patch: str) -> str:
 
 
 def _places(message: str, patches: Sequence[str]) -> Iterator[tuple[str, int]]:
-    """Yield each patch and line that matches what Talos' message quotes."""
+    """
+    Yield (patch, line number) for each place that a Talos error message may refer to.
+
+    A place matches by the unknown key, the quoted text or the line number in the message.
+    """
     unknown = {path for path, _ in unknown_keys(message)}
     quoted = re.search(r"""["`]([^"`\\]+?)(?:\.\.\.)?["`\\]""", message)
     number = re.search(r"line ([0-9]+): ", message)

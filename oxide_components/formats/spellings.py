@@ -29,8 +29,8 @@ _BESIDE_CITIES: Final = (
     r"|de|germany|fi|finland|sg|hetzner"
 )
 """
-Matches the words that may accompany a location's name. Of the numbers, only 1 is ignored, because
-another one would be a different location.
+Matches the words that can be ignored in a location name, such as a country or `dc14`. The only bare
+number among them is 1, because any other would mean a different location.
 """
 
 _INVISIBLE: Final = dict.fromkeys(

@@ -13,8 +13,8 @@ _MAPS: Final = {
     r"registries\.config": ("tls", "auth"),
 }
 """
-The path suffixes of maps with user-defined keys, each with the keys that its entries have. An empty
-tuple means that the entries are strings.
+Patterns for the end of the path of each map whose keys users choose, such as `labels`. Each has the
+field names of the map's entries, or an empty tuple if the entries are strings.
 """
 
 
@@ -56,7 +56,7 @@ def _is_entry(value: Any, known: Collection[str]) -> bool:
 
 
 def _joined(key: str, value: Any, known: Collection[str]) -> Iterator[tuple[str, object]]:
-    """Yield each key with its parts joined by dots again, and its value."""
+    """Undo the splitting of a dotted key: yield each original key with its value."""
     if _is_entry(value, known):
         yield key, value
     else:

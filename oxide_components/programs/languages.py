@@ -50,10 +50,14 @@ _POOL_OUTPUTS: Final = {"serverIds": {"type": "array", "items": _TEXT}}
 def construct(
     name: str, type_token: str, given: ComponentInputs, opts: pulumi.ResourceOptions | None
 ) -> ConstructResult:
-    """Create a component with the code, types and names that a Python program gets."""
+    """
+    Create a `Cluster` or `WorkerPool` for a program in another language.
+
+    The resources have the same types and names as in a Python program.
+    """
     plain_args = _whole(given.plain)
     if dry_run.is_requested():
-        # The components get these values without Pulumi's secret marks.
+        # Tell `oxide config` which values to mask: the components get them as plain values.
         dry_run.send(secrets=[plain_args[key] for key in given.secret_keys - {"join"}])
     if type_token == naming.TYPE_WORKER_POOL:
         args = {re.sub("([A-Z])", r"_\1", key).lower(): one for key, one in plain_args.items()}
@@ -115,7 +119,11 @@ def _properties(kind: Any, types: dict[str, Any]) -> dict[str, Any]:
 
 
 def _default(setting: Setting) -> str:
-    """Describe the default in a sentence. SDKs would send a schema default as if it were set."""
+    """
+    Return a sentence about a setting's default, for its description.
+
+    The schema declares no defaults, because SDKs would send them as if the user had set them.
+    """
     value = setting.default
     if value in (MISSING, None, "", ()) or isinstance(value, Mapping) or is_dataclass(value):
         return ""
@@ -125,7 +133,7 @@ def _default(setting: Setting) -> str:
 
 def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> dict[str, Any]:
     if hint == Patch:
-        # A string or a mapping.
+        # A patch can be a string or a mapping.
         return dict(_ANY)
     kind, _, notes = unwrapped(hint)
     inner = get_args(kind)
