@@ -21,7 +21,12 @@ def require_mapping(title: str, args: object) -> None:
 def unknown_arguments(
     given: Iterable[str], known: Collection[str], fixes: Mapping[str, str] | None = None
 ) -> Iterator[Problem]:
-    """Report each name that is not `known`. `fixes` has the advice for some of those names."""
+    """
+    Yield a problem for each argument name that is not in `known`.
+
+    `fixes` maps some wrong names to specific advice. For the others, the problem suggests a similar
+    name.
+    """
     for name in (str(one) for one in given if one not in known):
         similar = difflib.get_close_matches(name, known, n=1, cutoff=0.75)
         fix = f"did you mean {similar[0]}?" if similar else f"use {', '.join(sorted(known))}"

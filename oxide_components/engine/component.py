@@ -86,10 +86,10 @@ def without_skipped(
     addresses: Sequence[pulumi.Input[str]],
 ) -> "pulumi.Output[list[str]] | list[str]":
     """
-    Return the IP addresses without those of resources that the engine skipped.
+    Return the IP addresses, leaving out those of resources that the engine skipped (`--target`).
 
-    Credentials that contain the addresses must not become unknown, because the engine updates
-    providers and stack outputs in every run.
+    Otherwise the credentials that contain these addresses would become unknown. The engine updates
+    providers and stack outputs in every run, so they need known values.
     """
     return computed(lambda *known: [one for one in known if one], *addresses)
 

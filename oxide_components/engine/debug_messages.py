@@ -27,13 +27,17 @@ def drop_hidden_debug_messages() -> None:
 
 
 def hides_debug(command: Sequence[str]) -> bool:
-    """Return whether a command line is one of `pulumi` that shows no debug messages."""
+    """Return whether a command line runs `pulumi` without any option that shows debug messages."""
     is_pulumi = bool(command) and Path(command[0]).name == "pulumi"
     return is_pulumi and not any(map(_SHOWS_DEBUG.match, command[1:]))
 
 
 def _engine_command() -> list[str]:
-    """Return the command line of the language host's parent. Empty on systems without /proc."""
+    """
+    Return the command line of the Pulumi engine, which is this process's grandparent.
+
+    The result is empty on systems without /proc.
+    """
     try:
         engine = Path(f"/proc/{os.getppid()}/stat").read_bytes().rpartition(b")")[2].split()[1]
         return Path(f"/proc/{int(engine)}/cmdline").read_text(errors="replace").split("\0")

@@ -58,9 +58,10 @@ def waits_for(resources: Sequence[pulumi.Resource]) -> list[pulumi.Input[pulumi.
 
 def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:
     """
-    Return an output that is unknown if the resource has failed, unlike its URN and ID.
+    Return any output of a resource other than its URN and ID, to detect that it has failed.
 
-    Fall back to the URN if the resource has no other output.
+    Such an output is unknown after a failure, but the URN and ID are not. Fall back to the URN if
+    the resource has no other output.
     """
     others = (
         one

@@ -44,7 +44,10 @@ class LifeCycle(Generic[P]):
     """
 
     reads_inputs: ClassVar[bool] = False
-    """Whether `read` gets the inputs of the last run instead of the outputs of the last change."""
+    """
+    Whether `read` (a refresh) gets the inputs of the last run instead of the outputs of the last
+    create or update.
+    """
 
     secret_outputs: ClassVar[tuple[str, ...]] = ()
     """The outputs to mark as secret, even when refreshing an older state that lacks them."""

@@ -27,8 +27,9 @@ def cluster_lock(key: str) -> Iterator[None]:
     """
     Lock a cluster against other processes on this machine. Threads of one process share the lock.
 
-    A waiting process holds a second lock, the queue, which every thread must pass first. Otherwise
-    overlapping threads could hold the cluster lock forever.
+    To acquire it, every thread must first acquire a second lock, the queue. A waiting process holds
+    the queue, so the threads of another process cannot keep the cluster lock forever by
+    overlapping.
     """
     digest = hashlib.sha256(key.encode()).hexdigest()[:16]
     path = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{digest}"

@@ -58,7 +58,8 @@ def scratch_directory(parent: str | Path | None = None) -> Iterator[Path]:
         tempfile.TemporaryDirectory(prefix=SCRATCH_PREFIX, dir=parent) as directory,
         _opened(directory) as descriptor,
     ):
-        # Some network file systems have no locks. Without the mark, it never looks abandoned.
+        # Some network file systems have no locks. The marker file is then not created, so the
+        # directory is never deleted as abandoned.
         with suppress(OSError):
             fcntl.flock(descriptor, fcntl.LOCK_EX)
             Path(directory, _MARK).touch()

@@ -23,7 +23,10 @@ _FAILED_REQUEST: Final = re.compile(
 """Matches a reason that quotes a failed request. Such failures are normal while a node boots."""
 
 _BOOT_SECONDS: Final = 180
-"""Seconds after which a wait shows failed requests. A short wait shows them at half its timeout."""
+"""
+For how many seconds a wait hides failed requests, which are normal while a node boots. A shorter
+wait hides them for half of its timeout.
+"""
 
 _engine: list[str] = []
 """The address of Pulumi's engine. Empty outside the plugin."""
@@ -49,7 +52,11 @@ def report_to(engine: str) -> None:
 
 @contextlib.contextmanager
 def on_terminal() -> Iterator[None]:
-    """Print messages, for a command. The first Ctrl-C stops at a safe point, the second at once."""
+    """
+    Print progress messages to the terminal within this block, for the `oxide` command.
+
+    The first Ctrl-C stops the command at the next safe point, and the second stops it immediately.
+    """
 
     def on_interrupt(*_: object) -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)

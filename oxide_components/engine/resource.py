@@ -22,7 +22,10 @@ PACKAGE = "oxide"
 TOKEN = "hcloud_token"
 ENDPOINT = "hcloud_endpoint"
 HCLOUD_PROVIDER = "hcloud_provider"
-"""URN of the explicit hcloud provider that has this token. The command `oxide` reads it."""
+"""
+The provider property with the URN of the explicit hcloud provider that the token comes from. The
+`oxide` command reads it from the state.
+"""
 
 FOR_RESOURCES = "for_resources"
 """
@@ -99,7 +102,8 @@ class Provider(pulumi.ProviderResource):
             FOR_RESOURCES: True,
             PROTECTED: protected or None,
         }
-        # Set `protect` explicitly: a parent from another language does not expose it.
+        # Set `protect` explicitly: it cannot be read from a parent that was declared in another
+        # language.
         options = pulumi.ResourceOptions(parent=parent, protect=False)
         super().__init__(PACKAGE, f"{name}-{PACKAGE}", properties, options)
 
@@ -127,7 +131,8 @@ def start_plugin(name: str, *, protected: bool) -> None:
     with suppress(ImportError):
         from pulumi.runtime.sync_await import _sync_await
 
-        # Run the event loop briefly, so that the registration is sent once the stack is known.
+        # Run the event loop briefly, so that the provider's registration is sent as soon as the
+        # stack has been registered.
         _sync_await(asyncio.sleep(0.05))
 
 

@@ -16,7 +16,10 @@ class ClusterRun:
     replacing: set[str] = field(default_factory=set)
     """Names of the control planes whose servers this run replaces."""
     staying: list[PlannedNode] = field(default_factory=list)
-    """The nodes that should already exist and are not being removed, as reported so far."""
+    """
+    The nodes that should already exist and that this run does not remove. Each `Roster` (a list of
+    desired nodes) adds its own when the engine reaches it.
+    """
     removed: set[str] = field(default_factory=set)
     """Names of the nodes that the settings no longer have, with or without a server."""
     wanted: dict[str, WantedNode] = field(default_factory=dict)
@@ -26,21 +29,31 @@ class ClusterRun:
     turns: dict[str, threading.Lock] = field(default_factory=dict)
     """A lock for each node, held while the node is updated or repaired."""
     repair_ids: dict[str, str] = field(default_factory=dict)
-    """The last repair of each node that `Repairs` has recorded, in this run or an earlier one."""
+    """
+    A random ID of each node's last repair, from this run or an earlier one. See
+    `RepairsProps.repair_ids`.
+    """
     rejected_types: dict[str, str] = field(default_factory=dict)
     """Hetzner's reason for each type change that it rejected in this run, by node name."""
     repaired: set[str] = field(default_factory=set)
     """
-    The names of the nodes that were down and so were updated first. A run tries that only once.
+    The names of the nodes that were down, and so were updated before the healthy ones. A run tries
+    that only once for each node.
     """
     server_ids: set[str] = field(default_factory=set)
-    """The IDs of all servers of the project. Empty until the bootstrap's check has listed them."""
+    """
+    The IDs of all servers in the Hetzner project. Empty until the `Bootstrap` resource has listed
+    them.
+    """
     with_server: set[str] = field(default_factory=set)
     """The names of the nodes that have a server. Filled together with `server_ids`."""
     declared: set[tuple[str, str]] = field(default_factory=set)
     """Kind and name of each server and placement group that the program declares."""
     recorded_ids: dict[tuple[str, str], str] = field(default_factory=dict)
-    """The IDs of servers and placement groups by kind and name, from their dependents."""
+    """
+    The Hetzner IDs of servers and placement groups by (kind, name), as recorded by the resources
+    that depend on them.
+    """
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")
@@ -62,7 +75,10 @@ class Run:
     has_program: bool = False
     """Whether a program declares resources. A destroy and a refresh have no program."""
     has_roster: bool = False
-    """Whether a `Roster` resource is part of this run. With `--target`, the engine can skip it."""
+    """
+    Whether this run includes a `Roster`, the resource that drains and resets removed nodes. With
+    `--target`, the engine can skip it.
+    """
     departing: set[str] = field(default_factory=set)
     """Names of removed nodes that are still in the cluster. Their servers must not be deleted."""
     _clusters: dict[str, ClusterRun] = field(default_factory=dict)

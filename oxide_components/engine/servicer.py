@@ -79,8 +79,9 @@ class Servicer(ProviderServicer):
     """
     The gRPC service that translates between Pulumi's protocol and the lifecycle handlers.
 
-    For resources, the engine passes secrets as plain values, and marks outputs with the same names
-    as secret. Components receive them as secrets.
+    A custom resource receives its secret inputs as plain values. The engine then marks each output
+    as secret if the input with the same name was one. A component receives its secret inputs as
+    secret Outputs.
     """
 
     def __init__(
@@ -109,7 +110,8 @@ class Servicer(ProviderServicer):
 
     async def Configure(self, request: Any, context: Any) -> Any:
         values, _ = rpc.deserialize_properties_unwrap_secrets(request.args)
-        # A refresh and a destroy do not check the configuration. They use the recorded one.
+        # Check for a downgrade here too: a refresh and a destroy skip `CheckConfig`, and configure
+        # the provider from the state.
         if problem := downgrade_problem(values.get(RECORDED) or "", self._version):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, problem)
         self._run = Run(account=configured_account(values))

@@ -1,9 +1,9 @@
 """
 Stores credentials in the state once per cluster instead of once per node.
 
-The program passes them to each node's resources in every run. The engine calls `Check` first, so
-the plugin keeps them in memory and removes them from the inputs. A refresh runs no program, so it
-takes them from the cluster-level resources.
+The program passes the credentials to each node's resources in every run. In `Check`, the plugin
+caches them in memory and removes them from the inputs, so they are not saved. A refresh runs no
+program, so it takes the credentials from the state of the cluster-level resources.
 """
 
 import threading
@@ -42,7 +42,7 @@ class SharedCredentials:
         self._given[inputs.urn] = inputs
 
     def restored(self, inputs: P) -> P:
-        """Return checked inputs with their credentials restored from the cache."""
+        """Return a resource's inputs with the cached credentials that `Check` removed from them."""
         given = self._given.get(inputs.urn)
         if given is None:
             return inputs
@@ -70,5 +70,10 @@ class SharedCredentials:
 
 
 def expired(props: Properties) -> set[str]:
-    """Return the names of expired credentials. A failed run renews them in some resources only."""
+    """
+    Return the names of a resource's credentials that have expired.
+
+    After a failed run, some resources can have renewed credentials while others still have old
+    ones.
+    """
     return {name for name in CREDENTIALS if has_expired(getattr(props, name, None) or "")}

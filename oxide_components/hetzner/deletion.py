@@ -1,9 +1,10 @@
 """
-Deletes servers and placement groups, because the hcloud provider fails if they are gone.
+Deletes servers and placement groups, because the hcloud provider fails if they are already gone.
 
-Each of them is declared with `deleted_with` and a `Deletion` that is created before it. If a run
-deletes both, Pulumi only removes the object from the state, and then calls this handler. If it
-deletes only the object, as with `--replace` or `--target`, the provider still does the work.
+Each server or group has a `Deletion` resource, which is created before it and is the target of its
+`deleted_with` option. If a run deletes both, Pulumi only removes the server or group from the
+state, and this module deletes it at Hetzner. If a run deletes only the server or group, as with
+`--replace` or `--target`, the hcloud provider does the deletion.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -31,7 +32,11 @@ SUFFIX = "-deletion"
 
 @record
 class DeletionProps(Properties):
-    """The server or placement group to delete. Its ID is unknown, because it is created later."""
+    """
+    Describes the server or placement group to delete.
+
+    It has no Hetzner ID, because the `Deletion` is created before the object itself.
+    """
 
     cluster_name: str
     kind: Kind = "server"
@@ -41,11 +46,14 @@ class DeletionProps(Properties):
     """The labels with which the object is created."""
     uses_subnet: str = ""
     uses_group: Mapping[str, str] | None = None
-    """The ID of a server's placement group, by its name."""
+    """Maps the name of the server's placement group to the group's ID."""
     uses_others: Sequence[Any] = ()
     """The IDs of the firewalls and the primary IP, which must be deleted after the server."""
     is_composed: bool | None = None
-    """Whether the server's `WorkerPool` has the argument `control_plane`, in a composed cluster."""
+    """
+    Whether the server's `WorkerPool` was declared with the argument `control_plane` instead of
+    `join`.
+    """
 
     @property
     def id(self) -> str:
@@ -75,7 +83,8 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
         """Delete the server or placement group. It is not an error if it is already gone."""
         cluster = props.run.cluster(props.cluster_name)
         if (props.kind, props.name) in cluster.declared:
-            # Only this resource was renamed or replaced.
+            # The program still declares the object, so keep it. Only the `Deletion` resource was
+            # renamed or replaced.
             return
         _note_group(props)
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
@@ -95,9 +104,10 @@ class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, keeps_depe
 
 def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
     """
-    Return an error if a server's resource would stand for a different node.
+    Return an error if a change would reuse an existing server for a different node.
 
-    Pulumi would keep the server, and a roster would wipe it because its old node is gone.
+    That happens if a pool is renamed or switches between `control_plane` and `join`. Pulumi would
+    keep the server, but Oxide would wipe it as a removed node.
     """
     fix = (
         "Revert the change. To move the workloads, add a WorkerPool with a different component "
@@ -119,13 +129,17 @@ def _note_group(server: DeletionProps) -> None:
 
 
 def _find(project: Project, props: DeletionProps) -> Any:
-    """Find the object by the ID that its dependents have recorded, or else by its labels."""
+    """
+    Find the server or placement group at Hetzner, by its recorded ID or else by its labels.
+
+    The ID comes from the state of the resources that depend on the object.
+    """
     recorded = props.run.cluster(props.cluster_name).recorded_ids.get((props.kind, props.name))
     client = project.client.servers if props.kind == "server" else project.client.placement_groups
     with explained(f"{props.kind} {props.name}"):
         if recorded and (found := by_id(client, int(recorded))):
             return found
-    # A creation that failed or was interrupted has left no dependent.
+    # Search by name and labels: if the creation failed or was interrupted, no ID was recorded.
     candidates = _candidates(project, props)
     if not (candidates or recorded) and props.kind == "placement group":
         return _renamed_group(project, props)
@@ -146,9 +160,10 @@ def _find(project: Project, props: DeletionProps) -> Any:
 
 def _renamed_group(project: Project, props: DeletionProps) -> Any:
     """
-    Return the pool's only empty placement group that no other resource manages.
+    Find a placement group that a user has renamed, if its ID is unknown.
 
-    The ID is unknown if an earlier run has deleted the group's servers.
+    The ID is unknown if an earlier run has deleted the group's servers. Return the pool's only
+    empty group that no other resource manages, or None if there is not exactly one.
     """
     cluster = props.run.cluster(props.cluster_name)
     ids = {id_ for (kind, _), id_ in cluster.recorded_ids.items() if kind == props.kind}
@@ -162,7 +177,11 @@ def _renamed_group(project: Project, props: DeletionProps) -> Any:
 
 
 def _candidates(project: Project, props: DeletionProps) -> list[Any]:
-    """Return the objects that have the name `props.name`, or whose labels say that they had it."""
+    """
+    Return the Hetzner objects that are named `props.name`, or were before a user renamed them.
+
+    A server's original name is derived from its labels.
+    """
     return [
         one
         for one in project.all(props.kind)
@@ -175,12 +194,15 @@ def _candidates(project: Project, props: DeletionProps) -> list[Any]:
 
 def _is_own(thing: Any, props: DeletionProps) -> bool:
     """
-    Return whether this stack created an object. After a failed creation, the name proves nothing.
+    Return whether this stack created a Hetzner object.
+
+    A matching name is not enough: the creation may have failed because someone else's object has
+    that name.
     """
     if thing.labels.items() >= props.labels.items():
         return True
     if props.kind != "server":
-        # An older release created it without a uid.
+        # A placement group from an older release has no uid label.
         return not is_unlabelled(thing) and not thing.servers
     stack = props.labels[naming.LABEL_STACK]
     return thing.labels.get(naming.LABEL_STACK, stack) == stack and _is_attached(thing, props)

@@ -134,10 +134,10 @@ def used_by_others(
 
 def _users(kind: Kind, thing: Any) -> dict[int, str]:
     """
-    Return the IDs of the servers that use a resource.
+    Return the servers that use a volume, primary IP, placement group or firewall, by ID.
 
-    Each ID maps to the `hcloud` arguments of the label selector that applies the firewall, or to
-    "".
+    If a firewall applies to a server through a label selector, the value is the `hcloud` arguments
+    that name the selector. Otherwise it is "".
     """
     if kind == "primary IP":
         return {thing.assignee_id: ""} if thing.assignee_id else {}

@@ -27,7 +27,10 @@ _SNAPSHOT_TIMEOUT = 1200.0
 """The timeout in seconds for Hetzner to create the snapshot."""
 
 _OFFERS = 5
-"""How many (server type, location) pairs to try: this many in stock, then this many sold out."""
+"""
+How many (server type, location) pairs to try for the builder server. This many in-stock pairs are
+tried first, then as many that are listed as sold out.
+"""
 
 _MIN_MEMORY = 2
 """The GB of memory that the builder needs to hold the rescue system and the downloaded image."""
@@ -146,8 +149,8 @@ def is_gone(account: Account, image_id: str, cluster_name: str, uid: str | None)
     """
     Return whether the cluster's snapshot was deleted or belongs to another cluster.
 
-    Return false if Hetzner is unreachable, or if the project has no resources of the cluster,
-    because the token may belong to another project.
+    Return false if Hetzner is unreachable. Also return false if the project has no resources of the
+    cluster at all, because the token may then belong to another project.
     """
     try:
         project = Project(cluster_name, look(account), uid)
@@ -168,9 +171,9 @@ def remove_snapshots(
     urn: str | None,
 ) -> None:
     """
-    Delete the cluster's snapshots and leftover builders, for one architecture or for all.
+    Delete the cluster's snapshots, and any leftover servers that built them.
 
-    `uid` is None for a cluster from an earlier release.
+    This covers one architecture or all. `uid` is None for a cluster from an earlier release.
     """
     try:
         with explained(f"Talos images of {cluster_name}"):

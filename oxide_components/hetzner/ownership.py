@@ -29,9 +29,10 @@ _LABEL_VALUE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
 def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOptions:
     """
-    Return component options that add the cluster's uid label to all Hetzner resources below.
+    Return component options that add the cluster's uid label to the component's Hetzner resources.
 
-    `uid` is a callable, because the component is created before its `ClusterIdentity`.
+    `uid` is a callable, because the component is created before the `ClusterIdentity` that
+    generates the uid.
     """
 
     def label(
@@ -72,8 +73,8 @@ def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None
     """
     Return whether a resource with these labels belongs to the cluster.
 
-    Compare uids if both have one, otherwise cluster names. Resources from earlier releases and from
-    the cluster autoscaler have no uid.
+    Compare the uids if both the resource and the cluster have one, otherwise the cluster names.
+    Resources from earlier releases and from the cluster autoscaler have no uid.
     """
     found = labels or {}
     theirs = found.get(LABEL_UID)

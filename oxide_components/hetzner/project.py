@@ -77,10 +77,10 @@ class Project:
 
     def certain(self, found: Collection[Any]) -> list[Any]:
         """
-        Filter resources with the cluster's label down to those that certainly belong to it.
+        Return those of the resources that certainly belong to this cluster, not just to its name.
 
-        A resource without a uid counts if other resources have this cluster's uid, or if no cluster
-        of this name has any resources.
+        A resource with the cluster's uid always does. One without a uid does if other resources
+        have this cluster's uid, or if no cluster of this name has any resources.
         """
         uid = self.uid
         marked = [one for one in found if uid and _uid(one) == uid]
@@ -161,7 +161,7 @@ class Project:
                 change = balancer.add_target if on else balancer.remove_target
                 change(target).wait_until_finished()
             except APIException as error:
-                # Another run was faster.
+                # Another run has already added or removed the target.
                 if error.code not in (_JOINED if on else _LEFT):
                     raise
                 return False
@@ -177,7 +177,7 @@ def autoscaled(servers: Collection[BoundServer], network_id: int | None) -> list
 
     def is_inside(server: BoundServer) -> bool:
         if not server.private_net:
-            # A new server is attached to its network last.
+            # Include a server that is still starting: it is attached to its network last.
             return bool(server.status != server.STATUS_RUNNING)
         return any(link.network.id == network_id for link in server.private_net)
 

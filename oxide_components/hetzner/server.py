@@ -24,9 +24,9 @@ from .user_data import user_data
 
 _AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
 """
-The inputs that are ignored after a server is created. For the first four, the provider would
-replace the server. For the last two, it would cut its power, and for `public_nets` it would even
-delete primary IPs. `rollout/` updates existing nodes instead.
+The inputs that are ignored after a server is created. A change of the first four would make the
+provider replace the server. A change of the last two would make it power off the server, and for
+`public_nets` also delete primary IPs. `rollout/` updates existing nodes instead.
 """
 
 _LEFT_ALONE = [
@@ -65,7 +65,8 @@ class ServerPool:
     server_type: pulumi.Input[str]
     fallback_types: Sequence[str] = ()
     """
-    The types for new servers if `server_type` is sold out. They take effect with `with_types`.
+    The server types to try for new servers if `server_type` is sold out. They are used only after a
+    call to `with_types`.
     """
     image: pulumi.Input[str]
     subnet_id: pulumi.Input[str]
@@ -109,7 +110,8 @@ class ServerPool:
         """
         Declare a primary IP that outlives its server, so that a replaced control plane keeps it.
 
-        If `moves` is true, the IP is unassigned, and is replaced by one in the node's location.
+        Set `moves` if the IP is not assigned to a server and is in a different location than the
+        node. It is then replaced by an IP in the node's location.
         """
         # Leave Hetzner's delete protection to the user.
         ignored = ["delete_protection"] if moves else ["location", "delete_protection"]
@@ -182,7 +184,8 @@ class ServerPool:
             ssh_keys=computed(
                 lambda key: [key] if key else None, without_dependencies(self.ssh_key_id)
             ),
-            # The server depends on the subnet and the firewalls through its deletion.
+            # No direct dependency on the subnet and the firewalls is needed: the server's
+            # `Deletion` resource has it.
             networks=[
                 hcloud.ServerNetworkArgs(subnet_id=without_dependencies(self.subnet_id), ip=address)
             ],
@@ -262,7 +265,8 @@ class ServerPool:
             found = [entry(name, server.ipv4_address, server_id=server.id.apply(int))]
         else:
             found = [entry(name, primary_ip.ip_address, primary_ip_id=primary_ip.id.apply(int))]
-        # Skip IPv6 if the flag is an output of another program, which is not known yet.
+        # Skip the IPv6 entry unless `ipv6` is a plain True. It can be an unresolved output of
+        # another program.
         if self.ipv6 is True:
             found.append(entry(f"{name}-ipv6", server.ipv6_address, server_id=server.id.apply(int)))
         return found

@@ -1,9 +1,10 @@
 """
 Chooses the type of each new server in a pool that has fallback types.
 
-Only an order shows whether Hetzner has a type, and a failed `hcloud.Server` cannot retry within a
-run. So this resource first orders trial servers, all at once, and deletes them again. A rejected
-order is free. An accepted one is billed for an hour.
+The only reliable way to learn whether a type is in stock is to order a server, but a failed
+`hcloud.Server` cannot be retried within a run. So this resource first orders temporary "trial"
+servers, all at once, and deletes them again. A rejected order is free. An accepted one is billed
+for an hour.
 """
 
 from collections.abc import Mapping, Sequence
@@ -54,16 +55,16 @@ class ServerTypesProps(Properties):
     @property
     def trial_labels(self) -> dict[str, str]:
         """
-        The labels of trial servers.
+        The labels of the temporary servers that test whether a type is in stock.
 
-        They include the image builder's label, so that the servers do not count as nodes and a
+        They include the image builder's label, so that these servers do not count as nodes and a
         destroy deletes them.
         """
         labels = with_uid(naming.labels(self.cluster_name, pool=self.pool), self.uid)
         return {**labels, naming.LABEL_IMAGE: _TRIAL}
 
     def is_trial(self, server: BoundServer) -> bool:
-        """Return whether a server is a trial server of this pool."""
+        """Return whether a server is one of the temporary servers that test this pool's types."""
         return bool(self.trial_labels.items() <= server.labels.items())
 
     def servers(self, timeout: float) -> dict[str, BoundServer]:
@@ -80,7 +81,10 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
     tells_changes = True
 
     def diff(self, olds: ServerTypesProps, news: ServerTypesProps) -> bool:
-        """Return whether nodes or types differ, a server is missing, or a trial server was left."""
+        """
+        Return whether the nodes or types changed, a node has no server, or a temporary test server
+        was left behind.
+        """
         before, after = ((one.nodes, one.server_type, one.fallback_types) for one in (olds, news))
         if before != after:
             return True
@@ -91,7 +95,9 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         return False
 
     def create(self, props: ServerTypesProps) -> ServerTypesProps:
-        """Choose the types. A node that has a server keeps its type, also for `--replace`."""
+        """
+        Choose a type for each node. A node that has a server keeps its type, even with `--replace`.
+        """
         _delete_trial_servers(props)
         servers = props.servers(REQUEST_TIMEOUT)
         has = {name: one.server_type.name for name, one in servers.items()}
@@ -106,7 +112,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         return replace(props, chosen=types)
 
     def delete(self, props: ServerTypesProps) -> None:
-        """Delete the trial servers of a killed run."""
+        """Delete the temporary test servers that a killed run has left behind."""
         _delete_trial_servers(props)
 
 
@@ -118,7 +124,11 @@ class ServerTypes(Resource[ServerTypesProps], life_cycle=ServerTypesLifeCycle):
 
 
 class _Trial:
-    """Orders trial servers, which stay off and have no IP address. The caller deletes them."""
+    """
+    Tests which server types are in stock by ordering temporary servers.
+
+    The servers stay off and have no IP address. The caller deletes them.
+    """
 
     def __init__(self, props: ServerTypesProps) -> None:
         self._props = props
@@ -127,7 +137,9 @@ class _Trial:
 
     def choose(self, nodes: Sequence[PlannedNode]) -> dict[str, str]:
         """
-        Return the first type that can be ordered for each node. The last candidate is not tested.
+        Return the first server type that can be ordered for each node, by node name.
+
+        If all other candidates are sold out, the last one is returned without a test.
         """
         props = self._props
         left = {node: self._candidates(node.location) for node in nodes}

@@ -80,7 +80,9 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
 
     def diff(self, olds: SshKeyProps, _news: SshKeyProps) -> bool:
         """
-        Return whether the key is missing. A timeout or another project's token does not count.
+        Return whether the key is missing at Hetzner.
+
+        Return false if Hetzner does not answer, or if the token seems to belong to another project.
         """
         if not olds.key_id:
             return True
