@@ -114,7 +114,12 @@ def _is_ambiguous(stack: Path, kubeconfig: str, backend: str) -> bool:
 
 
 def _refusals(stack: Path) -> dict[str, str]:
-    """Return a kubeconfig and a talosconfig that connect nowhere and show an error message."""
+    """
+    Return a kubeconfig and a talosconfig that only make the client print an error message.
+
+    They are written to paths that several clusters share, so that no command reaches the wrong
+    cluster.
+    """
     reason = (
         f"use the path that `oxide access` prints: {stack} is shared by several clusters. If only "
         "one is left, remove that folder and run `oxide access` again"

@@ -72,8 +72,8 @@ class Accounts:
         resources = self.resources_in(account, resources_of(deployment))
         own = [one for one in resources if self.of(one).provider == account.provider]
         client = client or api.client(account)
-        # Check this provider's resources alone first: with another cluster's token, that cluster's
-        # objects would hide the mistake.
+        # First check only this provider's resources. If the token belongs to another cluster's
+        # project, that cluster's resources would be found and hide the mistake.
         if len(own) < len(resources) and (view := View(own, client)).is_elsewhere:
             return view
         return View(resources, client)
@@ -121,7 +121,7 @@ def token_source(account: Account) -> str:
 
 
 def token_fix(account: Account) -> str:
-    """Return the advice that follows "set" in a message about a token of the wrong project."""
+    """Return advice for a token of the wrong Hetzner project, as a phrase that follows "set"."""
     if not account.provider:
         return "the token of the cluster's project (`pulumi config set --secret hcloud:token`)"
     record = f"pulumi up --target {shlex.quote(account.provider)}"

@@ -168,7 +168,7 @@ def _move_in(add: _Add) -> None:
 
 class _Version(argparse.Action):
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> None:
-        # Importing the plugin is slow.
+        # Import late: the plugin module is slow to import.
         from oxide_components.plugin import VERSION
 
         print(f"oxide {VERSION}")

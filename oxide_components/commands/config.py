@@ -45,7 +45,11 @@ class DryRun:
 def config(
     pulumi: PulumiCli, node: str | None, *, diff: bool, out: Path | None, show_secrets: bool
 ) -> int:
-    """Print, compare or write machine configs. Return 1 if one is unknown, or was not compared."""
+    """
+    Print machine configs, compare them with the nodes, or write them to files.
+
+    Return the exit code: 1 if a config is not known yet or could not be compared, otherwise 0.
+    """
     run = dry_run(pulumi)
     configs = select(run.configs, node, pulumi.cluster)
     if diff:
@@ -103,7 +107,11 @@ def select(
 
 
 def files_of(configs: Sequence[DesiredConfig]) -> dict[str, DesiredConfig]:
-    """Return the first node of each pool by file name. The first worker gets `worker.yaml`."""
+    """
+    Return one config for each pool, that of its first node, by file name.
+
+    The first worker pool gets `worker.yaml`, and the others get `worker-<pool>.yaml`.
+    """
     files: dict[str, DesiredConfig] = {}
     for one in configs:
         first = files.setdefault(f"{one.machine_type}.yaml", one)
@@ -138,7 +146,7 @@ def _text(one: DesiredConfig, run: DryRun, masks: Masks | None) -> str:
 
 
 def _gaps(one: DesiredConfig, run: DryRun) -> Iterator[str]:
-    """Yield how the node's config will differ from this one after the update."""
+    """Yield notes on what the shown config lacks, compared with the one that the update applies."""
     if one.unknown_patches:
         yield (
             f"Left out: {one.unknown_patches} patch(es) with values that `pulumi up` creates, "

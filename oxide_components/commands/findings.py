@@ -1,4 +1,8 @@
-"""Turn a survey into findings, with causes before their consequences. Sends no requests."""
+"""
+Turns the collected cluster state (a `Survey`) into findings. It sends no requests.
+
+Causes are listed before their consequences.
+"""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
@@ -35,7 +39,10 @@ from .survey import Survey, Topic
 from .survey_workloads import RELEASE, Component
 
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
-"""Labels on the PDBs of CloudNativePG and Zalando's Postgres operator. None matches any value."""
+"""
+The labels that identify the PDBs of CloudNativePG and Zalando's Postgres operator, as (key, value).
+A value of None matches any value.
+"""
 
 
 def findings(survey: Survey) -> list[Finding]:

@@ -51,7 +51,15 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def kind_of(survey: Survey, report: NodeReport) -> str:
-    """Classify a node as declared, autoscaled, removed, unrecorded or external."""
+    """
+    Classify a node by its relation to the stack.
+
+    - `declared`: the stack manages it.
+    - `autoscaled`: the cluster autoscaler created it.
+    - `removed`: the stack no longer declares it, but its server is still in the state.
+    - `unrecorded`: it is in one of the stack's pools, but not in the state.
+    - `external`: it is in none of the stack's pools.
+    """
     node = report.observed.node
     labels = report.server.labels if report.server else node.labels if node else {}
     if report.recorded:

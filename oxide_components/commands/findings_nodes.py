@@ -55,7 +55,9 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def _lost_admin_cidrs(survey: Survey) -> list[str]:
-    """Return the CIDRs that may reach Talos according to the state, but not the live firewall."""
+    """
+    Return the CIDRs that the state allows to reach the Talos API, but the live firewall does not.
+    """
     recorded = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
     lost = set[str]()
     for firewall in survey.servers.firewalls if survey.servers else ():
@@ -108,7 +110,8 @@ def secret_findings(survey: Survey) -> Iterator[Finding]:
         # Skip the slow parsing if the config has no drift: its secrets are then correct.
         if not (secrets and own and live) or (own.wanted and "config" not in one.drift):
             continue
-        # During a CA rotation, the stack outputs can be one pass behind the nodes.
+        # During a CA rotation, use the node's desired config: the secrets in the stack outputs can
+        # be those of the previous update.
         wanted = own.wanted.config if cluster.keyring and own.wanted else ""
         if problem := drift(live, wanted or secrets_patch(secrets, own.role)):
             fix = drift_fix(own.role, one.address, cluster.name, cluster.stack or "")
@@ -177,7 +180,11 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def encryption_findings(survey: Survey) -> Iterator[Finding]:
-    """Yield a warning for each node whose system disk predates a change of its encryption."""
+    """
+    Yield a warning for each node whose system disk is not encrypted as the settings require.
+
+    A change of the encryption takes effect only when a node is reinstalled.
+    """
     for one in survey.nodes:
         wanted, live = one.recorded and one.recorded.wanted, one.observed.config
         if not (wanted and wanted.config and live) or live == wanted.config:
@@ -208,8 +215,11 @@ def address_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
-    """Yield each API address that should be reachable, with its owner and the advice if it
-    fails.
+    """
+    Yield (address, (owner, advice)) for each Kubernetes API address that should be reachable.
+
+    The owner is a control plane or a load balancer. The advice is shown if the address does not
+    respond.
     """
     control_planes = survey.cluster.control_planes
     stopped = {one.name for one in survey.nodes if one.is_stopped}

@@ -73,7 +73,11 @@ def _config(pulumi: PulumiCli, *, may_ask: bool) -> dict[str, str]:
 
 
 def _unavailable(settings: Settings, catalogue: Catalogue) -> dict[str, list[Group]]:
-    """Return the control planes and default pool whose types are all unavailable, by type."""
+    """
+    Return the node groups for which no server type can be ordered, by their configured type.
+
+    Only the control planes and the default pool are checked.
+    """
     found: dict[str, list[Group]] = {}
     for group in groups(settings):
         pool = group.pool
@@ -102,7 +106,7 @@ def _offer(
     )
     is_offered = catalogue.is_offered(wanted, location)
     stand_ins = [x for x in alternatives(wanted, types) if catalogue.can_stand_in(x, wanted)]
-    # Put the cheapest type of the same size first: non-interactive runs use it as the example.
+    # Put the cheapest type with enough memory first: non-interactive runs use it as the example.
     shown = list(dict.fromkeys([*stand_ins[:1], *types]))[:_SHOWN]
     state = "is listed as sold out" if is_offered else "is not sold"
     print(f"\n{wanted} {state} in {location}. ", end="")

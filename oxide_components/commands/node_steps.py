@@ -120,7 +120,7 @@ def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     olds, news = step.both(NodeProps)
     if news is None:
-        # If a `Roster` remains, it reports the removed nodes.
+        # Report the removed node here only if no `Roster` resource remains to report it.
         if olds and not any(one.wanted for one in preview.of(Roster.type_token)):
             yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
     elif olds is None or olds.server_id != news.server_id:
@@ -140,7 +140,7 @@ def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 
 
 def _announced(preview: Preview, urn: str, node: NodeInputs) -> Iterator[NodeStep]:
-    """Yield the change that a resource announced for this node, if it announced one."""
+    """Yield the change to this node that a resource logged during the preview, if there is one."""
     if (found := preview.facts.get(urn)) is not None:
         effect = Effect(found["effect"])
         yield NodeStep(node.cluster_name, node.node_name, node.role, found["change"], effect)

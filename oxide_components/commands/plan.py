@@ -133,7 +133,11 @@ def _amounts(
     counted = {name for one in known for name in one["nodes"]}
 
     def extra(node: NodeProps | None) -> float:
-        """Return the price of a node that the settings omit: a removed or separate pool's."""
+        """
+        Return the price of a node that the cost from the settings does not include.
+
+        Such a node is being removed, or belongs to a separate `WorkerPool`.
+        """
         if node is None or node.node_name in counted:
             return 0
         server = preview.steps[node.server_urn]
@@ -215,9 +219,11 @@ def plan(
 
 
 def _refreshed(pulumi: PulumiCli) -> Plan:
-    """Return the plan after a refresh, with the parts that could not be checked.
+    """
+    Return the plan after a refresh, and list the parts of the cluster that could not be checked.
 
-    A refresh treats an unreachable node as unchanged, so a survey finds those gaps.
+    A refresh treats an unreachable node as unchanged, so the cluster is also queried directly to
+    find such gaps.
     """
     unknown, can_refresh = [], True
     for cluster in recorded_clusters(pulumi):
@@ -256,9 +262,11 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
 
 
 def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Iterator[str]:
-    """Yield a message for each PDB that currently blocks the drain of some nodes.
+    """
+    Yield a message for each PDB that currently blocks the drain of some nodes.
 
-    `comes_back` maps each drained node to whether it only restarts.
+    `comes_back` maps the name of each drained node to true if it restarts, or to false if it is
+    removed.
     """
     budgets = api.items("/apis/policy/v1/poddisruptionbudgets") if comes_back else ()
     used_up = [one for one in budgets if not one.get("status", {}).get("disruptionsAllowed")]

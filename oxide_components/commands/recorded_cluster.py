@@ -41,7 +41,10 @@ class RecordedNode:
     """The node's desired state. None if no run has reached this node yet."""
     kubernetes_version: str
     held: Mapping[str, str]
-    """Maps each kind of drift to the setting that pauses its correction, if any."""
+    """
+    Maps a kind of drift, such as a Talos version, to the setting that pauses its correction, such
+    as `rollout.pause`.
+    """
 
     @property
     def is_control_plane(self) -> bool:
@@ -77,7 +80,10 @@ class RecordedCluster:
 
     @property
     def control_planes(self) -> list[Endpoint]:
-        """The control planes. For a stack with only a `WorkerPool`, they come from its `join`."""
+        """
+        The control planes. If the stack has only a `WorkerPool`, they come from its `join`
+        argument.
+        """
         joined = (way for one in self.inputs("Roster") for way in one.get("control_planes") or ())
         return [
             Endpoint(
@@ -91,7 +97,10 @@ class RecordedCluster:
 
     @property
     def wait_conditions(self) -> list[WaitCondition]:
-        """The `rollout.waitFor` conditions, read from `Roster`, which a run updates first."""
+        """
+        The `rollout.waitFor` conditions. They come from the `Roster` resource, which a run updates
+        before any node.
+        """
         rosters = self.inputs("Roster")[:1]
         return [
             load(WaitCondition, one) for roster in rosters for one in roster.get("wait_for") or ()
@@ -167,8 +176,8 @@ class RecordedCluster:
             server_type=given["server_type"],
             fallback_types=given.get("fallback_types") or (),
             config=unpack(given.get("machine_configuration") or ""),
-            # Prefer the identity's version: a failed run leaves the old one in nodes it did not
-            # reach.
+            # Prefer the version in `ClusterIdentity`: after a failed run, the nodes that it did not
+            # reach still record the old version.
             talos_version=self.identity.get("talos_version") or given["talos_version"],
             schematic_id=schematic,
             needs_schematic=schematic != (reached.get("schematic_id") or schematic),
@@ -199,8 +208,10 @@ class _State:
         return dict(unwrapped(next(roots, {}).get("outputs") or {}))
 
     def unexported(self, name: str) -> RecordedCluster | None:
-        """Build a cluster from its resources, without stack outputs. None if it has no
-        credentials.
+        """
+        Build a cluster from its resources, for a stack that does not export its outputs.
+
+        Return None if the resources have no credentials.
         """
         own = [one for one in self._ways_in if one["cluster_name"] == name]
         found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}

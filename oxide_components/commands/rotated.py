@@ -15,7 +15,7 @@ AUTHORITIES = "oxide:index:Authorities"
 
 
 def with_keyrings(pulumi: PulumiCli) -> dict[str, Any]:
-    """Return the stack's state, with plain secrets if it has rotated CAs."""
+    """Export the stack's state. If a cluster has rotated its CAs, secrets are in plain text."""
     state = exported(pulumi)
     has_rotated = any(one["type"] == AUTHORITIES for one in resources_of(state))
     return exported(pulumi, "--show-secrets") if has_rotated else state
@@ -35,7 +35,10 @@ def keyring_of(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Keyring 
 
 
 def current_outputs(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a cluster's outputs with the credentials of the latest pass of its CA rotation."""
+    """
+    Return a cluster's outputs, with a kubeconfig and talosconfig for the current step of its CA
+    rotation.
+    """
     if (keyring := keyring_of(state, outputs)) is None:
         return outputs
     client = keyring.client_configuration()

@@ -14,7 +14,11 @@ from oxide_components.kubernetes.api import KubernetesApi
 
 
 class PulumiError(OxideError):
-    """A `pulumi` command failed. The message has its last error line, and `output` its stdout."""
+    """
+    A `pulumi` command failed.
+
+    The message is the last line of the command's error output. `output` is the command's stdout.
+    """
 
     def __init__(self, reason: str, output: str) -> None:
         super().__init__(reason)

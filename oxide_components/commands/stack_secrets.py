@@ -15,16 +15,22 @@ from .stack import PulumiCli
 
 @dataclass(frozen=True, repr=False)
 class StackSecrets:
-    """The strings of the configuration keys that have at least one secret."""
+    """The string values of those config keys that contain at least one secret."""
 
     encrypted: frozenset[str]
     plain: frozenset[str]
-    """The unencrypted strings in those keys. Pulumi only tells a program that a whole key is
-    secret.
+    """
+    The unencrypted strings under those keys. A program cannot tell them from the encrypted ones,
+    because Pulumi marks only whole keys as secret.
     """
 
     def with_marked(self, marked: Iterable[str]) -> frozenset[str]:
-        """Return all secrets, given the strings that a program has marked as secret."""
+        """
+        Return the encrypted strings, plus the strings in `marked` that are not stored in plain
+        text.
+
+        `marked` are the strings that the program treats as secret.
+        """
         plain = {*self.plain, *map(patch_text, self.plain)}
         return self.encrypted.union(one for one in marked if one not in plain)
 

@@ -36,11 +36,11 @@ THOROUGH_TIMEOUT: Final = 10.0
 """Seconds that `oxide diagnose` and `oxide plan --refresh` wait for a first response."""
 
 _AFTER_ANSWER: Final = 10.0
-"""Extra seconds for further requests to a part of the cluster that has already responded."""
+"""Extra seconds allowed for further requests to an API that has already responded."""
 
 
 class Topic(StrEnum):
-    """The parts of a cluster that a survey checks, in addition to the stack's state."""
+    """The subjects that are checked in a cluster, in addition to the stack's state."""
 
     SERVERS = "servers"
     PRICES = "prices and stock"
@@ -93,7 +93,12 @@ class Survey:
 
     @property
     def is_reachable(self) -> bool:
-        """Whether a control plane responds directly. A load balancer may be open to all IPs."""
+        """
+        Whether this machine can reach a control plane or node directly.
+
+        A response from the load balancer does not count, because it may be open to all IP
+        addresses.
+        """
         own = {one.public_address for one in self.cluster.control_planes}
         serving = (server for server, error in list(self.api_errors.items()) if not error)
         return any(urlsplit(server).hostname in own for server in serving) or any(

@@ -21,13 +21,13 @@ from oxide_components.talos.talosctl import Talosctl, TalosError
 from .recorded_cluster import RecordedNode
 
 _GROUP: Final = 25
-"""Nodes per talosctl process."""
+"""The maximum number of nodes that one talosctl process queries."""
 _PROCESSES: Final = 16
 
 
 @dataclass(kw_only=True)
 class NodeReport:
-    """The survey's results for one node or server."""
+    """The collected state of one node or server."""
 
     observed: Observed
     recorded: RecordedNode | None = None
@@ -84,7 +84,8 @@ class NodeReport:
             found["config"] = f"a different machine config ({summary(keys)})"
         if self.steps and not found:
             found["unfinished"] = "an unfinished change"
-        # Compare the Kubernetes version separately, because its upgrade is not one of the steps.
+        # Compare the Kubernetes version separately, because `steps` does not include Kubernetes
+        # upgrades.
         version, kubelet = self.recorded.kubernetes_version, seen.node and seen.node.kubelet_version
         if version and kubelet and kubelet != f"v{version}":
             found["Kubernetes"] = f"Kubernetes {kubelet} instead of v{version}"
@@ -93,16 +94,17 @@ class NodeReport:
 
 @dataclass(frozen=True, kw_only=True)
 class NodeSurvey:
-    """Adds data from Talos and etcd to node reports, using three clients with different
+    """
+    Adds data from Talos and etcd to node reports. It uses three talosctl clients with different
     deadlines.
     """
 
     quick: Talosctl
     """The client for the first call to a node, which may be down or blocked by a firewall."""
     retry: Talosctl
-    """For retrying a Ready node on its own, after the call for its group has failed."""
+    """The client for retrying a Ready node on its own, after a call to several nodes has failed."""
     patient: Talosctl
-    """For further calls to a node that has already responded."""
+    """The client for further calls to a node that has already responded."""
     control_planes: Sequence[Endpoint]
 
     def ask_talos(self, reports: Sequence[NodeReport], *, is_reachable: bool) -> None:
@@ -124,8 +126,8 @@ class NodeSurvey:
         try:
             self._read(group, self.quick)
         except TalosError:
-            # Retry one by one: a node that has just died still looks Ready, or this machine is
-            # slow.
+            # Retry the nodes one by one. The call can fail because one node has just died and still
+            # looks Ready, or because this machine is slow.
             _each(lambda one: self._ask_alone(one, self.retry), group)
 
     def _ask_alone(self, report: NodeReport, first: Talosctl) -> None:

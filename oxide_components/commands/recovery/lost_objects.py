@@ -99,9 +99,10 @@ class View:
 
     def public_net_for(self, inputs: Mapping[str, Any]) -> Any | None:
         """
-        Return the `public_net` of the control plane that a primary IP with these inputs is for.
+        Return the `public_net` of the server that a primary IP belongs to, given the IP's inputs.
 
-        Return None if that control plane has no recorded server with a primary IPv4 address.
+        The IP's labels identify a control plane. Return None if the state has no server for it, or
+        if the server has no primary IPv4 address.
         """
         server = self._recorded_server(naming.node_name("", inputs.get("labels") or {}))
         return server.public_net if server and server.public_net.primary_ipv4 else None
@@ -126,7 +127,10 @@ class View:
         return server if server and str(server.id) == self._server_ids.get(node) else None
 
     def _connected(self) -> set[Key]:
-        """Return the state's labelled resources, and all that are transitively attached to them."""
+        """
+        Return the resources that are in the state and have the cluster's label, plus all that are
+        attached to them, directly or indirectly.
+        """
         groups = [{key, *_needs(*key, found)} for key, found in self._labelled.items()]
         ours = self._expected & self._labelled.keys()
         while True:

@@ -60,7 +60,7 @@ def existing_ids(
 
     A named resource must have its planned uid label, or the cluster label if an earlier release
     created it. Resources of other clusters, and those already `recorded` in the state, are never
-    adopted. A part, such as a subnet, belongs to the owner of its parent.
+    adopted. A sub-resource, such as a subnet, belongs to the cluster that owns its parent.
     """
     parts = {one.urn: _part_id(one, client) for one in pending if one.type in PARTS}
     wholes, found = [], dict[Key, Any]()
@@ -123,7 +123,9 @@ def _part_id(part: PendingCreate, client: Client) -> str | None:
 
 
 def whole_of(part: PendingCreate) -> Key:
-    """Return the Pulumi type and ID of the network or load balancer that a part belongs to."""
+    """
+    Return the Pulumi type and ID of the network or load balancer that contains a sub-resource.
+    """
     is_balancers = "/loadBalancer" in part.type
     kind, name = (LOAD_BALANCER, "loadBalancerId") if is_balancers else (NETWORK, "networkId")
     return kind, str(int(part.inputs[name]))
@@ -144,7 +146,8 @@ def _load_balancer_network(balancer: Any, inputs: Mapping[str, Any]) -> str | No
     network_id = int(str(inputs.get("networkId") or inputs["subnetId"]).split("-")[0])
     if network_id not in [net.network.id for net in balancer.private_net or [] if net.network]:
         return None
-    # Set the public interface here: the provider does so only right after it has attached.
+    # Enable or disable the public interface here. The provider does that only when it creates the
+    # attachment, and the run may have been killed in between.
     wanted = inputs.get("enablePublicInterface", True)
     if balancer.public_net and balancer.public_net.enabled != wanted:
         switch = balancer.enable_public_interface if wanted else balancer.disable_public_interface
@@ -172,6 +175,6 @@ PARTS: Final[Mapping[str, Callable[[Any, Mapping[str, Any]], str | None]]] = {
     "hcloud:index/loadBalancerTarget:LoadBalancerTarget": _load_balancer_target,
 }
 """
-For each Pulumi type of a part, a function that returns the part's ID if the parent has it. The IDs
-have the format of terraform-provider-hcloud.
+Lookup functions for sub-resources, such as subnets, by Pulumi type. Each returns the sub-resource's
+ID if it exists in its parent, in the format of terraform-provider-hcloud.
 """

@@ -103,7 +103,7 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     # Do not skip this preview: it rejects unsafe changes, such as new control planes for an etcd
     # without quorum.
     code = code or pulumi.show("up", *yes)
-    # The refresh and the update have left kubeconfig files too.
+    # The refresh and the update have left temporary kubeconfig files too.
     remove_leftovers(deployment, quietly=True)
     if code == 0:
         deployment = exported(pulumi, "--show-secrets")
@@ -135,8 +135,8 @@ def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) 
     resources = accounts.resources_in(account, pending_resources(deployment))
     for resource in resources:
         if resource["type"] == ServerTypes.type_token:
-            # Delete its trial servers now: they are not in the state, and its pool may have been
-            # removed.
+            # Delete the temporary servers with which this resource tested the stock. They are not
+            # in the state, and the user may have removed the pool since.
             props = load(ServerTypesProps, {**resource["inputs"], "run": Run(account=account)})
             ServerTypesLifeCycle().delete(props)
     pending = [PendingCreate.of(one) for one in resources]
@@ -226,8 +226,8 @@ def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
     """
     is_all = True
     try:
-        # Target only Hetzner resources: Oxide's own could fail the preview, for example over new
-        # control planes.
+        # Target only Hetzner resources. Oxide's own resources could fail the preview, for example
+        # by rejecting new control planes.
         targets = ["--target", f"**{_HCLOUD_PREFIX}**", "--target", f"**{Deletion.type_token}::*"]
         text = pulumi.read("preview", "--json", *targets)
     except PulumiError as error:
