@@ -1,4 +1,4 @@
-"""A rotation of the CAs on real nodes. OXIDE_CONTROL_PLANES sets their number."""
+"""A rotation of the CAs on real nodes. With OXIDE_CONTROL_PLANES=3, there is no worker."""
 
 import os
 import time
@@ -20,7 +20,8 @@ pytestmark = needs_real_nodes
 def test_only_the_new_credentials_work_and_a_new_pod_answers(
     real_lab: Lab, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    settings = {"controlPlanes": os.environ.get("OXIDE_CONTROL_PLANES", "1")}
+    count = os.environ.get("OXIDE_CONTROL_PLANES", "1")
+    settings = {"controlPlanes": count, "workers": "1" if count == "1" else "0"}
     real = make_real_stack(real_lab, tmp_path_factory.mktemp("project-real"), **settings)
     try:
         _rotate(real)
