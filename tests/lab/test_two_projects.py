@@ -208,6 +208,6 @@ def test_a_token_that_the_preview_does_not_know_is_not_replaced_by_the_stacks(
     program = program.replace('"green", settings', '"green", {**settings, "network": {"id": 7}}')
     (tmp_path / "__main__.py").write_text(program)
     stack = Stack(lab, tmp_path, "unknown-token")
-    stack.create({})
+    stack.create({"settings": SETTINGS})
 
     assert stack.planned()["create", SERVER] == 2
