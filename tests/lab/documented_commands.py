@@ -38,7 +38,7 @@ NOT_RUN = {
     r"(age-keygen|aws|hcloud) ": "the lab lacks these tools",
     r"pulumi config set --path backup\.(ageKeyFile|restoreFrom s3:)": "test_restore.py::test_a_new_stack_goes_on_with_the_objects_of_a_cluster_whose_state_is_lost",
     r"pulumi config set --path backup\.(bucket\.agePublicKey|schedule)|kubectl .* create job ": "test_restore.py::test_a_living_cluster_begins_to_back_itself_up",
-    r"talosctl (bootstrap|etcd snapshot$|rotate-ca|upgrade|validate$)|kubectl top|pulumi config set$": "only the name of a command",
+    r"talosctl (bootstrap|etcd snapshot$|rotate-ca|upgrade|validate$)|kubectl top|pulumi config set( --secret)?$": "only the name of a command",
     r"helm upgrade --install cert-manager|kubectl (apply|delete) -f app\.yaml|kubectl (get gateway|describe challenges)|pulumi config set --path cilium\.gatewayApi true": "test_addons.py::test_the_first_app_is_made_as_printed",
     r"kubectl .* debug |talosctl .* dashboard": "it waits for somebody who types",
     r"kubectl .* logs ": "kwok's pods have no logs",

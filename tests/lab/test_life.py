@@ -20,7 +20,7 @@ from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.kubernetes.kubeconfig import credentials
 from oxide_components.kubernetes.objects import CORDONED
-from tests import vault
+from tests import recipes, vault
 
 from .documented_commands import NOT_RUN, SETTING, documented
 from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
@@ -225,6 +225,9 @@ def test_documented_commands_work_as_they_stand_there(life: Stack) -> None:
     settings = life.project / "Pulumi.prod.yaml"
     saved = settings.read_text()
     life.kubectl("create", "namespace", "storage")
+    patches = recipes.code((ROOT / "docs" / "talos.md").read_text(), "yaml")
+    (registry,) = (patch for patch in patches if "RegistryAuthConfig" in patch)
+    (life.project.parent / "registry.yaml").write_text(registry)
     places = {c: at for c, at in documented().items() if not any(re.match(n, c) for n in NOT_RUN)}
     failures = []
     # Run the settings late, and last the preview that validates them all.
