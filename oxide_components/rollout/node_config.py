@@ -43,6 +43,11 @@ class NodeConfigProps(Properties):
     schematic_id: str = ""
     held: str = ""
     """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
+    had_other_schematic: bool | None = None
+    """
+    Whether an earlier run wanted a different schematic. The node may still have that one: the run
+    that changed the setting can have skipped the node, or failed before it.
+    """
     pending: bool | None = None
     """Output of Oxide 0.3 and older: whether the config had not been applied yet."""
 
@@ -72,6 +77,13 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
 
     tells_changes = True
 
+    def filled(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> NodeConfigProps:
+        """Remember a change of the schematic, so that a later repair of the node checks it."""
+        # Inputs of Oxide 0.3 and older have no schematic.
+        if olds and (olds.had_other_schematic or olds.schematic_id not in ("", news.schematic_id)):
+            return replace(news, had_other_schematic=True)
+        return news
+
     def check(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> Iterable[str]:
         """
         Reject config fields that are new for this node and that Talos would silently ignore.
@@ -89,7 +101,7 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
             wanted = replace(
                 wanted,
                 has_changed=is_whole(wanted) and digest(before) != digest(wanted),
-                needs_schematic=before.schematic_id != wanted.schematic_id,
+                needs_schematic=bool(news.had_other_schematic),
             )
             if before.config != wanted.config:
                 is_worker = news.role != ROLE_CONTROL_PLANE

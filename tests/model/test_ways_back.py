@@ -398,3 +398,13 @@ def test_a_type_that_hetzner_rejects_in_a_repair_costs_no_second_restart() -> No
     assert "resource_unavailable" in str(run.failures)
     assert server.boot == 2
     _reverts(life, SINGLE)
+
+
+def test_bad_extensions_are_reverted_on_a_node_that_the_first_revert_has_skipped() -> None:
+    good = replace(SINGLE, pools={"worker": Pool(count=2)}, extensions=0)
+    life = Life(1)
+    life.world.flaws += (Flaw("extensions", "kubelet", "demo-worker-2"),)
+    assert not life.up(replace(good, extensions=BAD)).ok
+    life.up(replace(good, skip=frozenset({"demo-worker-1", "demo-worker-2"})))
+
+    _reverts(life, good)
