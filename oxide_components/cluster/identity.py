@@ -135,9 +135,9 @@ class IdentityProps(ValidatedProps):
 
 class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
     """
-    Rejects changes of immutable settings, and the name of another cluster.
+    Rejects a change of an immutable setting, and a cluster name that another cluster uses.
 
-    The resource is never replaced, so others can use it as `deleted_with`.
+    The resource is never replaced, so other resources can name it in `deleted_with`.
     """
 
     def filled(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
@@ -179,7 +179,9 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return list(filter(None, reasons))
 
     def diff(self, olds: IdentityProps, news: IdentityProps) -> bool:
-        """Update for new versions, or to store a missing IP address or uid."""
+        """
+        Request an update if versions change, or if the state lacks the admin CIDRs or the uid.
+        """
         for warning in _warnings(olds, news):
             log_warning(news.urn, warning)
         if newer := newer_versions(*news.versions, untested=news.untested_versions):
@@ -274,7 +276,7 @@ def _missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | 
 
 
 def _recorded(props: IdentityProps) -> IdentityProps:
-    """Fill in the values that are determined only once."""
+    """Fill in the values that are determined once, at creation, and then kept in the state."""
     admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
     uid = props.uid or secrets.token_hex(8)
     props.run.cluster(props.cluster_name).uid = uid

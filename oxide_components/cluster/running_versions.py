@@ -71,7 +71,10 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
         return news
 
     def call(self, props: RunningVersionsProps) -> dict[str, Any]:
-        """Return the versions: observed now if there is a kubeconfig, else during the check."""
+        """
+        Return the running versions: queried now if there is a kubeconfig, otherwise those that
+        `check` has found.
+        """
         known = self._checked.get(props.urn)
         if props.kubeconfig:
             known = _observed(replace(props, running=known), is_finished=known is not None)
@@ -104,7 +107,7 @@ class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersions
     def after(
         self, finished: Sequence[pulumi.Resource], *, is_held: bool
     ) -> dict[str, pulumi.Output[str]]:
-        """Return the versions that run when these resources are finished."""
+        """Return an output with the versions that run once the given resources have finished."""
 
         def choose(both: Sequence[Versions]) -> pulumi.Input[Versions]:
             before, desired = both

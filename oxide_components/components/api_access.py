@@ -1,4 +1,4 @@
-"""Access to a bootstrapped cluster: its kubeconfigs, and the gate that waits for its API."""
+"""Access to a bootstrapped cluster: its kubeconfigs, and the resource that waits for its API."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
@@ -30,7 +30,10 @@ from .control_plane_args import ControlPlaneArgs
 
 
 class ApiAccess:
-    """Declares the last children of a `ControlPlane`, whose outputs these attributes are."""
+    """
+    Declares the kubeconfig and `ApiGate` of a `ControlPlane`, which exposes this object's
+    attributes as outputs.
+    """
 
     def __init__(
         self,
@@ -43,7 +46,10 @@ class ApiAccess:
         node_names: Sequence[str],
         scope: Scope,
     ) -> None:
-        """`nodes` are the control planes by name. `node_names` also has the workers."""
+        """
+        `nodes` maps the names of the control planes to their details. `node_names` lists all nodes,
+        including the workers.
+        """
         self._cluster_name = args["cluster"]["name"]
         issued = _admin_kubeconfig(args, nodes, bootstrap, scope)
         self._raw = apply_all(

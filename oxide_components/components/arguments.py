@@ -1,4 +1,4 @@
-"""Translates a cluster's settings into the explicit arguments of its components and resources."""
+"""Translates a cluster's settings into the arguments of the resources that make up the cluster."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -37,7 +37,7 @@ from .foundation import Foundation
 
 
 def identity(config: ClusterConfig) -> ClusterIdentityArgs:
-    """Return the immutable settings and the versions."""
+    """Return the arguments of `ClusterIdentity`: the immutable settings and the versions."""
     download = download_source(config.cilium.gateway_api_manifest)
     return {
         **config.address_plan.texts,
@@ -63,7 +63,10 @@ def identity(config: ClusterConfig) -> ClusterIdentityArgs:
 
 
 def _profiles(config: ClusterConfig) -> list[NodeProfile]:
-    """Return the node profiles with Oxide's own patches, as for the first node of each pool."""
+    """
+    Return the patches and firewall rules of each pool, including the patches that Oxide generates
+    for the pool's first node.
+    """
     cluster, network = facts_of(config, ""), config.network
     control_planes, *workers = node_profiles(config)
     own = [Patch(text=text) for text in _backup_patches(config)]
@@ -123,7 +126,7 @@ def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]
 
 
 def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
-    """Return the values that the cluster's own workers need."""
+    """Return the values that the workers declared with the cluster need in order to join it."""
     return JoinArgs(
         # mypy assumes that `facts` can have more keys than it declares.
         **facts,  # type: ignore[typeddict-item]
@@ -137,7 +140,10 @@ def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
 
 
 def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> JoinArgs:
-    """Add the credentials and settings with which a standalone pool updates its own nodes."""
+    """
+    Return the `join` output for a separate `WorkerPool`. It adds the credentials and settings that
+    such a pool needs to update its own nodes.
+    """
     config, patches = base.config, base.config.talos.patches
     return {
         **join,
@@ -155,7 +161,10 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
 
 
 def control_plane(base: Foundation, facts: ClusterArgs) -> ControlPlaneArgs:
-    """Return the control planes' arguments. Their roster also lists the desired workers."""
+    """
+    Return the arguments of the `ControlPlane`. They also list the desired workers, because its
+    `Roster` resource removes all nodes that are no longer desired.
+    """
     config = base.config
     return ControlPlaneArgs(
         cluster=facts,
@@ -203,9 +212,9 @@ def worker_pool(
 
 def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
     """
-    Return the setting that pauses the upgrade of a node or pool. Empty if there is none.
+    Return the name of the setting that pauses the upgrade of a node or pool, or "" if none does.
 
-    Without `names`, it is the Kubernetes upgrade.
+    Without `names`, return the setting that pauses the Kubernetes upgrade.
     """
     if config.rollout.pause:
         return "rollout.pause"

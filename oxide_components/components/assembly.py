@@ -38,14 +38,17 @@ from .worker_pool import WorkerPool
 
 @dataclass(frozen=True, kw_only=True)
 class Parts(FoundationParts):
-    """The components of one cluster, before they have children."""
+    """The components of one cluster, before their child resources have been declared."""
 
     control_plane: ControlPlane
     pools: Sequence[tuple[WorkerPool, WorkerPoolConfig]]
 
 
 def declare_identity(config: ClusterConfig, scope: Scope, depends_on: Any) -> ClusterIdentity:
-    """Show the warnings and the cost, and declare the resource for which all others wait."""
+    """
+    Log the warnings and the cost, and declare the `ClusterIdentity`, on which all other resources
+    depend.
+    """
     for warning in config.warnings:
         pulumi.log.warn(warning, scope.parent)
     cost = config.monthly_cost and config.monthly_cost.summary
@@ -56,7 +59,10 @@ def declare_identity(config: ClusterConfig, scope: Scope, depends_on: Any) -> Cl
 
 
 class Assembly:
-    """One cluster while it is being declared. `scope` holds what belongs to no single part."""
+    """
+    Declares the resources of one cluster. `scope` is the parent of the resources that belong to no
+    single component.
+    """
 
     def __init__(
         self,
@@ -66,7 +72,7 @@ class Assembly:
         parts: Parts,
         scope: Scope,
     ) -> None:
-        """Declare everything that Cilium needs."""
+        """Declare all resources that must exist before Cilium is installed."""
         self.config, self.identity, self.scope = config, identity, scope
         self.plane, self._pools = parts.control_plane, parts.pools
         self.is_composed = parts.image is not None
@@ -135,11 +141,17 @@ class Assembly:
 
     @property
     def _join_now(self) -> JoinArgs:
-        """The same as `_join`, with the Kubernetes version that runs before this update."""
+        """
+        The values that workers need to join, with the Kubernetes version that runs before this
+        update.
+        """
         return {**self._join, "kubernetes_version": self.plane.kubernetes_version}
 
     def _declare_workers(self) -> list[NodeInfo]:
-        """Order workers after the control planes, which matter more if stock or quota runs out."""
+        """
+        Declare the workers. Their servers are created after those of the control planes, which
+        matter more if stock or quota runs out.
+        """
         # A trial order of a fallback type proves nothing while another pool orders servers.
         one_by_one = any(settings.size and settings.fallback_types for _, settings in self._pools)
         workers, earlier = [], self.plane.nodes
@@ -171,7 +183,10 @@ class Assembly:
         return self.scope.options(provider=provider, deleted_with=self.identity)
 
     def _declare_rolling_update(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
-        """Update control planes, workers, Kubernetes and autoscaled pools. Return the last ones."""
+        """
+        Declare the updates of control planes, workers, Kubernetes and autoscaled pools. Return the
+        resources that finish last.
+        """
         finished = nodes_as_wanted(
             [self.plane.nodes, *(pool.nodes for pool, _ in self._pools)],
             self._rollout,

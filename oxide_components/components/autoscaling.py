@@ -37,10 +37,10 @@ def autoscaled_pools(
     after: Sequence[pulumi.Resource],
 ) -> list[pulumi.Resource]:
     """
-    Declare the autoscaler and its pools, if there are any. Return the last resources.
+    Declare the autoscaler and its pools, if there are any. Return the resources that finish last.
 
-    `after` ends the update of all other nodes, because no kubelet may be newer than the API
-    servers.
+    They wait for `after`, the end of the update of all other nodes, because no kubelet may be newer
+    than the API servers.
     """
     config, scope = base.config, base.scope
     # Validation rejects autoscaled pools without the cloud controller, which has the credentials.

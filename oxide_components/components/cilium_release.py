@@ -152,7 +152,10 @@ class CiliumRelease(pulumi.ComponentResource):
 
 
 def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.ResourceOptions:
-    """Declare what Cilium reads at startup, and return options that wait for it."""
+    """
+    Declare the objects that Cilium reads at startup, and return resource options that depend on
+    them.
+    """
     needs = list(cluster.addons.before_cilium)
     if cluster.config.cilium.gateway_api:
         needs.append(_gateway_api(cluster))
@@ -192,7 +195,7 @@ def _ipsec_secret(cluster: Assembly) -> pulumi.Resource:
 
 
 def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
-    """Return the explicit arguments that the cluster's settings stand for."""
+    """Convert the cluster's settings to `CiliumReleaseArgs`."""
     config, version = cluster.config, cluster.identity.cilium_version
     values: Any = computed(
         lambda chart: cilium_values(

@@ -87,7 +87,9 @@ class Cluster(pulumi.ComponentResource):
 
 
 def _parts(config: ClusterConfig, scope: Scope) -> Parts:
-    """Create the components. Their specs are empty, because `config` has all settings."""
+    """
+    Create the cluster's components with empty arguments, because `config` already has all settings.
+    """
     options, is_public = scope.options(), config.network.public_control_planes
     plane = ControlPlane(scope.name(naming.CONTROL_PLANE_POOL), cast(ControlPlaneSpec, {}), options)
     return Parts(

@@ -1,4 +1,7 @@
-"""Turns the specs of a composed cluster into settings, validates them, and starts its assembly."""
+"""
+Converts the arguments of a composed cluster's components to settings, validates them, and declares
+the cluster.
+"""
 
 import re
 import time
@@ -48,14 +51,24 @@ _LINKS: Final[Mapping[str, type[Part]]] = {
 _EXPLICIT_KEYS: Final = "cluster_name, network_zone or config_contract"
 
 _PROGRAM_TIMEOUT: Final = 10.0
-"""Seconds to wait for the rest of the program, in which a blocking call may need the cluster."""
+"""
+Timeout in seconds for the program to finish declaring resources. It is limited because a blocking
+call in the program may itself wait for the cluster.
+"""
 
 _names: WeakKeyDictionary[Any, dict[str, str]] = WeakKeyDictionary()
-"""For each program, the titles of its control planes by the names of their clusters."""
+"""
+For each running program, maps each cluster name to the `ControlPlane` that uses it, as named in
+messages.
+"""
 
 
 def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
-    """Declare a composed cluster up to Cilium. Raises RunError with the problems of all parts."""
+    """
+    Declare the resources of a composed cluster that precede Cilium.
+
+    Raises one RunError that lists the problems of all its components.
+    """
     title = f"CiliumRelease {cilium_name}"
     plane = open_control_plane(title, cilium_spec)
     specs, account = _Specs(plane, title, cilium_spec), account_of(plane.options)
@@ -73,7 +86,9 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
 
 
 def _claim_name(name: str, plane: ControlPlane) -> None:
-    """Reject a second cluster with this name. Both have the stack's name by default."""
+    """
+    Reject a second cluster with this name. Two clusters would share the stack's name by default.
+    """
     program = running_program()
     owner = _names.setdefault(program, {}).setdefault(name, plane.title) if program else plane.title
     if owner != plane.title:
@@ -84,7 +99,11 @@ def _claim_name(name: str, plane: ControlPlane) -> None:
 
 
 def _unless_misordered(plane: ControlPlane) -> pulumi.Output[list[pulumi.Resource]]:
-    """Stop the update if a pool comes too late. Pulumi continues after a program has failed."""
+    """
+    Stop the update if a `WorkerPool` is declared after the `CiliumRelease`.
+
+    Pulumi would otherwise continue with the resources that the failed program has already declared.
+    """
     deadline = time.monotonic() + _PROGRAM_TIMEOUT
 
     def check() -> list[pulumi.Resource]:
@@ -96,7 +115,10 @@ def _unless_misordered(plane: ControlPlane) -> pulumi.Output[list[pulumi.Resourc
 
 
 class _Specs:
-    """The specs of one cluster's components, as the settings of a `Cluster`."""
+    """
+    Collects the arguments of one cluster's components, and converts them to the settings of a
+    `Cluster`.
+    """
 
     def __init__(self, plane: ControlPlane, cilium: str, cilium_spec: Mapping[str, Any]) -> None:
         self._plane = plane
@@ -128,7 +150,10 @@ class _Specs:
         self._problems += (one.text(title) for one in problems)
 
     def _plain(self, title: str, name: str, value: object) -> Any:
-        """Return a copy of an argument's value. None, and a problem, if it contains an output."""
+        """
+        Return a copy of an argument's value. If it contains a Pulumi output, record a problem and
+        return None.
+        """
         try:
             return from_program(title, {name: value}).get(key_of(name))
         except ConfigError as error:
@@ -173,7 +198,10 @@ class _Specs:
         return {**values, "name": values.get("name") or pool.pulumi_resource_name}
 
     def _conflicts(self) -> Iterator[Problem]:
-        """Yield arguments that would have no effect, or would split the cluster."""
+        """
+        Yield a problem for each argument that would have no effect, or that would split the
+        cluster.
+        """
         plane = self._plane
         for group, key, owner in (
             ("rollout", "workers_generation", "generation in the WorkerPool"),
@@ -200,7 +228,9 @@ class _Specs:
             yield Problem("firewall", "the argument", reason, "remove the Firewall")
 
     def _translated(self, problem: Problem) -> Problem | None:
-        """Restate a problem of a setting as one of the argument that stands for it."""
+        """
+        Reword a problem so that it names the component's argument instead of the stack setting.
+        """
         path, title = problem.setting, problem.namespace or self._plane.title
         if entry := re.match(r"workerPools\[(\d+)\]\.?", path):
             index, path = int(entry[1]), path[entry.end() :]

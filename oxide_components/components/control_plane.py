@@ -78,9 +78,12 @@ class ControlPlane(Part):
     talosconfig: pulumi.Output[str]
     """Admin configuration for talosctl (secret)."""
     outputs: dict[str, Any]
-    """The stack outputs that the `oxide` command reads, as in `Cluster`. Only with a spec."""
+    """
+    The stack outputs that the `oxide` command reads, as in `Cluster`. Only set in a composed
+    cluster.
+    """
     join: JoinArgs
-    """The `join` argument for a `WorkerPool` in another stack. Only with a spec."""
+    """The `join` argument for a `WorkerPool` in another stack. Only set in a composed cluster."""
     nodes: list[NodeInfo]
     """The control planes, in index order."""
     targets: list[hcloud.LoadBalancerTarget]
@@ -88,7 +91,7 @@ class ControlPlane(Part):
     endpoints: list[Endpoint]
     """Name and IP addresses of each control plane. They are known before the servers exist."""
     ways_in: list[Mapping[str, pulumi.Input[str]]]
-    """The same as dictionaries, for `control_planes` in `JoinArgs`."""
+    """The entries of `endpoints` as dictionaries, for `control_planes` in `JoinArgs`."""
     roster: Roster
     """The resource that lists the desired nodes, and drains and resets removed ones."""
     gate: ApiGate
@@ -376,7 +379,7 @@ def _primary_ips(
     protect: bool,
     unused: Mapping[str, str] | None,
 ) -> list[hcloud.PrimaryIp | None]:
-    """Declare the public IP addresses. One that has no server follows its node's location."""
+    """Declare the control planes' primary IPs. An unassigned IP is moved to its node's location."""
     return [
         servers.primary_ip(
             node,

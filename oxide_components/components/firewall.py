@@ -132,7 +132,10 @@ def _ports(role: Role, args: FirewallArgs) -> dict[str, int]:
 
 
 def _risks(args: FirewallArgs) -> Iterator[Problem]:
-    """Yield warnings that assume the default tunnel and time server, which are unknown here."""
+    """
+    Yield warnings about risky rules. They assume the default tunnel port and time server, because a
+    standalone firewall does not know the actual ones.
+    """
     extra, allow_public = args.get("extra_rules", ()), args.get("allow_public_api", False)
     if isinstance(admins := args["admin_cidrs"], list | tuple):
         plain = [cidr for cidr in admins if isinstance(cidr, str)]
@@ -144,7 +147,10 @@ def _risks(args: FirewallArgs) -> Iterator[Problem]:
 
 
 def _problems(args: FirewallArgs) -> list[Problem]:
-    """Return wrong arguments, including rules that open an API to the internet by mistake."""
+    """
+    Return the problems of the arguments, including rules that open an API to the internet by
+    mistake.
+    """
     extra, allow_public = args.get("extra_rules", ()), args.get("allow_public_api", False)
     spec = "remove cluster_name, and pass the Firewall to a ControlPlane"
     problems = key_problems(args, FirewallArgs, spec)

@@ -27,7 +27,9 @@ from .talos_secrets import TalosSecrets, TalosSecretsArgs
 
 @dataclass(frozen=True, kw_only=True)
 class FoundationParts:
-    """The components that a control plane needs, before they have children."""
+    """
+    The components that a control plane needs, before their child resources have been declared.
+    """
 
     network: Network
     secrets: TalosSecrets
@@ -38,7 +40,10 @@ class FoundationParts:
 
 
 class Foundation:
-    """Declares these resources after the identity, and holds them for the nodes."""
+    """
+    Declares the network, firewalls, load balancer, images and secrets, and keeps them for the
+    nodes.
+    """
 
     def __init__(
         self, config: ClusterConfig, identity: ClusterIdentity, parts: FoundationParts, scope: Scope
@@ -58,7 +63,9 @@ class Foundation:
 
     @property
     def for_new_servers(self) -> list[pulumi.Resource]:
-        """The resources that servers need only at creation, and so do not depend on."""
+        """
+        The resources that a server needs only while it is created. Servers do not depend on them.
+        """
         return [*self.own_images.values(), self.ssh_key]
 
     def _declare_network(self) -> None:
@@ -155,7 +162,7 @@ class Foundation:
         return snapshot
 
     def _declare_secrets(self) -> Rotation | None:
-        """Declare the secrets. Rotated CAs take the place of the original ones in its outputs."""
+        """Declare the cluster's secrets. After a CA rotation, their outputs contain the new CAs."""
         args = TalosSecretsArgs(
             config_contract=self.identity.contract, secrets_file=self.config.backup.secrets_file
         )

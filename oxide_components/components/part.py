@@ -24,7 +24,7 @@ from oxide_components.hetzner.ownership import labelled
 
 
 class Part(pulumi.ComponentResource):
-    """A component that can be part of a cluster."""
+    """The base class of components that can be composed into a cluster."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class Part(pulumi.ComponentResource):
 
     @property
     def spec(self) -> Mapping[str, Any] | None:
-        """The arguments of a part of a cluster. None for a standalone component."""
+        """The component's arguments if it is part of a cluster. None for a standalone component."""
         return self._spec
 
     @property
@@ -59,7 +59,9 @@ class Part(pulumi.ComponentResource):
 
     @property
     def identity(self) -> ClusterIdentity | None:
-        """The identity of the component's cluster, once the cluster has been assembled."""
+        """
+        The `ClusterIdentity` of the component's cluster. None until the cluster has been declared.
+        """
         return self._identity
 
     @property
@@ -83,7 +85,10 @@ class Part(pulumi.ComponentResource):
         return self.identity is not None
 
     def _require_cluster(self) -> ClusterIdentity:
-        """Fail the program if the component has no cluster: Pulumi would delete its resources."""
+        """
+        Fail the program if no cluster has included this component, because Pulumi would delete its
+        resources.
+        """
         if self.identity is None:
             raise pulumi.RunError(
                 f"{self.title} is not part of a complete cluster. Pass the Network, Firewall, "
@@ -110,7 +115,10 @@ class Part(pulumi.ComponentResource):
 
 
 def _copied(value: Any, above: tuple[int, ...] = ()) -> Any:
-    """Copy the containers of a spec: the program may change them before the spec is read."""
+    """
+    Copy the dictionaries and lists in the arguments, because the program may change them before
+    they are read.
+    """
     # Validation reports a circular reference.
     if id(value) in above:
         return value

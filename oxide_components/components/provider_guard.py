@@ -1,4 +1,4 @@
-"""Rejects a program's Kubernetes providers that would take rotated CAs for a new cluster."""
+"""Rejects Kubernetes providers that would mistake a cluster with rotated CAs for a new cluster."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -21,13 +21,19 @@ class ProviderGuard:
         self._is_watching = False
 
     def watch(self) -> None:
-        """Check the providers that are declared from now on, in case `enforce` is called."""
+        """
+        Start to observe the providers that the program declares. They are rejected only if
+        `enforce` is called.
+        """
         if not self._is_watching and get_root_resource() is not None:
             pulumi.runtime.register_stack_transformation(self._guarded)
             self._is_watching = True
 
     def enforce(self, gate: pulumi.Resource) -> None:
-        """Reject providers whose kubeconfig depends on `gate`, as each one of its cluster does."""
+        """
+        Reject the cluster's providers that have no `cluster_identifier`. A provider belongs to the
+        cluster if its kubeconfig depends on the resource `gate`.
+        """
         self._gate = gate
         self.watch()
 

@@ -1,4 +1,7 @@
-"""The resources of a cluster with `credentials.generation` above 1. Other clusters have none."""
+"""
+Declares the resources that rotate the CAs. Only clusters with `credentials.generation` above 1 have
+them.
+"""
 
 import json
 from collections.abc import Callable, Sequence
@@ -60,7 +63,10 @@ class Rotation:
         )
 
     def secrets_after(self, nodes: Sequence[pulumi.Resource]) -> pulumi.Output[MachineSecrets]:
-        """The machine secrets for other pools, which must not get a pass before these nodes."""
+        """
+        Return the machine secrets for pools in other programs. They resolve late, so that those
+        pools do not start a rotation step before this program's nodes have finished it.
+        """
         if pulumi.runtime.is_dry_run():
             # The wait would make them unknown.
             return self.machine_secrets
@@ -72,7 +78,10 @@ class Rotation:
         after: Sequence[pulumi.Resource],
         pools: pulumi.Output[Sequence[pulumi.Resource]],
     ) -> pulumi.Resource:
-        """Declare the end of the pass. It waits for all resources that record credentials."""
+        """
+        Declare the resource that completes this run's rotation step. It waits for all resources
+        that store credentials.
+        """
         stage = self._keyring.apply(lambda keys: str(keys.stage if keys else Stage()))
         # The dependency keeps the keys in the state if a destroy is refused.
         earlier = pools.apply(lambda others: [self._authorities, *waits_for([*after, *others])])
@@ -111,7 +120,7 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
 
 
 def _or_none(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
-    """None in place of an unknown value. A preview treats a missing output as unknown too."""
+    """Replace an unknown value with None. In a preview, a missing output also counts as unknown."""
     return pulumi.Output.from_input(output.future())
 
 

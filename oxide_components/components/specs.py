@@ -105,5 +105,7 @@ def with_argument_names(text: str) -> str:
 
 
 def owner_advice() -> dict[str, str]:
-    """Return the fix for an argument that is passed to the wrong component, by its name."""
+    """
+    Return a fix for each argument name, for use when the argument is passed to the wrong component.
+    """
     return {one.name: f"pass it to the {one.component}" for one in all_arguments()}

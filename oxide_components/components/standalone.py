@@ -51,7 +51,7 @@ class _Updates:
 
 
 _updates: WeakKeyDictionary[pulumi.Resource, dict[str, _Updates]] = WeakKeyDictionary()
-"""By the program's stack and the cluster's name."""
+"""The rolling updates of standalone components, by the program's stack and the cluster's name."""
 
 
 def _updates_of(cluster_name: pulumi.Input[str]) -> _Updates:
@@ -68,7 +68,10 @@ def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]
 
 
 def wanted_system(cluster: ClusterArgs, held: pulumi.Input[str] = "") -> WantedSystem:
-    """Return the Talos that explicit arguments ask for. `held` is the setting that pauses it."""
+    """
+    Return the Talos version and schematic in the arguments. `held` is the name of the setting that
+    pauses the upgrade, if any.
+    """
     return WantedSystem(
         talos_version=as_resolved(cluster["talos_version"]),
         schematic_id=cluster["schematic_id"],
@@ -123,7 +126,10 @@ def update_control_planes(
 def declare_pool(
     plan: PlannedPool, pool: pulumi.Resource, opts: pulumi.ResourceOptions | None
 ) -> list[NodeInfo]:
-    """Declare the workers of a pool with their roster and their rolling update."""
+    """
+    Declare the workers of a pool, the `Roster` resource that removes unwanted ones, and their
+    rolling update.
+    """
     name, join = pool.pulumi_resource_name, plan.join
     scope, rollout = Scope(pool, f"{name}-"), _pool_rollout(join)
     system = wanted_system(join, join.get("held", ""))

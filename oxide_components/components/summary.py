@@ -21,7 +21,7 @@ def print_summary(
     finished: Sequence[pulumi.Resource],
     parent: pulumi.Resource,
 ) -> None:
-    """Report the nodes and versions of a cluster after the resources `finished`."""
+    """Log the node counts and versions of a cluster once the resources in `finished` are done."""
     kubeconfig = outputs["kubeconfig"]
     # The callback runs after the program has exported its outputs.
     pulumi.Output.from_input(name).apply(lambda _: _warn_of_lost_outputs(name, kubeconfig, parent))
@@ -57,7 +57,10 @@ def _count(number: int, noun: str) -> str:
 def _warn_of_lost_outputs(
     name: str, kubeconfig: pulumi.Output[str], parent: pulumi.Resource
 ) -> None:
-    """Pulumi silently overwrites outputs if two clusters are exported under the same names."""
+    """
+    Warn if another cluster's outputs have replaced this one's. Pulumi silently overwrites outputs
+    with the same name.
+    """
     if "kubeconfig" in _exports() and _exported_as(kubeconfig) is None:
         pulumi.log.warn(
             f"the stack's outputs are those of another cluster, so `oxide` does not find {name}; "
@@ -68,7 +71,10 @@ def _warn_of_lost_outputs(
 
 
 def _exported_as(kubeconfig: pulumi.Output[str]) -> str | None:
-    """Return the output that holds the cluster's outputs. Empty at the top level, else None."""
+    """
+    Return the name of the stack output that holds the cluster's outputs: "" if they are at the top
+    level, and None if they are not exported.
+    """
     if _exports().get("kubeconfig") is kubeconfig:
         return ""
     for name, value in _exports().items():

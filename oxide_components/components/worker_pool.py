@@ -101,7 +101,10 @@ class WorkerPool(Part):
 
 
 def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
-    """Return the argument `control_plane`, if its cluster can still get more components."""
+    """
+    Return the `ControlPlane` in the argument `control_plane`. Fail if its cluster is already
+    complete.
+    """
     plane = args["control_plane"]
     if not isinstance(plane, ControlPlane) or plane.spec is None:
         raise pulumi.RunError(

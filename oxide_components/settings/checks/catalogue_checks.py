@@ -22,7 +22,10 @@ from .talos import needs_newer_talos
 
 _ELSEWHERE = "choose an unused CIDR in the network"
 _NAMED = 6
-"""The most server types of one family that a message suggests. It lists twice as many in all."""
+"""
+The maximum number of server types of one family that a message suggests. The whole list can be
+twice as long.
+"""
 
 
 def catalogue_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:

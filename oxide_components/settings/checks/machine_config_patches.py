@@ -271,7 +271,7 @@ def _translation_problems(
 
 
 def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:
-    """Yield what Talos accepts in a patch, although it has no effect or harms a node."""
+    """Yield the problems of a patch that Talos accepts, but that has no effect or harms a node."""
     yield from (Problem("", *doubt) for doubt in doubts(patch))
     for document in documents(patch):
         yield from _ineffective_in_patch(document, worker=worker)
@@ -285,7 +285,10 @@ def _ineffective_in_patch(document: Mapping[str, Any], *, worker: bool) -> Itera
 
 
 def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Problem]:
-    """Yield what has no effect or harms a node in one document of a whole machine config."""
+    """
+    Yield a problem for each value that has no effect or harms a node, in one document of a complete
+    machine config.
+    """
     if document.get("kind") is not None:
         return
     for path, value in _touched(document, _INEFFECTIVE):

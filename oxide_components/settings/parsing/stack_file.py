@@ -26,7 +26,7 @@ class StackFile:
     mappings: set[str] = field(default_factory=set)
     """Paths of the mappings whose keys are not encrypted."""
     numbers: dict[str, str] = field(default_factory=dict)
-    """Numbers as they are typed, by path."""
+    """The original text of each number in the file, such as `1.20`, by the path of its setting."""
     outside: Mapping[str, Any] = field(default_factory=dict)
     """Entries that are not under `config:`."""
     stacks: Collection[str] = ()
