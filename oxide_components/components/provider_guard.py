@@ -53,6 +53,7 @@ class ProviderGuard:
         if self._gate in sources:
             raise pulumi.RunError(
                 f"the Kubernetes provider {name} has no cluster_identifier, so a rotation of "
-                "the CAs would replace all of its resources. If it exists already, add one in an "
-                f"update without credentials.generation first ({PAGE})"
+                "the CAs would replace all of its resources. Add the identifier. If the provider "
+                "is already in the state, run `pulumi up` with the identifier before you set "
+                f"credentials.generation ({PAGE})"
             )

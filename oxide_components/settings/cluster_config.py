@@ -155,7 +155,7 @@ class ClusterConfig(Settings):
 
         Args:
             secret_keys: The keys that are stored as secrets. Messages never show their values.
-            texts: The keys of structures that the stack file stores as one string, so that
+            texts: The settings whose list or mapping the stack file stores as one string, so that
                 `pulumi config set --path` cannot set a part of them.
             file: The stack file, which shows how the values were typed.
             misplaced: Settings that Pulumi ignores because of their prefix or position.

@@ -219,8 +219,8 @@ def _kind(document: Any) -> str:
 
 def _keys(path: Path) -> Path:
     """
-    Return a config path without the elements that stand for list entries.
+    Return a config path with only its mapping keys, leaving out the positions in lists.
 
-    Talos accepts some fields both as a single value and as a list, and both forms have to match.
+    Talos accepts some fields as a single value or as a list, and a mask must apply to either.
     """
     return tuple(key for key in path if key != _ENTRY)

@@ -255,7 +255,9 @@ def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, N
 
 def _fix(setting: str, reason: str) -> str:
     if not setting:
-        return "no patch causes this: check the labels, annotations and taints, and talosctl"
+        return (
+            "no patch causes this: check the labels, annotations and taints, and talosctl's version"
+        )
     return _FIXES.get(reason, "correct the patch")
 
 

@@ -105,7 +105,7 @@ class Keyring:
 
     def client_configuration(self) -> dict[str, Any]:
         """
-        Return the Talos client credentials for this stage of the rotation.
+        Return the Talos client credentials that nodes accept in this pass of the CA rotation.
 
         The Kubernetes client credentials are included under the extra key `rotation`.
         """

@@ -38,9 +38,9 @@ def outdated_reason(live: str, wanted: str) -> str | None:
     if has <= wants:
         return None
     return (
-        f"has newer CAs ({ANNOTATION}: {has}) than this stack ({wants}). If the cluster is in "
-        "another program, run `pulumi up` there and then here. Otherwise restore the stack's "
-        "latest state"
+        f"has newer CAs ({ANNOTATION}: {has}) than this stack ({wants}). If another program "
+        "declares the cluster, first run `pulumi up` in that program. Otherwise restore the "
+        "stack's latest state"
     )
 
 

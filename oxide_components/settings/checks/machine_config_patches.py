@@ -163,7 +163,7 @@ def documents(patch: str) -> list[Mapping[str, Any]]:
 
 
 def patch_problems(patch: str, cluster_name: str, *, worker: bool = True) -> list[Problem]:
-    """Return the problems for which a patch is rejected in every cluster."""
+    """Return the problems of a patch that are errors in both new and existing clusters."""
     if syntax_error := flaw(patch):
         return [Problem("", *syntax_error)]
     parsed = [document for document in go_yaml.load_all(patch) if document is not None]

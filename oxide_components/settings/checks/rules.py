@@ -38,7 +38,7 @@ def problems(
 
     Args:
         catalogue: Hetzner's offers, or None if Hetzner could not be queried.
-        is_secret: Whether `backup` is stored as a secret or was passed by a program.
+        is_secret: False only if the stack file stores `backup` in plain text.
     """
     checks: list[Callable[[Settings], Iterator[Problem]]] = [
         lambda settings: parity_problems("controlPlanes", settings.control_planes),

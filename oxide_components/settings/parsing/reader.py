@@ -42,7 +42,7 @@ class Reader(Report):
         """
         Parse all settings of a stack.
 
-        `texts` are the keys of structures that the stack file stores as one string.
+        `texts` are the settings whose list or mapping the stack file stores as one string.
         """
         written = {key: self._written(key, raw) for key, raw in values.items()}
         if not visible(str(written.get("clusterName") or "")):

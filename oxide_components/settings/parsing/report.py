@@ -22,7 +22,7 @@ class Report:
     written: Mapping[str, Any] = {}
     """Values of the stack by their keys."""
     texts: Collection[str] = ()
-    """The keys of structures that the stack file stores as one string."""
+    """The settings whose list or mapping the stack file stores as one string."""
 
     def __init__(
         self,
