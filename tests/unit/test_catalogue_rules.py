@@ -451,7 +451,7 @@ def test_a_subnet_in_which_others_live_is_refused_before_a_run_has_begun() -> No
     }
     network = replace(NETWORK, subnets={**NETWORK.subnets, **OWN}, occupants=occupants)
     assert _problems(IN_NETWORK, _in(network)) == (
-        "oxide:network.workerSubnet: 10.0.1.0/24 is already a subnet of network 7 that is already used by balancer, web; "
+        "oxide:network.workerSubnet: 10.0.1.0/24 is a subnet of network 7 that is already used by balancer, web; "
         "choose an unused CIDR in the network",
     )
 

@@ -27,7 +27,7 @@ def _checked(monkeypatch: pytest.MonkeyPatch, storage: Storage, values: dict[str
 
 def test_a_value_that_newly_undoes_a_protection_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     for storage in (Storage("deployed", config={"debug": {"enabled": True}}), Storage()):
-        with pytest.raises(OxideError, match="values of cilium: policyAuditMode would switch"):
+        with pytest.raises(OxideError, match="values of cilium: policyAuditMode would disable"):
             _checked(monkeypatch, storage, AUDITED)
 
 
