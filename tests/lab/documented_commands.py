@@ -92,6 +92,18 @@ def documented() -> dict[str, str]:
     return found
 
 
+def position(command: str) -> int:
+    """
+    The order in which to run the commands. Health checks come first, because they report the pods
+    that other commands restart. Settings come late, followed by the preview that validates them.
+    """
+    if re.match(r"bin/oxide (diagnose|status)", command):
+        return 0
+    if SETTING.fullmatch(command):
+        return 2
+    return 3 if command == "pulumi preview" else 1
+
+
 def _commands(text: str) -> Iterator[tuple[int, str]]:
     fence = None
     for number, line in enumerate(text.splitlines(), 1):

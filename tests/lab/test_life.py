@@ -22,7 +22,7 @@ from oxide_components.kubernetes.kubeconfig import credentials
 from oxide_components.kubernetes.objects import CORDONED
 from tests import recipes, vault
 
-from .documented_commands import NOT_RUN, SETTING, documented
+from .documented_commands import NOT_RUN, documented, position
 from .stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, typed
 
 ROOT = Path(__file__).parents[2]
@@ -230,10 +230,7 @@ def test_documented_commands_work_as_they_stand_there(life: Stack) -> None:
     (life.project.parent / "registry.yaml").write_text(registry)
     places = {c: at for c, at in documented().items() if not any(re.match(n, c) for n in NOT_RUN)}
     failures = []
-    # Run the settings late, and last the preview that validates them all.
-    for command in sorted(
-        places, key=lambda c: (c == "pulumi preview", bool(SETTING.fullmatch(c)))
-    ):
+    for command in sorted(places, key=position):
         done = typed(life.lab, life.project, command.replace("<your address>", "127.0.0.1"))
         if done.returncode or re.search(f"{TRACEBACK}|Flag .* deprecated", done.stdout):
             failures.append(
