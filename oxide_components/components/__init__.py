@@ -1,1 +1,3 @@
-"""The components that programs import, and the assembly of a cluster from them."""
+"""
+The Pulumi components that users' programs import, and the code that builds a cluster from them.
+"""

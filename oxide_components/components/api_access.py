@@ -1,4 +1,7 @@
-"""Access to a bootstrapped cluster: its kubeconfigs, and the resource that waits for its API."""
+"""
+Declares the kubeconfigs of a bootstrapped cluster, and the resource that waits until its Kubernetes
+API is ready.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
@@ -31,8 +34,10 @@ from .control_plane_args import ControlPlaneArgs
 
 class ApiAccess:
     """
-    Declares the kubeconfig and `ApiGate` of a `ControlPlane`, which exposes this object's
-    attributes as outputs.
+    Declares the admin kubeconfig of a `ControlPlane`, and the `ApiGate` resource, which waits until
+    the Kubernetes API is ready.
+
+    The `ControlPlane` exposes the public attributes of this object as its own.
     """
 
     def __init__(
@@ -62,7 +67,8 @@ class ApiAccess:
             ApiGateProps(
                 cluster_name=self._cluster_name,
                 kubeconfig=as_resolved(by_address),
-                # Only a restored cluster can have Node objects that it is not meant to have.
+                # After an etcd restore, `ApiGate` deletes the Node objects that are not in this
+                # list. Other clusters do not need the list.
                 nodes=node_names if args.get("restore_from") else [],
                 restore_from=args.get("restore_from"),
                 addons=args.get("addons", ()),
@@ -85,7 +91,12 @@ class ApiAccess:
     def _kubeconfig(
         self, hosts: Mapping[str, pulumi.Output[str]], current: pulumi.Output[str] | None = None
     ) -> pulumi.Output[str]:
-        """Return a kubeconfig with a context for each host. It uses `current` or the first host."""
+        """
+        Return an admin kubeconfig with one context for each entry of `hosts`, which maps names to
+        addresses.
+
+        The current context points to the address `current`, or by default to the first of `hosts`.
+        """
 
         def rewritten(values: Sequence[Any]) -> str:
             text, host, addresses = values
@@ -98,8 +109,13 @@ class ApiAccess:
 def _admin_kubeconfig(
     args: ControlPlaneArgs, nodes: Mapping[str, NodeInfo], bootstrap: Bootstrap, scope: Scope
 ) -> talos.cluster.Kubeconfig:
-    """Declare the kubeconfig that Talos issues, from the control plane that has answered."""
-    # A preview treats the missing output as unknown, for which `future` returns None.
+    """
+    Declare the resource that fetches an admin kubeconfig from the Talos API.
+
+    It connects to the control plane that `bootstrap.contact` names, or by default to the first one.
+    """
+    # `contact` is usually unset. A preview treats an unset output as unknown, and `future` turns an
+    # unknown value into None.
     contact: pulumi.Output[Any] = pulumi.Output.from_input(bootstrap.contact.future())
     first = next(iter(nodes.values()))
 
@@ -120,7 +136,12 @@ def _admin_kubeconfig(
 def _hosts_for_users(
     args: ControlPlaneArgs, direct: Mapping[str, pulumi.Output[str]]
 ) -> tuple[Mapping[str, pulumi.Output[str]], pulumi.Output[str]]:
-    """Return the hosts of the users' kubeconfig by context, and the default host."""
+    """
+    Return the API addresses for the kubeconfig that users get: the addresses by name, and the
+    address of the current context.
+
+    `direct` has the addresses of the control planes. The load balancer is added, if there is one.
+    """
     cluster, hosts, default = args["cluster"], direct, next(iter(direct.values()))
     if balancer := args.get("load_balancer"):
         private = balancer["private_address"]

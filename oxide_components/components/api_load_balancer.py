@@ -77,8 +77,8 @@ class ApiLoadBalancer(pulumi.ComponentResource):
             location=args["location"],
             algorithm=hcloud.LoadBalancerAlgorithmArgs(type="least_connections"),
             labels=naming.labels(args["cluster_name"], role=naming.ROLE_CONTROL_PLANE),
-            # A load balancer cannot move, and a replacement with the same name cannot be created
-            # first.
+            # Ignore a new location. It would replace the load balancer, and Pulumi cannot create
+            # the replacement while the old load balancer has the same name.
             opts=child_options(self, opts, ignore_changes=["location", "delete_protection"]),
         )
         attached = hcloud.LoadBalancerNetwork(
@@ -114,7 +114,8 @@ class ApiLoadBalancer(pulumi.ComponentResource):
             opts=child_options(self, opts, depends_on=[attached]),
         )
         unknown_if_skipped(service, "load_balancer_id")
-        # Take the ID from the service, which is created last, so that targets depend only on it.
+        # Take the ID from the service, which is created last. A target that uses the ID then waits
+        # for the whole load balancer through a single dependency.
         self.load_balancer_id = service.load_balancer_id.apply(int)
         addresses = [balancer.ipv4, balancer.ipv6] if args["public"] else []
         self.public_addresses = pulumi.Output.from_input(without_skipped(addresses))

@@ -64,8 +64,11 @@ def identity(config: ClusterConfig) -> ClusterIdentityArgs:
 
 def _profiles(config: ClusterConfig) -> list[NodeProfile]:
     """
-    Return the patches and firewall rules of each pool, including the patches that Oxide generates
-    for the pool's first node.
+    Return the config patches and firewall rules of the control planes and of each worker pool, for
+    validation.
+
+    Each profile also contains the patches that Oxide generates, with the pool's first node as the
+    example.
     """
     cluster, network = facts_of(config, ""), config.network
     control_planes, *workers = node_profiles(config)
@@ -112,13 +115,19 @@ def facts(base: Foundation) -> ClusterArgs:
         uid=identity.uid,
         ssh_key_id=base.ssh_key.key_id,
         placement_groups=config.placement_groups,
-        # The patches of a role and of a pool follow. See `patches_of`.
+        # Only the patches for all nodes. Those of a role or a pool are applied after them; see
+        # `patches_of`.
         config_patches=config.talos.patches.all,
     )
 
 
 def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]]:
-    """Return each distinct combination of a machine type and the user's patches for it."""
+    """
+    Return the user's config patches that a preview validates, as pairs of a Talos machine type
+    (`controlplane` or `worker`) and its patches.
+
+    Pools with the same patches share one pair. Nodes without patches have no pair.
+    """
     own = {("controlplane", config.patches_of())}
     own |= {("worker", config.patches_of(pool)) for pool in config.pools}
     found = {(machine_type, (*config.talos.patches.all, *texts)) for machine_type, texts in own}
@@ -126,7 +135,10 @@ def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]
 
 
 def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
-    """Return the values that the workers declared with the cluster need in order to join it."""
+    """
+    Return the values that the cluster's own worker pools need to create servers that join the
+    cluster.
+    """
     return JoinArgs(
         # mypy assumes that `facts` can have more keys than it declares.
         **facts,  # type: ignore[typeddict-item]
@@ -141,8 +153,11 @@ def join(base: Foundation, facts: ClusterArgs) -> JoinArgs:
 
 def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> JoinArgs:
     """
-    Return the `join` output for a separate `WorkerPool`. It adds the credentials and settings that
-    such a pool needs to update its own nodes.
+    Return the cluster's `join` output, which users pass to a `WorkerPool` that is declared
+    separately, for example in another stack.
+
+    Such a pool runs its own rolling update, so the result adds credentials and rollout settings to
+    the given `join`.
     """
     config, patches = base.config, base.config.talos.patches
     return {
@@ -162,8 +177,10 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
 
 def control_plane(base: Foundation, facts: ClusterArgs) -> ControlPlaneArgs:
     """
-    Return the arguments of the `ControlPlane`. They also list the desired workers, because its
-    `Roster` resource removes all nodes that are no longer desired.
+    Return the arguments of the `ControlPlane`.
+
+    They also list the desired workers. The `ControlPlane` declares the `Roster` resource, which
+    drains and removes a node when it is no longer listed.
     """
     config = base.config
     return ControlPlaneArgs(
@@ -200,7 +217,7 @@ def worker_pool(
     roster: pulumi.Resource,
     ordered_after: Sequence[pulumi.Resource],
 ) -> PlannedPool:
-    """Return the arguments of one of the cluster's own pools."""
+    """Return the arguments for a worker pool that is defined in the cluster's settings."""
     return PlannedPool(
         join=join,
         pool=pool.but(config_patches=config.patches_of(pool)),
@@ -212,9 +229,11 @@ def worker_pool(
 
 def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
     """
-    Return the name of the setting that pauses the upgrade of a node or pool, or "" if none does.
+    Return the name of the setting that currently pauses an upgrade (`rollout.pause` or
+    `rollout.canary`), or "" if the upgrade can proceed.
 
-    Without `names`, return the setting that pauses the Kubernetes upgrade.
+    `names` are the names of the node or pool to upgrade. `rollout.canary` pauses the upgrade unless
+    it lists one of them. Omit `names` to ask about the Kubernetes upgrade of the whole cluster.
     """
     if config.rollout.pause:
         return "rollout.pause"
@@ -223,7 +242,9 @@ def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
 
 
 def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
-    """Return the inputs of the rolling update."""
+    """
+    Return the credentials, endpoints and settings that all resources of the rolling update share.
+    """
     config = base.config
     return ChangeInputs(
         cluster_name=config.cluster_name,
@@ -242,7 +263,10 @@ def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
 
 
 def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSystem:
-    """Return the desired versions and schematic of all nodes."""
+    """
+    Return the desired Talos, Kubernetes and Cilium versions, and the desired Image Factory
+    schematic. They apply to all nodes.
+    """
     return WantedSystem(
         talos_version=as_resolved(identity.talos_version),
         schematic_id=config.talos.schematic_id,

@@ -1,8 +1,10 @@
 """
 Declares a whole cluster from its settings and its components. Start reading here.
 
-`Cluster` and composed clusters both run this code, so they have the same resources in the same
-order. Cilium is declared between its two halves: `__init__` and `finish`.
+This code runs both for a `Cluster` and for a cluster that a program composes of separate
+components, so both have the same resources in the same order. `Assembly.__init__` declares what
+must exist before Cilium. `CiliumRelease` then declares Cilium and calls `Assembly.finish`, which
+declares the remaining resources.
 """
 
 from collections.abc import Sequence
@@ -46,8 +48,10 @@ class Parts(FoundationParts):
 
 def declare_identity(config: ClusterConfig, scope: Scope, depends_on: Any) -> ClusterIdentity:
     """
-    Log the warnings and the cost, and declare the `ClusterIdentity`, on which all other resources
-    depend.
+    Log the warnings about the settings and the cost estimate, and declare the `ClusterIdentity`.
+
+    That resource rejects changes of immutable settings. All other resources depend on it, so a
+    rejected change stops the whole update.
     """
     for warning in config.warnings:
         pulumi.log.warn(warning, scope.parent)
@@ -60,8 +64,10 @@ def declare_identity(config: ClusterConfig, scope: Scope, depends_on: Any) -> Cl
 
 class Assembly:
     """
-    Declares the resources of one cluster. `scope` is the parent of the resources that belong to no
-    single component.
+    Declares the resources of one cluster.
+
+    Resources that belong to no single component, such as the Kubernetes provider, get their parent
+    and name prefix from `scope`.
     """
 
     def __init__(
@@ -116,12 +122,16 @@ class Assembly:
         )
 
     def _declare_servers(self) -> None:
-        """Declare the servers of all nodes, and the repair of broken nodes that precedes them."""
+        """
+        Declare the servers of all nodes, and the `Repairs` resource, which updates nodes that are
+        down before any server is created or changed.
+        """
         config, base, scope = self.config, self.base, self.scope
         facts = arguments.facts(base)
         self._join = arguments.join(base, facts)
         self._system = arguments.wanted_system(config, self.identity)
-        # The firewall allows an operator's new IP address before anything needs the cluster.
+        # Everything that connects to the cluster waits for `cleanup`, and so for the firewalls. If
+        # the operator's IP address has changed, the firewalls allow it by then.
         after_network = scope.options(depends_on=[base.network.last, *base.firewalls])
         cleanup = cloud_cleanup(config, base.network.network_id, after_network, scope)
         with deferred_repairs() as repairs:
@@ -142,17 +152,20 @@ class Assembly:
     @property
     def _join_now(self) -> JoinArgs:
         """
-        The values that workers need to join, with the Kubernetes version that runs before this
-        update.
+        The values that workers need to join the cluster. Their Kubernetes version is the one that
+        the API servers run before this update, not the desired one.
         """
         return {**self._join, "kubernetes_version": self.plane.kubernetes_version}
 
     def _declare_workers(self) -> list[NodeInfo]:
         """
-        Declare the workers. Their servers are created after those of the control planes, which
-        matter more if stock or quota runs out.
+        Declare the workers of all pools, and return them.
+
+        Their servers are created after the control planes' servers, so that the control planes are
+        served first if Hetzner's capacity or the project's quota runs out.
         """
-        # A trial order of a fallback type proves nothing while another pool orders servers.
+        # A pool with fallback types tests which type is available by creating temporary servers.
+        # The result is unreliable while another pool creates servers, so pools then go one by one.
         one_by_one = any(settings.size and settings.fallback_types for _, settings in self._pools)
         workers, earlier = [], self.plane.nodes
         for pool, settings in self._pools:
@@ -170,16 +183,19 @@ class Assembly:
         provider = kubernetes.Provider(
             self.scope.name("kubernetes"),
             kubeconfig=without_dependencies(self.plane.provider_kubeconfig),
-            # Without it, a renewed kubeconfig would replace everything in the cluster.
+            # Without a fixed identifier, a renewed kubeconfig would make Pulumi replace all
+            # resources of this provider.
             cluster_identifier=self.config.cluster_name,
-            # After an etcd snapshot is restored into a new stack, its objects already exist.
+            # If a new stack restores an etcd snapshot, the Kubernetes objects already exist.
             upsert_existing_objects=True,
             enable_patch_force=True,
-            # Lets a refresh work while this control plane is down. See `ApiGateLifeCycle`.
+            # Lets a refresh succeed while the control plane in the provider's kubeconfig is down.
+            # See `ApiGateLifeCycle`.
             skip_update_unreachable=without_dependencies(self.plane.has_checked_address),
             opts=self.scope.options(),
         )
-        # A destroy deletes these objects with the servers, so the API need not be reachable.
+        # With `deleted_with`, a destroy does not delete the Kubernetes objects one by one. They
+        # disappear with the servers, so the API need not be reachable.
         return self.scope.options(provider=provider, deleted_with=self.identity)
 
     def _declare_rolling_update(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
@@ -200,7 +216,8 @@ class Assembly:
             ],
             scope=self.scope,
         )
-        # The autoscaler gets its config after the upgrade, unless the upgrade is paused.
+        # The autoscaler is updated after the Kubernetes upgrade, so its nodes get the desired
+        # version. While the upgrade is paused, they get the running version.
         join = self._join_now if arguments.held(self.config) else self._join
         return autoscaled_pools(
             self.base, join, self._rollout, self.addons.credentials, self.in_cluster, finished
@@ -230,7 +247,8 @@ class Assembly:
             "nodes": node_table(self.nodes),
             "kubeconfig": plane.kubeconfig,
             "talosconfig": plane.talosconfig,
-            # One secret as a whole: YAML programs lose nested secrets, and the value is long.
+            # Make the whole value secret: YAML programs do not keep nested values secret, and the
+            # value is too long to display.
             "join": pulumi.Output.secret(plane.join),
             "versions": self.versions,
             # Pulumi sorts the outputs by name, so this one is shown last.

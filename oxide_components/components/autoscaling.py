@@ -37,13 +37,15 @@ def autoscaled_pools(
     after: Sequence[pulumi.Resource],
 ) -> list[pulumi.Resource]:
     """
-    Declare the autoscaler and its pools, if there are any. Return the resources that finish last.
+    Declare the cluster autoscaler and its pools, if the cluster has autoscaled pools. Return the
+    resources that finish last, including those in `after`.
 
-    They wait for `after`, the end of the update of all other nodes, because no kubelet may be newer
-    than the API servers.
+    `after` are the last resources of the update of all other nodes. The autoscaler waits for them,
+    because the kubelets of its nodes must not be newer than the API servers.
     """
     config, scope = base.config, base.scope
-    # Validation rejects autoscaled pools without the cloud controller, which has the credentials.
+    # The credentials exist only if the cloud controller is enabled. Validation has already rejected
+    # autoscaled pools without it.
     if not config.autoscaled_pools or credentials is None:
         return list(after)
     groups = [_node_group(base, pool, join) for pool in config.autoscaled_pools]
@@ -69,7 +71,8 @@ def autoscaled_pools(
                 fallback_options=group.fallback_options,
                 expected=cast(ExpectedNode, group.expected),
             ),
-            # In a destroy, `CloudCleanup` deletes their servers after the control planes.
+            # A destroy skips this resource. `CloudCleanup` deletes the pool's servers once the
+            # control planes are gone.
             scope.options(depends_on=[running], deleted_with=base.identity),
         )
         for group in groups
@@ -89,7 +92,8 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
         worker_configuration(join, as_node, "", base.scope.parent)
     )
     made_as = f"{pool.server_type} {pool.location} {pool.generation}"
-    # Use a label selector: an upgrade deletes the old snapshot before it updates the autoscaler.
+    # Select Oxide's snapshot by label instead of by ID, because a Talos upgrade deletes the old
+    # snapshot before it updates the autoscaler.
     own_image = "" if config.talos.image else owned_by(config.cluster_name, pool.architecture)
     image = pulumi.Output.from_input(image_for(base.images, pool.server_type))
     least = config.memory.get(pool.server_type, 0)
@@ -100,7 +104,8 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
         image=without_dependencies(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data)),
         expected=machine_config.apply(with_run_error(partial(expected_node, config, pool))),
-        # The config contains long random keys, so its hash reveals nothing.
+        # The hash need not be secret: the machine config contains long random keys, so it cannot be
+        # guessed from the hash.
         config=pulumi.Output.unsecret(
             machine_config.apply(lambda text: fingerprint(f"{made_as} {text}"))
         ),

@@ -29,19 +29,22 @@ _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 
 
 class CiliumReleaseSpec(CiliumReleaseSettings):
-    """The arguments of the `CiliumRelease` of a composed cluster."""
+    """The arguments of a `CiliumRelease` that forms a cluster together with other components."""
 
     control_plane: ControlPlane
     """The control plane of the cluster. Its `WorkerPool`s must already be declared."""
 
 
 class CiliumReleaseArgs(TypedDict):
-    """The explicit arguments of a standalone `CiliumRelease`, which needs a Kubernetes provider."""
+    """
+    The arguments of a standalone `CiliumRelease`, which only installs Cilium. Pass a Kubernetes
+    provider in the resource options.
+    """
 
     version: pulumi.Input[str]
     """Chart version, such as `1.19.6`."""
     values: pulumi.Input[Mapping[str, Any]]
-    """All Helm values. `cilium_values` returns those that Oxide uses."""
+    """The complete Helm values. Call `cilium_values` to get the values that Oxide would use."""
     chart: NotRequired[pulumi.Input[str]]
     """Chart name, path or `oci://` reference. Default: `cilium`."""
     repository: NotRequired[pulumi.Input[str] | None]
@@ -49,11 +52,20 @@ class CiliumReleaseArgs(TypedDict):
     timeout: NotRequired[int]
     """How long Helm waits for Cilium's pods, in seconds. Default: 900."""
     kubeconfig: NotRequired[pulumi.Input[str] | None]
-    """Kubeconfig for cleaning up after a killed Helm operation. Default: no cleanup."""
+    """
+    Kubeconfig with which Oxide repairs the Helm release history if an earlier Helm operation was
+    killed. Default: no repair.
+    """
     take_ownership: NotRequired[bool]
-    """Whether Helm adopts Cilium's objects from a restored etcd snapshot. Default: false."""
+    """
+    Whether Helm adopts Cilium objects that already exist, as they do after an etcd restore.
+    Default: false.
+    """
     metadata_access: NotRequired[Sequence[Mapping[str, Any]]]
-    """Pods that can reach Hetzner's metadata service, by namespace and labels. Default: none."""
+    """
+    Pods that are allowed to reach Hetzner's metadata service. Each entry has a `namespace` and
+    optional pod `labels`. Default: none.
+    """
 
 
 class CiliumRelease(pulumi.ComponentResource):
@@ -62,8 +74,9 @@ class CiliumRelease(pulumi.ComponentResource):
 
         CiliumRelease("cilium", {"control_plane": plane, "hubble": "ui"})
 
-    Declare it last: it completes the cluster. It validates the arguments of all components, and
-    starts the rolling update, because nodes are only Ready with a CNI.
+    Declare it after all other components of the cluster. With `control_plane`, it validates the
+    arguments of all these components and declares their resources. It also declares the rolling
+    update of the nodes, which must follow Cilium because nodes are only Ready with a CNI.
     """
 
     status: pulumi.Output[str]
@@ -83,8 +96,9 @@ class CiliumRelease(pulumi.ComponentResource):
             cluster = args if isinstance(args, Assembly) else compose(name, args)
             opts = _options(cluster, opts)
             super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
-            # Under a new URN, the release would be adopted, and then uninstalled under the old one.
-            # So its name does not follow the component's, and only a destroy removes it.
+            # If the Helm release got a new URN, Pulumi would adopt it under the new URN and then
+            # uninstall it when it deletes the old one. So in a cluster of separate components, the
+            # resource is named after the cluster and has `retain_on_delete`.
             prefix = f"{cluster.config.cluster_name}-cilium" if cluster.is_composed else name
             self._declare(prefix, _arguments(cluster), opts, retain=cluster.is_composed or None)
             cluster.finish(self)
@@ -112,7 +126,7 @@ class CiliumRelease(pulumi.ComponentResource):
             kubeconfig=args.get("kubeconfig"),
             opts=child_options(self, opts, retain_on_delete=retain),
             timeout=args.get("timeout", RELEASE_TIMEOUT),
-            # Helm's own default. The provider would keep all revisions.
+            # 10 is Helm's own default. The Pulumi provider would keep all revisions.
             max_history=10,
             shared_secrets=HUBBLE_SECRETS,
             take_ownership=args.get("take_ownership", False),
@@ -130,16 +144,23 @@ class CiliumRelease(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions,
         retain: bool | None,
     ) -> None:
-        """Protect the servers' user_data, which contains the machine config with all keys."""
+        """
+        Declare the network policies that block pods from Hetzner's metadata service.
+
+        The service exposes a server's user_data, which contains the machine config with all its
+        keys.
+        """
         kubeconfig, timeout = args.get("kubeconfig"), args.get("timeout", RELEASE_TIMEOUT)
         for number, rule in enumerate(metadata_rules(args.get("metadata_access", ())), start=1):
             suffix = "" if number == 1 else f"-{number}"
             policy = f"{prefix}-metadata-policy{suffix}"
             hooks = None
             if kubeconfig:
-                # The operator creates the CRD once it is the leader. Helm does not wait for that.
+                # Cilium's operator creates the policy's CRD after it has won the leader election.
+                # Helm does not wait for that, so this hook does.
                 hooks = once_defined(policy, _POLICIES, "Cilium's operator", kubeconfig, timeout)
-            # The other policies are deleted when `metadata_access` no longer needs them.
+            # Retain only the first policy. The additional ones must be deleted when
+            # `metadata_access` no longer needs them.
             own = pulumi.ResourceOptions(hooks=hooks, retain_on_delete=None if suffix else retain)
             kubernetes.apiextensions.CustomResource(
                 policy,
@@ -153,8 +174,10 @@ class CiliumRelease(pulumi.ComponentResource):
 
 def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.ResourceOptions:
     """
-    Declare the objects that Cilium reads at startup, and return resource options that depend on
-    them.
+    Return the resource options for a cluster's `CiliumRelease`, merged with the `given` ones.
+
+    This also declares the Gateway API CRDs and the IPsec Secret if they are enabled. The options
+    depend on them, because Cilium reads them at startup.
     """
     needs = list(cluster.addons.before_cilium)
     if cluster.config.cilium.gateway_api:
@@ -182,7 +205,8 @@ def _ipsec_secret(cluster: Assembly) -> pulumi.Resource:
     key = IpsecKey(
         scope.name("cilium-ipsec-key"),
         IpsecKeyProps(key_id=cluster.config.cilium.ipsec_key_id),
-        # A new key must reach the cluster in the same run, or the state would lose the key in use.
+        # Generate a new key only once the provider is available. Otherwise the state could store a
+        # key that never reaches the cluster, and lose the key that is in use.
         scope.options(depends_on=[provider] if provider else None),
     )
     secret: pulumi.Resource = kubernetes.core.v1.Secret(

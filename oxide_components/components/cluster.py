@@ -1,4 +1,7 @@
-"""A whole cluster as one component. `assembly` declares its resources."""
+"""
+The `Cluster` component, which creates a whole cluster. The module `assembly` declares its
+resources.
+"""
 
 from collections.abc import Sequence
 from typing import Any, cast
@@ -41,13 +44,18 @@ class Cluster(pulumi.ComponentResource):
     talosconfig: pulumi.Output[str]
     """Admin configuration for talosctl (secret)."""
     join: JoinArgs
-    """The `join` argument for an additional `WorkerPool`. It contains the cluster's secrets."""
+    """
+    The value to pass as `join` to an additional `WorkerPool`. It contains the cluster's secrets.
+    """
     nodes: list[NodeInfo]
-    """All nodes except autoscaled ones: the control planes, then each pool."""
+    """All nodes except autoscaled ones: first the control planes, then the workers of each pool."""
     admin_cidrs: pulumi.Input[Sequence[str]]
     """CIDRs that can reach the Kubernetes API and the Talos API."""
     versions: dict[str, pulumi.Output[str]]
-    """The running versions of Talos, Kubernetes and Cilium. During an upgrade, the older ones."""
+    """
+    The running versions of Talos, Kubernetes and Cilium. While an upgrade is incomplete, the older
+    version is reported.
+    """
 
     def __init__(
         self,
@@ -56,9 +64,10 @@ class Cluster(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         """
-        Declare the cluster. If arguments are invalid, raise one `pulumi.RunError` that lists them.
+        Declare the cluster. Raises one `pulumi.RunError` that lists all invalid arguments, if there
+        are any.
 
-        `name` is the prefix of all resource names, and the default of `cluster_name`.
+        `name` is the prefix of all Pulumi resource names, and the default of `cluster_name`.
         """
         account = account_of(opts)
         check = with_run_error(ClusterConfig.of)
@@ -82,7 +91,10 @@ class Cluster(pulumi.ComponentResource):
 
     @property
     def outputs(self) -> dict[str, Any]:
-        """The stack outputs that the `oxide` command and pools in other stacks read."""
+        """
+        The values to export as stack outputs. The `oxide` command and worker pools in other stacks
+        read them.
+        """
         return dict(self._plane.outputs)
 
 

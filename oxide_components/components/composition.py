@@ -1,6 +1,9 @@
 """
-Converts the arguments of a composed cluster's components to settings, validates them, and declares
-the cluster.
+Builds a cluster that a program composes of separate components, such as `Network` and
+`ControlPlane`.
+
+The components' arguments are converted to the settings of a `Cluster` and validated together. Then
+the cluster's resources are declared.
 """
 
 import re
@@ -46,28 +49,34 @@ _LINKS: Final[Mapping[str, type[Part]]] = {
     "image": Image,
     "secrets": TalosSecrets,
 }
-"""The arguments of a `ControlPlane` that are components."""
+"""
+The arguments of `ControlPlane` whose values are other components, with the class that each must
+have.
+"""
 
 _EXPLICIT_KEYS: Final = "cluster_name, network_zone or config_contract"
 
 _PROGRAM_TIMEOUT: Final = 10.0
 """
-Timeout in seconds for the program to finish declaring resources. It is limited because a blocking
-call in the program may itself wait for the cluster.
+How long `_unless_misordered` waits for the user's program to finish, in seconds.
+
+Without a limit, the update would deadlock if the program makes a blocking call that waits for one
+of the cluster's resources.
 """
 
 _names: WeakKeyDictionary[Any, dict[str, str]] = WeakKeyDictionary()
 """
-For each running program, maps each cluster name to the `ControlPlane` that uses it, as named in
-messages.
+The cluster names that each running program has used. Each name maps to the title of its
+`ControlPlane`, such as `ControlPlane cp`, for error messages.
 """
 
 
 def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     """
-    Declare the resources of a composed cluster that precede Cilium.
+    Validate the components of a cluster, and declare the resources that must exist before Cilium.
 
-    Raises one RunError that lists the problems of all its components.
+    The components are found through `control_plane` in `cilium_spec`, the arguments of the
+    `CiliumRelease`. Raises one RunError that lists the problems of all components.
     """
     title = f"CiliumRelease {cilium_name}"
     plane = open_control_plane(title, cilium_spec)
@@ -79,7 +88,8 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     scope = Operations(plane, labelled(lambda: identity.uid)).scope
     identity = declare_identity(config, scope, _unless_misordered(plane))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
-    # The first pool of the settings is the default pool, which is empty here.
+    # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has
+    # no component.
     pools: Any = list(zip(plane.pools, config.pools[1:], strict=True))
     parts = Parts(**links, control_plane=plane, pools=pools)
     return Assembly(config, account, identity, parts, scope)
@@ -87,7 +97,9 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
 
 def _claim_name(name: str, plane: ControlPlane) -> None:
     """
-    Reject a second cluster with this name. Two clusters would share the stack's name by default.
+    Register a cluster name, and raise RunError if another cluster in this program already uses it.
+
+    This happens easily, because the name of every cluster defaults to the stack's name.
     """
     program = running_program()
     owner = _names.setdefault(program, {}).setdefault(name, plane.title) if program else plane.title
@@ -100,9 +112,12 @@ def _claim_name(name: str, plane: ControlPlane) -> None:
 
 def _unless_misordered(plane: ControlPlane) -> pulumi.Output[list[pulumi.Resource]]:
     """
-    Stop the update if a `WorkerPool` is declared after the `CiliumRelease`.
+    Return a `depends_on` value that fails if the program declares a `WorkerPool` after the
+    `CiliumRelease`.
 
-    Pulumi would otherwise continue with the resources that the failed program has already declared.
+    The value resolves when the program has ended, or after `_PROGRAM_TIMEOUT`. The late
+    `WorkerPool` raises an error itself, but Pulumi would still deploy the resources that were
+    declared before it.
     """
     deadline = time.monotonic() + _PROGRAM_TIMEOUT
 
@@ -134,7 +149,7 @@ class _Specs:
         self._report(plane.title, self._conflicts())
 
     def validated(self, account: Account) -> ClusterConfig:
-        """Run the checks of the settings. Raises ConfigError with all problems."""
+        """Validate the collected settings and return them. Raises ConfigError with all problems."""
         try:
             config = ClusterConfig.of(
                 pulumi.get_stack(), self._settings, account=account, told=self._translated
@@ -169,7 +184,8 @@ class _Specs:
             for group in groups:
                 target = target.setdefault(group, {})
             value = self._plain(title, name, spec[name])
-            # The argument for a whole group, such as `backup`, can be invalid.
+            # `target` is not a dictionary if the user gave an invalid value for a whole group of
+            # settings, such as `backup`. Validation reports that later.
             if value is not None and isinstance(target, dict):
                 target[key] = value
 
@@ -199,8 +215,11 @@ class _Specs:
 
     def _conflicts(self) -> Iterator[Problem]:
         """
-        Yield a problem for each argument that would have no effect, or that would split the
-        cluster.
+        Yield a problem for each nested setting that must be passed to a different component, and
+        for each component whose hcloud provider differs from that of the `ControlPlane`.
+
+        Such a setting would have no effect. Different providers could spread the cluster over
+        several Hetzner projects.
         """
         plane = self._plane
         for group, key, owner in (
@@ -229,7 +248,10 @@ class _Specs:
 
     def _translated(self, problem: Problem) -> Problem | None:
         """
-        Reword a problem so that it names the component's argument instead of the stack setting.
+        Reword a validation problem so that it names the component's argument instead of the stack
+        setting.
+
+        Return None if the problem does not apply to a cluster of separate components.
         """
         path, title = problem.setting, problem.namespace or self._plane.title
         if entry := re.match(r"workerPools\[(\d+)\]\.?", path):
@@ -237,7 +259,8 @@ class _Specs:
             names = [one["name"] for one in self._settings["workerPools"]]
             is_first = names[index] not in names[:index]
             if path == "name" and names[index] == DEFAULT_WORKER_POOL and is_first:
-                # The settings reserve this name for their default pool, which is empty here.
+                # Stack settings reserve this name for the default worker pool. That pool is empty
+                # here, so one `WorkerPool` may use the name.
                 return None
             title = self._plane.pools[index].title
         elif argument := argument_at(path):

@@ -1,4 +1,7 @@
-"""The control plane: its servers, the bootstrap of the cluster, and access to it."""
+"""
+The `ControlPlane` component: the control plane servers, the etcd bootstrap and the cluster's
+credentials.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -46,7 +49,10 @@ from .talos_secrets import TalosSecrets
 
 
 class ControlPlaneSpec(ControlPlaneSettings):
-    """The arguments of a `ControlPlane`, including the settings of its whole cluster."""
+    """
+    The arguments of a `ControlPlane` that forms a cluster together with other components. They
+    include the cluster-wide settings.
+    """
 
     network: Network
     """The cluster's network."""
@@ -55,18 +61,23 @@ class ControlPlaneSpec(ControlPlaneSettings):
     secrets: TalosSecrets
     """The cluster's CAs and tokens."""
     firewall: NotRequired[Firewall]
-    """The cluster's firewalls. Required unless `public_nodes` is `none`. Default: none."""
+    """
+    The cluster's firewalls. Required unless `public_nodes` of the `Network` is `none`. Default:
+    none.
+    """
 
 
 class ControlPlane(Part):
     """
-    The control planes of a cluster. It bootstraps etcd and provides the cluster's credentials.
+    The control plane nodes of a cluster. This component bootstraps etcd and provides the cluster's
+    credentials.
 
         parts = {"network": network, "firewall": firewall, "image": image, "secrets": secrets}
         plane = ControlPlane("cp", {**parts, "count": 3, "server_type": "cx33"})
 
-    A new version, patch or server type reaches the nodes one at a time, and replaces no server.
-    Declare the `WorkerPool`s next, and then the `CiliumRelease`, which completes the cluster.
+    A new version, config patch or server type is applied in place, to one node at a time. No server
+    is replaced. After this component, declare the `WorkerPool`s and then the `CiliumRelease`, which
+    completes the cluster.
     """
 
     endpoint: pulumi.Output[str]
@@ -74,32 +85,50 @@ class ControlPlane(Part):
     kubeconfig: pulumi.Output[str]
     """Admin kubeconfig with a context for each control plane (secret)."""
     provider_kubeconfig: pulumi.Output[str]
-    """Admin kubeconfig for a Kubernetes provider (secret). It does not depend on a DNS record."""
+    """
+    Admin kubeconfig for a Pulumi Kubernetes provider (secret). It points to the IP address of a
+    control plane, so it needs no DNS record.
+    """
     talosconfig: pulumi.Output[str]
     """Admin configuration for talosctl (secret)."""
     outputs: dict[str, Any]
     """
-    The stack outputs that the `oxide` command reads, as in `Cluster`. Only set in a composed
-    cluster.
+    The values to export as stack outputs, which the `oxide` command reads. Available once the
+    cluster's `CiliumRelease` is declared, and never on a standalone `ControlPlane`.
     """
     join: JoinArgs
-    """The `join` argument for a `WorkerPool` in another stack. Only set in a composed cluster."""
+    """
+    The value to pass as `join` to a `WorkerPool` in another stack. Available once the cluster's
+    `CiliumRelease` is declared, and never on a standalone `ControlPlane`.
+    """
     nodes: list[NodeInfo]
     """The control planes, in index order."""
     targets: list[hcloud.LoadBalancerTarget]
-    """The targets of the API load balancer. Empty without one."""
+    """The targets of the API load balancer. Empty if the cluster has no load balancer."""
     endpoints: list[Endpoint]
     """Name and IP addresses of each control plane. They are known before the servers exist."""
     ways_in: list[Mapping[str, pulumi.Input[str]]]
-    """The entries of `endpoints` as dictionaries, for `control_planes` in `JoinArgs`."""
+    """
+    The entries of `endpoints` as dictionaries, which is the format of `control_planes` in
+    `JoinArgs`.
+    """
     roster: Roster
-    """The resource that lists the desired nodes, and drains and resets removed ones."""
+    """
+    The resource that lists the desired nodes. It drains and resets each node that is removed from
+    the list.
+    """
     gate: ApiGate
     """The resource that waits until the Kubernetes API is ready."""
     has_checked_address: pulumi.Output[bool] | None
-    """Whether the API in `provider_kubeconfig` was ready in this run. None with one node."""
+    """
+    Whether this run has confirmed that the API server in `provider_kubeconfig` is ready. None if
+    the cluster has only one control plane.
+    """
     kubernetes_version: pulumi.Input[str]
-    """Kubernetes version of new servers: the one that the API servers run before this update."""
+    """
+    The Kubernetes version that new servers get. It is the version that the API servers run before
+    this update.
+    """
 
     def __init__(
         self,
@@ -112,10 +141,10 @@ class ControlPlane(Part):
     ) -> None:
         """
         Args:
-            protect: Whether Pulumi rejects the deletion of the first node's primary IP. A cluster's
-                `deletion_protection` does the same.
-            after: Resources that must exist before the first server, and until the last one is
-                deleted.
+            protect: Whether Pulumi rejects the deletion of the first node's primary IP. The setting
+                `deletion_protection` also enables this protection.
+            after: Resources that are created before the first server, and deleted after the last
+                server.
         """
         require_mapping(f"ControlPlane {name}", args)
         self._is_protected, self._after = protect, list(after)
@@ -124,7 +153,8 @@ class ControlPlane(Part):
         self.provider_guard = ProviderGuard()
         if not is_explicit(args):
             if args.get("credentials"):
-                # A provider can use the kubeconfig before the settings have been parsed.
+                # Start to watch for Kubernetes providers now. The program can declare one with this
+                # cluster's kubeconfig before the settings are parsed.
                 self.provider_guard.watch()
             is_protected = args.get("deletion_protection") is not False
             opts = with_own_provider(name, opts, protected=is_protected)
@@ -135,7 +165,12 @@ class ControlPlane(Part):
         self._declare_standalone(cast(ControlPlaneArgs, args))
 
     def _declare_standalone(self, args: ControlPlaneArgs) -> None:
-        """Declare the control planes with their own validation and rolling update."""
+        """
+        Declare the control planes from `ControlPlaneArgs`.
+
+        No `Assembly` manages a standalone component, so this method also declares the validation of
+        the machine config and the rolling update.
+        """
         cluster, first = args["cluster"], _planned(args)[0]
         node = NodeFacts(name=first.name, pool=first.pool, public=bool(args.get("public", True)))
         patches = args.get("config_patches", ())
@@ -165,12 +200,15 @@ class ControlPlane(Part):
         upgrade_held: str = "",
     ) -> None:
         """
-        Declare everything from the IP addresses to the kubeconfig. Programs do not call this.
+        Declare the primary IPs, servers, etcd bootstrap and kubeconfig. For Oxide's internal use.
 
         Args:
-            before_roster: What else the roster waits for. It may use the endpoints and configs.
-            unused_addresses: Locations of the primary IPs that have no server, by node.
-            upgrade_held: The setting that pauses the Kubernetes upgrade. Empty for none.
+            before_roster: Additional dependencies of the `Roster` resource, which removes unwanted
+                nodes and precedes the servers. They may use the endpoints and machine configs.
+            unused_addresses: The current location of each primary IP that is not assigned to a
+                server, by node name.
+            upgrade_held: The name of the setting that pauses the Kubernetes upgrade, or "" if the
+                upgrade is not paused.
         """
         planned, servers = _planned(args), self._server_pool(args)
         everyone = [*planned, *(load(PlannedNode, one) for one in args.get("workers", ()))]
@@ -319,7 +357,10 @@ class ControlPlane(Part):
         return Bootstrap(self._scope.name("bootstrap"), props, options)
 
     def _declare_targets(self, args: ControlPlaneArgs, bootstrap: Bootstrap) -> None:
-        """Declare a target for each server, so that each can be removed before its restart."""
+        """
+        Declare one load balancer target for each control plane, so that a server can be taken out
+        of the load balancer before it restarts.
+        """
         balancer = args.get("load_balancer")
         self.targets = [
             hcloud.LoadBalancerTarget(
@@ -379,7 +420,12 @@ def _primary_ips(
     protect: bool,
     unused: Mapping[str, str] | None,
 ) -> list[hcloud.PrimaryIp | None]:
-    """Declare the control planes' primary IPs. An unassigned IP is moved to its node's location."""
+    """
+    Declare a primary IP for each control plane. The entries are None if the servers are private.
+
+    `unused` has the location of each unassigned IP, by node name. If that location differs from the
+    node's, the IP is replaced with one in the node's location.
+    """
     return [
         servers.primary_ip(
             node,
@@ -393,7 +439,10 @@ def _primary_ips(
 
 
 def _certificate_patches(args: ControlPlaneArgs) -> list[pulumi.Input[str]]:
-    """Return a patch that adds the load balancer's IP addresses to the API's certificate."""
+    """
+    Return a machine config patch that adds the load balancer's IP addresses to the API server's
+    certificate. The list is empty without a load balancer.
+    """
     if not (balancer := args.get("load_balancer")):
         return []
     private, public = balancer["private_address"], balancer["public_addresses"]

@@ -1,4 +1,4 @@
-"""The explicit arguments of `ControlPlane`, and their validation."""
+"""The arguments of a standalone `ControlPlane`, and their validation."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NotRequired, TypedDict
@@ -17,10 +17,16 @@ from .api_load_balancer import LoadBalancerAccess
 
 
 class ControlPlaneArgs(TypedDict):
-    """The explicit arguments of a standalone `ControlPlane`."""
+    """
+    The arguments of a standalone `ControlPlane`, which gets IDs and credentials instead of other
+    components.
+    """
 
     cluster: ClusterArgs
-    """Values that all nodes share. Each of its `control_plane_addresses` gets a control plane."""
+    """
+    Values that all nodes share. One control plane is created for each entry of its
+    `control_plane_addresses`.
+    """
     server_type: pulumi.Input[str]
     """Hetzner server type of the control planes."""
     location: pulumi.Input[str]
@@ -38,7 +44,7 @@ class ControlPlaneArgs(TypedDict):
     fallback_server_types: NotRequired[Sequence[str]]
     """Server types to try, in this order, if `server_type` is sold out. Default: none."""
     public: NotRequired[bool]
-    """Whether the servers get public IP addresses. Cannot change. Default: true."""
+    """Whether the servers get public IP addresses. Cannot be changed later. Default: true."""
     ipv6: NotRequired[bool]
     """Whether new servers also get a public IPv6 network. Default: true."""
     rdns: NotRequired[str | None]
@@ -48,32 +54,46 @@ class ControlPlaneArgs(TypedDict):
     config_patches: NotRequired[Sequence[str]]
     """Strategic merge patches for the control planes, as YAML. Default: none."""
     workers: NotRequired[Sequence[RosterNode | PlannedNode]]
-    """Workers that are drained when you remove them from this list. Default: none."""
+    """
+    The cluster's workers. If you remove a worker from this list, it is drained. Default: none.
+    """
     autoscaled_pools: NotRequired[Sequence[str]]
     """Names of the pools whose nodes the cluster autoscaler creates. Default: none."""
     drain_timeout: NotRequired[int]
     """Timeout for draining one node, in seconds. Default: 600."""
     wait_for: NotRequired[Sequence[Mapping[str, Any]]]
-    """Conditions that must hold before each drain, as in `Cluster.join`. Default: none."""
+    """
+    Conditions that must be met before each node is drained, in the format of `wait_for` in
+    `Cluster.join`. Default: none.
+    """
     restore_from: NotRequired[str | None]
-    """Path of an etcd snapshot to restore if no control plane has data. Default: none."""
+    """Path of an etcd snapshot. It is restored if no control plane has etcd data. Default: none."""
     moved_from: NotRequired[Sequence[str]]
-    """IP addresses of old control planes that must be off before the restore. Default: none."""
+    """
+    IP addresses of the control planes of a cluster that you migrate from. The restore is blocked
+    while one of them is running. Default: none.
+    """
     addons: NotRequired[Sequence[str]]
     """
-    Add-ons that cannot be removed from this list while they are in use: `cloudController`, `csi`
-    and `csi.encryptedStorageClass`. Default: none.
+    The enabled add-ons, out of `cloudController`, `csi` and `csi.encryptedStorageClass`. Removing
+    an entry is rejected while objects in the cluster depend on that add-on. Default: none.
     """
 
 
 def is_explicit(args: Mapping[str, Any]) -> bool:
-    """Whether these are `ControlPlaneArgs` rather than a `ControlPlaneSpec`."""
+    """
+    Return whether `args` are `ControlPlaneArgs`, for a standalone component, rather than a
+    `ControlPlaneSpec`.
+    """
     own = ControlPlaneArgs.__required_keys__ - {"server_type", "location"}
     return "network" not in args and not own.isdisjoint(args)
 
 
 def explicit_problems(args: Mapping[str, Any]) -> Iterator[Problem]:
-    """Yield wrong arguments, including those that would only fail after servers exist."""
+    """
+    Yield a problem for each invalid entry of `ControlPlaneArgs`. This includes mistakes that would
+    otherwise fail only after the servers have been created.
+    """
     spec = "pass the components network, firewall, image and secrets instead"
     yield from key_problems(args, ControlPlaneArgs, spec)
     if (cluster := args.get("cluster")) is None:

@@ -33,20 +33,23 @@ from .spec_types import FirewallSpec
 
 
 class FirewallArgs(TypedDict):
-    """The explicit arguments of a standalone `Firewall`."""
+    """The arguments of a standalone `Firewall`, which is not passed to a `ControlPlane`."""
 
     cluster_name: str
     """Name of the cluster. The names of the firewalls begin with it."""
     admin_cidrs: pulumi.Input[Sequence[str]]
     """IPv4 or IPv6 CIDRs that can reach the Talos API (50000) and the Kubernetes API (6443)."""
     allow_public_api: NotRequired[bool]
-    """Whether the other arguments may open these APIs to the internet. Default: false."""
+    """
+    Whether `admin_cidrs`, the ingress ports and `extra_rules` may open the Talos API and the
+    Kubernetes API to the internet. Default: false.
+    """
     worker_ingress_ports: NotRequired[Sequence[int]]
     """TCP ports of the workers that are open to the internet. Default: 80 and 443."""
     control_plane_ingress_ports: NotRequired[Sequence[int]]
     """TCP ports of the control planes that are open to the internet. Default: none."""
     extra_rules: NotRequired[Sequence[ExtraRule]]
-    """Additional rules. Default: none."""
+    """Additional firewall rules. Default: none."""
 
 
 class Firewall(Part):
@@ -81,7 +84,12 @@ class Firewall(Part):
         self.declare(explicit)
 
     def declare(self, args: FirewallArgs, current: str = "") -> None:
-        """Declare the firewalls, which also allow the CIDR `current`. Programs do not call this."""
+        """
+        Declare the two firewalls. For Oxide's internal use.
+
+        `current` is the CIDR of the machine that runs Pulumi, or "". It is allowed in addition to
+        `admin_cidrs`.
+        """
         self.control_plane_id = self._firewall("controlPlane", args, current)
         self.worker_id = self._firewall("worker", args, current)
         self.register_outputs(
@@ -90,7 +98,7 @@ class Firewall(Part):
 
     def _firewall(self, role: Role, args: FirewallArgs, current: str) -> pulumi.Output[int]:
         def rules(admin_cidrs: Sequence[str]) -> list[hcloud.FirewallRuleArgs]:
-            # The provider rejects empty values.
+            # The hcloud provider rejects empty values, so pass None instead.
             return [
                 hcloud.FirewallRuleArgs(**{key: value or None for key, value in vars(one).items()})
                 for one in finished_rules(role, args, admin_cidrs, current)
@@ -111,7 +119,12 @@ class Firewall(Part):
 def finished_rules(
     role: Role, args: FirewallArgs, admin_cidrs: Sequence[str], current: str = ""
 ) -> list[Rule]:
-    """Return the rules for a role. Raises ConfigError if the resolved `admin_cidrs` are invalid."""
+    """
+    Return all firewall rules for the control planes or for the workers.
+
+    `admin_cidrs` is the resolved value of that argument, and `current` is an additional admin CIDR.
+    Raises ConfigError if the CIDRs are invalid or if there are too many rules.
+    """
     # In the preview of a new cluster, the detected CIDRs can be an empty list.
     if admin_cidrs:
         allow_public = args.get("allow_public_api", False)
@@ -125,7 +138,10 @@ def finished_rules(
 
 
 def _ports(role: Role, args: FirewallArgs) -> dict[str, int]:
-    """Return the open ports of a role by their paths in the arguments."""
+    """
+    Return the ingress ports of a role. Each key names the port's argument for error messages, such
+    as `workerIngressPorts[0]`.
+    """
     workers = args.get("worker_ingress_ports", DEFAULT_WORKER_INGRESS_PORTS)
     ports = workers if role == "worker" else args.get("control_plane_ingress_ports", ())
     return {f"{role}IngressPorts[{index}]": port for index, port in enumerate(ports)}
@@ -133,8 +149,10 @@ def _ports(role: Role, args: FirewallArgs) -> dict[str, int]:
 
 def _risks(args: FirewallArgs) -> Iterator[Problem]:
     """
-    Yield warnings about risky rules. They assume the default tunnel port and time server, because a
-    standalone firewall does not know the actual ones.
+    Yield warnings about risky rules of a standalone `Firewall`.
+
+    The checks assume Cilium's default tunnel port and the default time server, because the
+    component does not know the cluster's settings.
     """
     extra, allow_public = args.get("extra_rules", ()), args.get("allow_public_api", False)
     if isinstance(admins := args["admin_cidrs"], list | tuple):

@@ -1,4 +1,7 @@
-"""The resources that precede the servers: network, firewalls, load balancer, images and keys."""
+"""
+Declares the resources that must exist before the servers: network, firewalls, load balancer, SSH
+key, Talos snapshots and machine secrets.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -36,13 +39,17 @@ class FoundationParts:
     firewall: Firewall | None
     """None if no node has a public IP address: Hetzner attaches no firewall to such servers."""
     image: Image | None
-    """None in a `Cluster`, whose snapshots are its own children."""
+    """
+    None in a `Cluster`, which has no `Image` component and is itself the parent of the snapshots.
+    """
 
 
 class Foundation:
     """
-    Declares the network, firewalls, load balancer, images and secrets, and keeps them for the
-    nodes.
+    Declares the resources that must exist before the servers: network, firewalls, load balancer,
+    SSH key, Talos snapshots and machine secrets.
+
+    The code that declares the nodes reads these resources from the object's attributes.
     """
 
     def __init__(
@@ -64,7 +71,8 @@ class Foundation:
     @property
     def for_new_servers(self) -> list[pulumi.Resource]:
         """
-        The resources that a server needs only while it is created. Servers do not depend on them.
+        The Talos snapshots and the SSH key, which are only needed to create a server. The state
+        records no dependency of the servers on them.
         """
         return [*self.own_images.values(), self.ssh_key]
 
@@ -84,7 +92,8 @@ class Foundation:
     def _declare_firewalls(self) -> pulumi.Input[Sequence[str]]:
         """Declare the firewalls, and return the CIDRs that can reach the APIs."""
         config, ports = self.config, self.config.firewall.worker_ports
-        # CIDRs from the settings are known in a preview. Detected ones may not be.
+        # Prefer the CIDRs from the settings, which are known in every preview. The autodetected
+        # CIDRs are not known before the `ClusterIdentity` has stored them.
         fixed = config.fixed_admin_cidrs if config.admin_cidrs else self.identity.admin_cidrs
         current = with_run_error(current_cidr)() if config.allows_current else ""
         args = FirewallArgs(
@@ -138,8 +147,9 @@ class Foundation:
 
     def _snapshot(self, architecture: str, image: Image | None) -> TalosImage:
         config = self.config
-        # Not the component's name: after a rename, the old resource would delete the snapshot that
-        # the new one has adopted.
+        # Name the resource after the cluster, not after the `Image` component. Otherwise a rename
+        # of the component would create a new resource that adopts the snapshot, and deleting the
+        # old resource would delete that snapshot.
         name = f"{config.cluster_name}-image" if image else self.scope.name("image")
         props = TalosImageProps(
             cluster_name=config.cluster_name,
@@ -154,7 +164,8 @@ class Foundation:
             image or self.scope.parent,
             image.options if image else None,
             provider=self.scope.parent.get_provider(TalosImage.type_token),
-            # Network names are unique, so a cluster whose name is taken pays for no image.
+            # Wait for the network, whose creation fails if another cluster has this name. No billed
+            # server is then created to build the snapshot.
             depends_on=[self.network.last],
         )
         snapshot = TalosImage(f"{name}-{architecture}", props, options)
@@ -162,7 +173,13 @@ class Foundation:
         return snapshot
 
     def _declare_secrets(self) -> Rotation | None:
-        """Declare the cluster's secrets. After a CA rotation, their outputs contain the new CAs."""
+        """
+        Declare the cluster's machine secrets. Return a `Rotation` if `credentials.generation` is
+        above 1, and otherwise None.
+
+        With a `Rotation`, the outputs of `TalosSecrets` are replaced with ones that contain the
+        rotated CAs.
+        """
         args = TalosSecretsArgs(
             config_contract=self.identity.contract, secrets_file=self.config.backup.secrets_file
         )

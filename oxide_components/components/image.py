@@ -33,6 +33,8 @@ class Image(Part):
         super().__init__(_TYPE, name, opts, args)
 
     def finish(self, ids: pulumi.Input[Images]) -> None:
-        """Set the outputs after `Foundation` has declared the snapshots."""
+        """
+        Set the output `ids`. Called once the cluster's snapshots have been declared or looked up.
+        """
         self.ids = pulumi.Output.from_input(ids)
         self.register_outputs({"ids": self.ids})

@@ -15,7 +15,10 @@ from .spec_types import NetworkSpec
 
 
 class NetworkArgs(TypedDict):
-    """The explicit arguments of a standalone `Network`. The CIDRs cannot change later."""
+    """
+    The arguments of a standalone `Network`, which is not passed to a `ControlPlane`. The CIDRs
+    cannot be changed later.
+    """
 
     cluster_name: str
     """Name of the cluster, and of the network."""
@@ -28,7 +31,10 @@ class NetworkArgs(TypedDict):
     network_zone: str
     """Hetzner network zone, such as `eu-central`."""
     network_id: NotRequired[int | None]
-    """ID of an existing network with `cidr`, which a destroy keeps. Default: a new network."""
+    """
+    ID of an existing network to use. Its CIDR must equal `cidr`. A destroy does not delete it.
+    Default: a new network.
+    """
     nat_gateway: NotRequired[str | None]
     """Private IP address of a NAT gateway, for the network's default route. Default: no route."""
 
@@ -47,7 +53,7 @@ class Network(Part):
     worker_subnet_id: pulumi.Output[str]
     """ID of the workers' subnet."""
     last: pulumi.Resource
-    """The child that is created last. Depend on it to wait for the whole network."""
+    """The child resource that is created last. Depend on it to wait for the whole network."""
 
     def __init__(
         self,
@@ -59,8 +65,8 @@ class Network(Part):
     ) -> None:
         """
         Args:
-            protect: Whether Pulumi rejects the deletion of the network. A cluster's
-                `deletion_protection` does the same.
+            protect: Whether Pulumi rejects the deletion of the network. The setting
+                `deletion_protection` also enables this protection.
         """
         require_mapping(f"Network {name}", args)
         self._is_protected = protect
@@ -73,11 +79,12 @@ class Network(Part):
         self.declare(cast(NetworkArgs, args))
 
     def declare(self, args: NetworkArgs, *, protect: bool = False) -> None:
-        """Declare the network and its subnets. Programs do not call this."""
+        """Declare the network and its subnets. For Oxide's internal use."""
         name, existing = self.pulumi_resource_name, args.get("network_id") or 0
         network = None if existing else self._network(args, protect=protect or self._is_protected)
         self.network_id = network.id.apply(int) if network else pulumi.Output.from_input(existing)
-        # Hetzner makes one change to a network at a time, and each retry waits longer.
+        # Create the route and the subnets one after another. Hetzner allows one change to a network
+        # at a time, and the provider waits longer with each retry.
         before: list[pulumi.Resource] = []
         if nat_gateway := args.get("nat_gateway"):
             route = hcloud.NetworkRoute(
@@ -112,7 +119,8 @@ class Network(Part):
         )
 
     def _network(self, args: NetworkArgs, *, protect: bool) -> hcloud.Network:
-        # After a refresh, the provider would disable what a user has enabled at Hetzner.
+        # Users may enable these options directly at Hetzner. After a refresh, the provider would
+        # otherwise disable them again.
         ignored = ["delete_protection", "expose_routes_to_vswitch"]
         return hcloud.Network(
             self.pulumi_resource_name,

@@ -1,4 +1,4 @@
-"""The parent of the resources that belong to a composed cluster as a whole."""
+"""The parent of the cluster-wide resources in a cluster that is composed of separate components."""
 
 from typing import Final
 
@@ -13,15 +13,18 @@ _TYPE: Final = "oxide:index:Operations"
 
 class Operations(pulumi.ComponentResource):
     """
-    Holds what `Cluster` has as its own children, such as the identity and the rolling update.
+    The parent of cluster-wide resources, such as the `ClusterIdentity` and the rolling update, in a
+    program that uses `ControlPlane` instead of `Cluster`.
 
-    It is a sibling of the `ControlPlane`. The rolling update waits for Cilium and the workers, so
-    as a child it would deadlock a program in which they have `depends_on=[plane]`.
+    It is a sibling of the `ControlPlane`, not a child. The rolling update waits for Cilium and the
+    workers. If these have `depends_on=[plane]`, they wait for all children of the `ControlPlane`,
+    so a rolling update among those children would deadlock.
     """
 
     def __init__(self, plane: Part, opts: pulumi.ResourceOptions | None = None) -> None:
         name, given = plane.pulumi_resource_name, plane.options or pulumi.ResourceOptions()
-        # An alias that is a whole URN has the type of the control plane.
+        # Inherit the control plane's aliases, except for full URNs: a URN contains the type
+        # `ControlPlane`, so it cannot refer to this component.
         aliases = [one for one in given.aliases or () if isinstance(one, pulumi.Alias)]
         own = pulumi.ResourceOptions(parent=given.parent, aliases=aliases)
         super().__init__(_TYPE, name, {}, providers_of(plane).merge(own).merge(opts))
@@ -30,6 +33,9 @@ class Operations(pulumi.ComponentResource):
 
 
 def providers_of(plane: pulumi.Resource) -> pulumi.ResourceOptions:
-    """Return options with the providers of a control plane, for the other parts of its cluster."""
+    """
+    Return resource options with the oxide, hcloud and talos providers of a `ControlPlane`, so that
+    other components of its cluster use the same providers.
+    """
     providers = (plane.get_provider(f"{one}:index:Any") for one in ("oxide", "hcloud", "talos"))
     return pulumi.ResourceOptions(providers=[one for one in providers if one])

@@ -1,14 +1,15 @@
 """
-The base class of the components from which a cluster is composed.
+The base class of the components from which a cluster is composed, such as `Network`.
 
-Each accepts two kinds of arguments:
+Each of these components, except for `Image`, accepts two kinds of arguments:
 
-- A spec, such as `NetworkSpec`. The component is part of a cluster. It only keeps the spec, and
-  `Assembly` declares its resources once the specs of all parts have been validated together.
-- Explicit arguments, such as `NetworkArgs`. The component is standalone, and declares its resources
-  in its constructor.
+- A spec, such as `NetworkSpec`, makes the component part of a cluster. The constructor only stores
+  the spec. `Assembly` declares the resources later, once the specs of all components have been
+  validated together.
+- Explicit arguments, such as `NetworkArgs`, make the component standalone. The constructor declares
+  the resources immediately.
 
-Both end in the component's `declare` method.
+Both cases share the component's `declare` method, which declares the child resources.
 """
 
 import inspect
@@ -33,15 +34,16 @@ class Part(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions | None,
         spec: Mapping[str, Any] | None = None,
     ) -> None:
-        # Private, because `pulumi.export` of a component shows its public attributes, and a spec
-        # can contain credentials.
+        # The attribute is private, because `pulumi.export` of a component shows its public
+        # attributes, and the arguments can contain credentials.
         self._spec: Mapping[str, Any] | None = _copied(spec)
         self._options = opts
         self._identity: ClusterIdentity | None = None
         if spec is not None:
             opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid))
-            # Only the children wait. The roster needs the machine configs of a pool, so a pool
-            # that itself waited for its control plane would never be created.
+            # Apply `depends_on` only to the children. A `WorkerPool` that itself waited for its
+            # `ControlPlane` would deadlock, because the control plane's `Roster` resource waits for
+            # the pool's machine configs.
             opts.depends_on = None
         super().__init__(type_token, name, {}, opts)
         if spec is not None:
@@ -54,7 +56,7 @@ class Part(pulumi.ComponentResource):
 
     @property
     def options(self) -> pulumi.ResourceOptions | None:
-        """The component's options. Its children inherit `depends_on` from them."""
+        """The component's resource options. Its child resources inherit `depends_on` from them."""
         return self._options
 
     @property
@@ -66,11 +68,19 @@ class Part(pulumi.ComponentResource):
 
     @property
     def title(self) -> str:
-        """The type and name with which messages about the component begin."""
+        """
+        The component's type and name, such as `Network main`. Messages about the component begin
+        with it.
+        """
         return f"{self.pulumi_resource_type.rpartition(':')[2]} {self.pulumi_resource_name}"
 
     def attach(self, identity: ClusterIdentity) -> None:
-        """Make the children wait for the cluster's identity, and label them with its uid."""
+        """
+        Add this component to the cluster that `identity` belongs to.
+
+        Child resources that are declared afterwards depend on `identity`, and those at Hetzner get
+        the cluster's uid as a label.
+        """
         self._identity = identity
         after = pulumi.ResourceOptions(depends_on=[identity])
         self._options = pulumi.ResourceOptions.merge(self.options, after)
@@ -86,8 +96,11 @@ class Part(pulumi.ComponentResource):
 
     def _require_cluster(self) -> ClusterIdentity:
         """
-        Fail the program if no cluster has included this component, because Pulumi would delete its
-        resources.
+        Return the `ClusterIdentity`, or raise RunError if the component was never added to a
+        cluster.
+
+        Such a component declares no child resources, so without the error Pulumi would delete the
+        existing ones.
         """
         if self.identity is None:
             raise pulumi.RunError(
@@ -97,11 +110,17 @@ class Part(pulumi.ComponentResource):
             )
         return self.identity
 
-    # Type checkers would accept any attribute of a class with this method.
+    # Hide `__getattr__` from type checkers, which would otherwise accept any attribute name.
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:
-            """Return an output that the program reads before the cluster has been assembled."""
+            """
+            Let a program read an output attribute before the component's resources have been
+            declared.
+
+            Returns an output that resolves to the attribute's later value. Raises RunError for an
+            attribute that is not an output, because it cannot be deferred.
+            """
             own = (one for one in type(self).__mro__ if issubclass(one, Part) and one is not Part)
             hints = {key: hint for one in own for key, hint in inspect.get_annotations(one).items()}
             if name not in hints or self.spec is None or self.identity:
@@ -116,10 +135,12 @@ class Part(pulumi.ComponentResource):
 
 def _copied(value: Any, above: tuple[int, ...] = ()) -> Any:
     """
-    Copy the dictionaries and lists in the arguments, because the program may change them before
-    they are read.
+    Return a deep copy of the dictionaries, lists and sets in a component's arguments.
+
+    The arguments are only read when the cluster is complete, and the program may modify its own
+    objects before then. `above` has the IDs of the enclosing containers, to detect cycles.
     """
-    # Validation reports a circular reference.
+    # Stop at a circular reference. Validation reports it later.
     if id(value) in above:
         return value
     if isinstance(value, Mapping):

@@ -11,9 +11,10 @@ from oxide_components.facts.rotation import PAGE
 
 class ProviderGuard:
     """
-    Checks the providers that use one cluster's kubeconfig. It works only in Python programs.
+    Rejects Kubernetes providers that use a cluster's kubeconfig but have no `cluster_identifier`.
 
-    Without `cluster_identifier`, a new CA makes Pulumi replace all resources of the provider.
+    After a CA rotation, Pulumi would replace all resources of such a provider. The check works only
+    in Python programs.
     """
 
     def __init__(self) -> None:
@@ -22,8 +23,8 @@ class ProviderGuard:
 
     def watch(self) -> None:
         """
-        Start to observe the providers that the program declares. They are rejected only if
-        `enforce` is called.
+        Start to inspect the Kubernetes providers that the program declares from now on. No provider
+        is rejected unless `enforce` is called too.
         """
         if not self._is_watching and get_root_resource() is not None:
             pulumi.runtime.register_stack_transformation(self._guarded)
@@ -31,8 +32,10 @@ class ProviderGuard:
 
     def enforce(self, gate: pulumi.Resource) -> None:
         """
-        Reject the cluster's providers that have no `cluster_identifier`. A provider belongs to the
-        cluster if its kubeconfig depends on the resource `gate`.
+        Reject the cluster's Kubernetes providers that have no `cluster_identifier`.
+
+        `gate` is the cluster's `ApiGate` resource. A provider belongs to the cluster if its
+        kubeconfig depends on that resource.
         """
         self._gate = gate
         self.watch()

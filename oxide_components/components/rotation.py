@@ -1,6 +1,6 @@
 """
-Declares the resources that rotate the CAs. Only clusters with `credentials.generation` above 1 have
-them.
+Declares the resources that rotate a cluster's CAs. They exist only if the setting
+`credentials.generation` is above 1.
 """
 
 import json
@@ -25,7 +25,12 @@ from .talos_secrets import TalosSecrets
 
 
 class Rotation:
-    """Declares the rotated CAs, and holds the secrets that nodes and clients get in this run."""
+    """
+    Declares the `Authorities` resource, which stores the rotated CAs.
+
+    `machine_secrets` and `client_configuration` are the credentials that nodes and clients get in
+    this run. They reflect the current step of the rotation.
+    """
 
     machine_secrets: pulumi.Output[MachineSecrets]
     client_configuration: pulumi.Output[ClientConfiguration]
@@ -45,7 +50,8 @@ class Rotation:
             first_generation=as_resolved(first),
             original=as_resolved(original.apply(_authorities_of)),
         )
-        # The dependency keeps the other secrets in the state as long as these keys.
+        # Depend on `secrets`, so that Pulumi keeps the original machine secrets in the state for as
+        # long as the rotated CAs exist.
         options = scope.options(depends_on=[identity, secrets], protect=config.deletion_protection)
         self._authorities = Authorities(scope.name("authorities"), props, options)
         self._keyring = _keyring_of(self._authorities, props)
@@ -57,18 +63,28 @@ class Rotation:
     def _rotated(
         self, function: Callable[[Keyring, Any], Any], original: pulumi.Output[Any]
     ) -> pulumi.Output[Any]:
-        """Depend on the keys only if they exist: a skipped resource makes functions unknown."""
+        """
+        Return `function(keyring, original)`, or `original` if `--target` has skipped the creation
+        of the rotated CAs.
+
+        In the second case, the result does not depend on the skipped resource. Such a dependency
+        would make the result of every invoke that uses the value unknown.
+        """
         return without_dependencies(self._keyring).apply(
             lambda keys: apply_all(function, self._keyring, original) if keys else original
         )
 
     def secrets_after(self, nodes: Sequence[pulumi.Resource]) -> pulumi.Output[MachineSecrets]:
         """
-        Return the machine secrets for pools in other programs. They resolve late, so that those
-        pools do not start a rotation step before this program's nodes have finished it.
+        Return the machine secrets for the cluster's `join` output, which worker pools in other
+        programs read.
+
+        Outside a preview, the output resolves only when the resources in `nodes` have finished.
+        Those pools therefore cannot start a step of the CA rotation before this program's nodes
+        have completed it.
         """
         if pulumi.runtime.is_dry_run():
-            # The wait would make them unknown.
+            # In a preview, waiting for the nodes would make the secrets unknown.
             return self.machine_secrets
         return apply_all(lambda found, *_: found, self.machine_secrets, *waits_for(nodes))
 
@@ -79,11 +95,14 @@ class Rotation:
         pools: pulumi.Output[Sequence[pulumi.Resource]],
     ) -> pulumi.Resource:
         """
-        Declare the resource that completes this run's rotation step. It waits for all resources
-        that store credentials.
+        Declare the `RotationPass` resource, which completes this run's step of the CA rotation.
+
+        It waits for the resources in `after` and `pools`, so that every resource that stores
+        credentials has been updated first.
         """
         stage = self._keyring.apply(lambda keys: str(keys.stage if keys else Stage()))
-        # The dependency keeps the keys in the state if a destroy is refused.
+        # `DestroyGuard` depends on the result. The dependency on `Authorities` therefore keeps the
+        # CA keys in the state if the guard blocks a destroy.
         earlier = pools.apply(lambda others: [self._authorities, *waits_for([*after, *others])])
         return RotationPass(
             self._scope.name("rotation-pass"),
@@ -99,12 +118,16 @@ class Rotation:
 
 
 def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Output[Keyring | None]:
-    """Return the keys of this run (secret). None if `--target` skips the start of the rotation."""
+    """
+    Return the CAs and keys that this run uses, as a secret output. Its value is None if `--target`
+    skips the creation of the `Authorities` resource that would start a rotation.
+    """
     or_none = authorities.keyring
     unknown_if_skipped(authorities, "keyring")
     text: pulumi.Output[Any]
     if pulumi.runtime.is_dry_run():
-        # With keys of its own, the first preview still has credentials for its checks.
+        # Before the resource exists, generate temporary CAs, so that the preview has credentials
+        # for its checks.
         text = apply_all(
             lambda known, *given: known or first_keyring(props.generation, *given),
             _or_none(or_none),
@@ -112,7 +135,9 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
             props.original,
         )
     else:
-        # A cluster that starts above generation 1 has no CAs without this resource.
+        # If the resource is skipped, a cluster created at generation 1 gets None and keeps its
+        # original CAs. A cluster created at a higher generation has no other CAs, so its value must
+        # be unknown.
         text = apply_all(
             lambda first: or_none if first == 1 else authorities.keyring, props.first_generation
         )
@@ -120,7 +145,10 @@ def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Out
 
 
 def _or_none(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
-    """Replace an unknown value with None. In a preview, a missing output also counts as unknown."""
+    """
+    Return an output that is None where `output` is unknown. In a preview, Pulumi also treats an
+    output that the resource has not set as unknown.
+    """
     return pulumi.Output.from_input(output.future())
 
 

@@ -1,8 +1,9 @@
 """
-Maps the arguments of composed components to settings.
+Maps the arguments of components such as `Network` and `ControlPlane` to the stack settings.
 
-Every setting is an argument of one component, so a composed cluster has the defaults and the checks
-of `Cluster`. A new setting needs no entry here, unless it belongs to a different component.
+Every setting is an argument of one component, so a cluster that is composed of these components has
+the same defaults and validation as `Cluster`. A new setting needs an entry here only if it belongs
+to a different component than the rest of its group, or has a different name as an argument.
 """
 
 import re
@@ -22,7 +23,10 @@ _GROUPS: Final = {
     "talos": "ControlPlane",
     "talos.patches": "ControlPlane",
 }
-"""Groups of settings whose members are separate arguments, and the component that gets them."""
+"""
+Maps the path of a group of settings to the component that accepts each setting of the group as a
+separate argument. "" is the top level.
+"""
 
 _MOVED: Final = {
     "adminCidrs": ("Firewall", "admin_cidrs"),
@@ -47,19 +51,25 @@ _MOVED: Final = {
     "talos.schematicId": ("Image", "schematic_id"),
     "talosVersion": ("Image", "talos_version"),
 }
-"""Settings that belong to a different component than their group, or have a different name."""
+"""
+The component and argument name of each setting that does not follow `_GROUPS`, because it belongs
+to a different component or has a different name.
+"""
 
 POOL_SETTINGS: Final = frozenset({"workers", "workersWithout", "workerServerType", "workerPools"})
-"""Settings that `WorkerPool` components replace."""
+"""
+The worker settings that no argument corresponds to, because programs declare `WorkerPool`
+components instead.
+"""
 
 
 class Argument(NamedTuple):
-    """One argument of a component, and the setting that it stands for."""
+    """One argument of a component, and the stack setting that it corresponds to."""
 
     component: str
     name: str
     path: str
-    """The setting's path in a stack, such as `network.cidr`."""
+    """The setting's path in the stack configuration, such as `network.cidr`."""
     setting: Setting
     group: Any
     """The class that declares the setting."""
@@ -88,14 +98,21 @@ def arguments_of(component: str) -> dict[str, Argument]:
 
 
 def argument_at(path: str) -> Argument | None:
-    """Return the argument that contains the value with this path in a stack."""
+    """
+    Return the argument for the setting at `path`, or for the closest setting that contains it. For
+    example, `firewall.rules[0].port` gives `extra_rules`. None if there is no such argument.
+    """
     around = (one for one in all_arguments() if re.match(rf"{re.escape(one.path)}\b", path))
     return max(around, key=lambda one: len(one.path), default=None)
 
 
 def with_argument_names(text: str) -> str:
-    """Replace the names of settings in a message, such as `podCidr`, with `Network's pod_cidr`."""
-    # `controlPlanes` is also a value, and names such as `location` are also ordinary words.
+    """
+    Replace each setting name in a message with its component and argument name. For example,
+    `podCidr` becomes `Network's pod_cidr`.
+    """
+    # Skip ambiguous names: `controlPlanes` is also a value of `publicNodes`, and lowercase names
+    # such as `location` are also ordinary words.
     names = {
         one.path: f"{one.component}'s {one.name}"
         for one in all_arguments()
@@ -106,6 +123,7 @@ def with_argument_names(text: str) -> str:
 
 def owner_advice() -> dict[str, str]:
     """
-    Return a fix for each argument name, for use when the argument is passed to the wrong component.
+    Return the advice to print if an argument is passed to the wrong component, by argument name. An
+    example is "pass it to the Network".
     """
     return {one.name: f"pass it to the {one.component}" for one in all_arguments()}

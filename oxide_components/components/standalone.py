@@ -1,9 +1,10 @@
 """
-The rolling updates of standalone components: a `ControlPlane` with explicit arguments, and a
-`WorkerPool` with `join`.
+Declares the rolling updates of standalone components: a `ControlPlane` with `ControlPlaneArgs`, and
+a `WorkerPool` with the argument `join`.
 
-Each has its own roster and updates its own nodes. Within one program, the order is still control
-planes, workers, Kubernetes: the components find each other by the name of their cluster.
+Each such component updates its own nodes, and has its own `Roster` resource to remove unwanted
+nodes. Components in the same program find each other by the cluster's name. The control planes are
+therefore still updated first, then the workers, and then the Kubernetes version.
 """
 
 from collections.abc import Sequence
@@ -44,14 +45,20 @@ from .control_plane_args import ControlPlaneArgs
 
 @dataclass
 class _Updates:
-    """The last resource of each standalone rolling update in one cluster."""
+    """
+    The final resources of the rolling updates of one cluster's standalone components. Later updates
+    wait for them.
+    """
 
     control_planes: list[pulumi.Resource] = field(default_factory=list)
     pools: list[pulumi.Resource] = field(default_factory=list)
 
 
 _updates: WeakKeyDictionary[pulumi.Resource, dict[str, _Updates]] = WeakKeyDictionary()
-"""The rolling updates of standalone components, by the program's stack and the cluster's name."""
+"""
+The final resources of the standalone components' rolling updates, by root stack resource and then
+by cluster name.
+"""
 
 
 def _updates_of(cluster_name: pulumi.Input[str]) -> _Updates:
@@ -62,15 +69,20 @@ def _updates_of(cluster_name: pulumi.Input[str]) -> _Updates:
 
 
 def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]:
-    """Return the last resource of each standalone pool, including pools that are declared later."""
+    """
+    Return the final resource of the rolling update of each standalone `WorkerPool` of a cluster.
+
+    The output resolves when the program has ended, so it includes pools that are declared after
+    this call.
+    """
     updates = _updates_of(cluster_name)
     return at_program_end(lambda: updates.pools)
 
 
 def wanted_system(cluster: ClusterArgs, held: pulumi.Input[str] = "") -> WantedSystem:
     """
-    Return the Talos version and schematic in the arguments. `held` is the name of the setting that
-    pauses the upgrade, if any.
+    Return the desired Talos version and Image Factory schematic from `cluster`. `held` is the name
+    of the setting that pauses the upgrade, or "" if it is not paused.
     """
     return WantedSystem(
         talos_version=as_resolved(cluster["talos_version"]),
@@ -86,7 +98,10 @@ def control_plane_rollout(
     kubeconfig: pulumi.Output[str],
     talosconfig: pulumi.Output[str],
 ) -> ChangeInputs:
-    """Return the inputs of the control planes' rolling update, with the default settings."""
+    """
+    Return the inputs for the rolling update of a standalone `ControlPlane`. Rollout settings that
+    `ControlPlaneArgs` does not have keep their defaults.
+    """
     name = args["cluster"]["name"]
     return ChangeInputs(
         cluster_name=name,
@@ -127,8 +142,10 @@ def declare_pool(
     plan: PlannedPool, pool: pulumi.Resource, opts: pulumi.ResourceOptions | None
 ) -> list[NodeInfo]:
     """
-    Declare the workers of a pool, the `Roster` resource that removes unwanted ones, and their
-    rolling update.
+    Declare the workers of a standalone pool and their rolling update, and return the workers.
+
+    This also declares the pool's own `Roster` resource, which removes workers that are no longer
+    desired.
     """
     name, join = pool.pulumi_resource_name, plan.join
     scope, rollout = Scope(pool, f"{name}-"), _pool_rollout(join)
@@ -164,7 +181,7 @@ def declare_pool(
         repairs.declared = broken_nodes_first(nodes, rollout, system, after=running, scope=scope)
     updates = _updates_of(join["name"])
     finished = nodes_as_wanted(
-        # The first stage is for control planes.
+        # The first list is for control planes, and a pool has none.
         [[], nodes],
         rollout,
         roster,

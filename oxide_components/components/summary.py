@@ -1,4 +1,7 @@
-"""The last messages of a run: the nodes and versions, and the command that gives access."""
+"""
+Logs the summary at the end of a run: the node counts, the versions, and the command that sets up
+kubectl and talosctl.
+"""
 
 import os
 import shlex
@@ -23,7 +26,7 @@ def print_summary(
 ) -> None:
     """Log the node counts and versions of a cluster once the resources in `finished` are done."""
     kubeconfig = outputs["kubeconfig"]
-    # The callback runs after the program has exported its outputs.
+    # Use `apply` to delay the check until the program has exported its outputs.
     pulumi.Output.from_input(name).apply(lambda _: _warn_of_lost_outputs(name, kubeconfig, parent))
     if pulumi.runtime.is_dry_run():
         return
@@ -33,15 +36,18 @@ def print_summary(
     def tell(known: Sequence[Mapping[str, str]]) -> None:
         versions = "Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}".format_map(known[0])
         pulumi.log.info(f"{name}: {size}, {versions}", parent)
-        # `--suppress-outputs` hides the output whatNext.
+        # Repeat the stack output `whatNext` here, because `--suppress-outputs` hides it.
         pulumi.log.info(f"To use kubectl and talosctl, run: {_access(kubeconfig)}", parent)
 
     pulumi.Output.all(outputs["versions"], *(one.urn for one in finished)).apply(tell)
 
 
 def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:
-    """Return the command that gives access to the cluster with this kubeconfig."""
-    # The callback runs after the program has exported its outputs.
+    """
+    Return the shell command that sets up kubectl and talosctl for a cluster. `kubeconfig` only
+    serves to find the cluster among the stack outputs.
+    """
+    # Use `apply` to delay the lookup until the program has exported its outputs.
     return pulumi.Output.from_input("").apply(lambda _: _access(kubeconfig))
 
 
@@ -58,8 +64,10 @@ def _warn_of_lost_outputs(
     name: str, kubeconfig: pulumi.Output[str], parent: pulumi.Resource
 ) -> None:
     """
-    Warn if another cluster's outputs have replaced this one's. Pulumi silently overwrites outputs
-    with the same name.
+    Warn if the stack exports the kubeconfig of another cluster, but not that of the cluster `name`.
+
+    This happens if two clusters export outputs with the same names: Pulumi silently keeps the later
+    ones.
     """
     if "kubeconfig" in _exports() and _exported_as(kubeconfig) is None:
         pulumi.log.warn(
@@ -84,7 +92,10 @@ def _exported_as(kubeconfig: pulumi.Output[str]) -> str | None:
 
 
 def _exports() -> Mapping[str, Any]:
-    """Return the program's exports. Empty if the program is in another language."""
+    """
+    Return the stack outputs that the program has exported. Empty if the program is not written in
+    Python.
+    """
     return getattr(get_root_resource(), "outputs", {})
 
 

@@ -16,22 +16,29 @@ from .spec_types import TalosSecretsSpec
 
 
 class TalosSecretsArgs(TypedDict):
-    """The explicit arguments of standalone `TalosSecrets`."""
+    """The arguments of a standalone `TalosSecrets`, which is not passed to a `ControlPlane`."""
 
     config_contract: pulumi.Input[str]
-    """The Talos version whose config format the cluster uses, such as `v1.13`. Read only once."""
+    """
+    The Talos version whose machine config format the cluster uses, such as `v1.13`. Changes after
+    creation are ignored.
+    """
     secrets_file: NotRequired[str | None]
-    """Path of a Talos `secrets.yaml` to import. It replaces existing secrets. Default: none."""
+    """
+    Path of a Talos `secrets.yaml` to import. If the component already has secrets, the file's
+    secrets replace them. Default: none.
+    """
 
 
 class TalosSecrets(Part):
     """
-    The machine secrets of a cluster, and the Talos client credentials that they sign.
+    The machine secrets of a cluster, and the Talos client credentials that its Talos CA signs.
 
         secrets = TalosSecrets("secrets", {})
 
-    They are stored only in the stack's state, encrypted. If you lose them, you lose access to the
-    cluster and to the Secrets in its etcd snapshots. Save a copy with `oxide secrets`.
+    The secrets are stored only in the stack's state, encrypted. If you lose them, you lose access
+    to the cluster and to the Kubernetes Secrets in its etcd snapshots. Save a copy with
+    `oxide secrets`.
     """
 
     machine_secrets: pulumi.Output[MachineSecrets]
@@ -49,8 +56,8 @@ class TalosSecrets(Part):
     ) -> None:
         """
         Args:
-            protect: Whether Pulumi rejects the deletion of the secrets. A cluster's
-                `deletion_protection` does the same.
+            protect: Whether Pulumi rejects the deletion of the secrets. The setting
+                `deletion_protection` also enables this protection.
         """
         require_mapping(f"TalosSecrets {name}", args)
         self._is_protected = protect
@@ -63,14 +70,14 @@ class TalosSecrets(Part):
         self.declare(cast(TalosSecretsArgs, args))
 
     def declare(self, args: TalosSecretsArgs, *, protect: bool = False) -> None:
-        """Declare the secrets. Programs do not call this."""
+        """Declare the secrets. For Oxide's internal use."""
         secrets = talos.machine.Secrets(
             self.pulumi_resource_name,
             talos_version=args["config_contract"],
             opts=self._child(
                 protect=protect or self._is_protected,
                 import_=args.get("secrets_file"),
-                # With a lower talos_version, the provider would replace every CA.
+                # If `talos_version` were lowered, the Talos provider would replace every CA.
                 ignore_changes=["talos_version"],
                 additional_secret_outputs=["machineSecrets", "clientConfiguration"],
             ),

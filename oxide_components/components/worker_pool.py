@@ -1,4 +1,7 @@
-"""A pool of workers, in the program of its cluster or in another one."""
+"""
+The `WorkerPool` component. It can be declared in the same program as its cluster, or in another
+program.
+"""
 
 from collections.abc import Awaitable, Iterator, Mapping
 from typing import Any
@@ -30,7 +33,7 @@ from .spec_types import WorkerPoolSettings
 
 
 class WorkerPoolSpec(WorkerPoolSettings):
-    """The arguments of a `WorkerPool` of a composed cluster."""
+    """The arguments of a `WorkerPool` that forms a cluster together with other components."""
 
     control_plane: ControlPlane
     """The control plane of the cluster that the workers join."""
@@ -38,14 +41,14 @@ class WorkerPoolSpec(WorkerPoolSettings):
 
 class WorkerPool(Part):
     """
-    Workers with the same server type, labels and patches.
+    A group of workers with the same server type, labels and config patches.
 
         WorkerPool("worker", {"control_plane": plane, "count": 2})
         WorkerPool("batch", {"join": cluster.join, "count": 2})
 
-    The workers follow the cluster's versions. A new version, patch or server type reaches them in a
-    rolling update, and replaces no server. When you scale down, the workers with the highest
-    numbers are drained and removed.
+    The workers use the cluster's Talos and Kubernetes versions. A new version, config patch or
+    server type is applied in place, in a rolling update. No server is replaced. When you scale
+    down, the workers with the highest numbers are drained and removed.
     """
 
     nodes: list[NodeInfo]
@@ -75,7 +78,13 @@ class WorkerPool(Part):
         self._declare_standalone(plan)
 
     def _declare_standalone(self, plan: PlannedPool) -> None:
-        """Declare the workers with their own validation and rolling update."""
+        """
+        Declare the workers of a pool that has the argument `join`, and validate their machine
+        config.
+
+        If `join` contains credentials, the pool also gets its own rolling update. Otherwise a
+        warning is logged.
+        """
         join, pool = plan.join, plan.pool
         if pool.size:
             node = worker_facts(pool, plan.nodes[0].name, join.get("public", True))
@@ -91,7 +100,7 @@ class WorkerPool(Part):
         self.declare(plan)
 
     def declare(self, plan: PlannedPool) -> None:
-        """Declare the servers. Programs do not call this."""
+        """Declare the servers. For Oxide's internal use."""
         self._finish(declare_workers(self.pulumi_resource_name, plan, self, self.options))
 
     def _finish(self, nodes: list[NodeInfo]) -> None:
@@ -102,8 +111,10 @@ class WorkerPool(Part):
 
 def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
     """
-    Return the `ControlPlane` in the argument `control_plane`. Fail if its cluster is already
-    complete.
+    Return the `ControlPlane` in the argument `control_plane`.
+
+    Raises RunError if the argument is not a `ControlPlane` or is a standalone one, or if a
+    `CiliumRelease` has already completed its cluster.
     """
     plane = args["control_plane"]
     if not isinstance(plane, ControlPlane) or plane.spec is None:
@@ -112,7 +123,8 @@ def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
             "has the arguments network, firewall, image and secrets"
         )
     if plane.identity:
-        # The roster lacks these workers, and would remove them if they exist.
+        # Store the error, so that it stops the whole update. The cluster's `Roster` resource was
+        # declared without this pool's workers, and would remove them if they exist.
         plane.order_error = pulumi.RunError(
             f"{title} is declared after the CiliumRelease that completes the cluster of "
             f"{plane.title}. Declare all WorkerPools first, and then one CiliumRelease"
@@ -122,10 +134,14 @@ def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
 
 
 def _planned(name: str, args: Mapping[str, Any]) -> PlannedPool:
-    """Validate explicit arguments. Raises ConfigError with all problems."""
+    """
+    Validate the arguments of a standalone `WorkerPool`, and return the pool to declare. Raises
+    ConfigError with all problems.
+    """
     problems = [one.text(f"WorkerPool {name}") for one in _join_problems(args.get("join"))]
     own = {key: value for key, value in args.items() if key not in ("join", "rdns")}
-    # With a wrong `join`, the pool's own arguments are still validated.
+    # If `join` is invalid, use a placeholder, so that the pool's other arguments are still
+    # validated.
     join: Any = {"public": False} if problems else separate_fields(args["join"])
     try:
         pool = read_pool(name, own, join)
