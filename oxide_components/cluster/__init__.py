@@ -1,1 +1,4 @@
-"""Resources of a cluster as a whole: its identity, admin addresses and running versions."""
+"""
+Cluster-wide concerns: immutable settings, name conflicts, the operator's IP address and the running
+versions.
+"""

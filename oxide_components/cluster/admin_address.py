@@ -16,10 +16,12 @@ from oxide_components.facts.ports import TALOS_API_PORT
 from oxide_components.hetzner.project import Project
 
 LOOKUP_TIMEOUT = 5.0
-"""Timeout of one lookup, in seconds."""
+"""Timeout of one request to the service that reports the public IP address, in seconds."""
 
 ADDRESS_WAIT = 3.0
-"""How long the end of a run waits for the lookup, in seconds."""
+"""
+How long `warn_of_new_address` may delay the end of a run to look up the IP address, in seconds.
+"""
 
 _IPV4_SERVICE = "https://ipv4.icanhazip.com"
 _IPV6_SERVICE = "https://ipv6.icanhazip.com"
@@ -59,7 +61,10 @@ def detect_admin_cidrs(fetch: Callable[[str], str] = _fetch) -> list[str]:
 
 
 def current_cidr() -> str:
-    """Return what `current` in adminCidrs stands for: this machine's public IPv4 address."""
+    """
+    Return this machine's public IPv4 address as a /32. It is the value of the entry `current` in
+    the setting `adminCidrs`.
+    """
     try:
         return _public_cidr(_IPV4_SERVICE, 32, _fetch)
     except OxideError as error:
@@ -70,7 +75,12 @@ def current_cidr() -> str:
 
 
 def closed_firewall_warning(project: Project) -> str | None:
-    """Return a warning for a refresh with `current`, if the firewall blocks this machine."""
+    """
+    Return a warning if the control planes' firewall blocks this machine from the Talos API. None if
+    it does not, or if the check fails.
+
+    Used during a refresh of a cluster whose `adminCidrs` has the entry `current`.
+    """
     with contextlib.suppress(OxideError):
         name = f"{project.cluster}-{ROLE_CONTROL_PLANE}"
         for firewall in (one for one in project.all("firewall") if one.name == name):
@@ -85,7 +95,10 @@ def closed_firewall_warning(project: Project) -> str | None:
 
 
 def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] = _fetch) -> str | None:
-    """Return the operator's IPv4 address if it is outside all CIDRs. None if the lookup fails."""
+    """
+    Return this machine's public IPv4 address if none of `cidrs` contains it. Return None if one
+    does, or if the lookup fails.
+    """
     try:
         address = ipaddress.ip_address(fetch(_IPV4_SERVICE).strip())
         networks = [ipaddress.ip_network(cidr) for cidr in cidrs]
@@ -95,7 +108,10 @@ def stranger_address(cidrs: Iterable[str], fetch: Callable[[str], str] = _fetch)
 
 
 def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
-    """Warn if this run comes from a different IP address than the one detected at creation."""
+    """
+    Warn if this machine's public IPv4 address is not in `recorded`, the admin CIDRs that were
+    detected when the cluster was created.
+    """
 
     async def compare(cidrs: list[str]) -> None:
         if not cidrs:
@@ -108,5 +124,5 @@ def warn_of_new_address(recorded: pulumi.Output[list[str]]) -> None:
                     "if the cluster is unreachable, set adminCidrs"
                 )
 
-    # The SDK awaits a coroutine too, although its type hints do not say so.
+    # `apply` also accepts an async function, although the Pulumi SDK's type hints do not say so.
     recorded.apply(compare)  # type: ignore[arg-type]

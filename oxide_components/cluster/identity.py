@@ -1,4 +1,8 @@
-"""The cluster's identity: its immutable settings and its versions. Every preview checks it."""
+"""
+The `ClusterIdentity` resource, which stores a cluster's immutable settings and desired versions.
+
+Every preview compares them with the current settings, and rejects invalid changes.
+"""
 
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -47,12 +51,18 @@ _SETTING: Final = "setting"
 
 
 def _fixed(setting: str, **options: Any) -> Any:
-    """Declare an immutable property, with the name of its setting for error messages."""
+    """
+    Return a dataclass field whose value cannot change after the cluster is created. `setting` is
+    the name that error messages use for it.
+    """
     return field(metadata={_SETTING: setting}, **options)
 
 
 class ClusterIdentityArgs(Ranges):
-    """The arguments of `ClusterIdentity`. They must be plain values, which a preview compares."""
+    """
+    The arguments of `ClusterIdentity`. They must be plain values instead of outputs, so that a
+    preview can compare them with the state.
+    """
 
     cluster_name: str
     """Name of the cluster."""
@@ -75,13 +85,22 @@ class ClusterIdentityArgs(Ranges):
     cilium_version: NotRequired[str]
     """Cilium version. Default: the version in the state, or Oxide's default."""
     untested_versions: NotRequired[bool]
-    """Whether versions may be one minor newer than those that were tested. Default: false."""
+    """
+    Whether to allow versions that are one minor release newer than the newest ones that Oxide was
+    tested with. Default: false.
+    """
     detect_admin_cidrs: NotRequired[bool]
     """Whether to detect the operator's public IP address and store it. Default: false."""
     allows_current: NotRequired[bool]
-    """Whether adminCidrs has the entry `current`. Default: false."""
+    """
+    Whether the setting `adminCidrs` has the entry `current`, which allows the IP address of the
+    machine that runs Pulumi. Default: false.
+    """
     generation: NotRequired[int | None]
-    """The setting `credentials.generation`, if it is above 1. Default: None."""
+    """
+    The setting `credentials.generation`, which is raised to rotate the CAs. Set it only if it is
+    above 1. Default: None.
+    """
     secrets_file: NotRequired[str | None]
     """Path of the file from which the cluster's secrets are imported. Default: none."""
     fixed_addresses: NotRequired[Mapping[str, str]]
@@ -89,14 +108,23 @@ class ClusterIdentityArgs(Ranges):
     Private IP address of each control plane and the API load balancer, by name. Default: none.
     """
     gateway_api: NotRequired[pulumi.Input[str]]
-    """Download source of the Gateway API CRDs. Default: none."""
+    """
+    Source from which the Gateway API CRDs are downloaded. The preview checks that it is available.
+    Default: none.
+    """
     node_profiles: NotRequired[str]
-    """Patches and firewall rules to validate before any change. Default: none."""
+    """
+    The config patches and firewall rules of each pool, serialized by `packed_profiles`. They are
+    validated before anything is changed. Default: none.
+    """
 
 
 @record
 class IdentityProps(ValidatedProps):
-    """The arguments as stored in the state, and the values that are determined at creation."""
+    """
+    The properties of `ClusterIdentity` in the state: its arguments, and the values that are
+    determined when the cluster is created, such as `uid`.
+    """
 
     cluster_name: str = _fixed("clusterName")
     network_cidr: str = _fixed("network.cidr")
@@ -135,9 +163,11 @@ class IdentityProps(ValidatedProps):
 
 class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
     """
-    Rejects a change of an immutable setting, and a cluster name that another cluster uses.
+    Implements `ClusterIdentity`. It rejects a change of an immutable setting, and a cluster name
+    that another cluster uses.
 
-    The resource is never replaced, so other resources can name it in `deleted_with`.
+    The resource is never replaced, and is only deleted with the cluster. Other resources can
+    therefore name it in `deleted_with` to skip their own deletion in a destroy.
     """
 
     def filled(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
@@ -159,16 +189,20 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return with_validation_state(olds, filled)
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
-        """Reject a changed identity, incompatible versions, a taken name and invalid configs."""
+        """
+        Return an error for each changed immutable setting, incompatible version, invalid machine
+        config, and name or IP address that is already in use.
+        """
         if olds and olds.uid:
             news.run.cluster(news.cluster_name).uid = olds.uid
         reasons = [_change_refusal(olds, news), _lower_generation(olds, news)] if olds else []
         if too_old := _too_old(news):
             reasons.append(too_old)
         elif olds is None or olds.versions != news.versions:
-            # Only checked on a change: a running cluster may keep its versions.
+            # Check compatibility only for a new cluster or when a version changes, so that an
+            # existing cluster can always keep its versions.
             reasons += _skew(news, untested=news.untested_versions)
-            # Check talosctl before any server is billed.
+            # Check that a suitable talosctl is available before any billed server is created.
             if not any(reasons):
                 reasons.append(client_problem(news.talos_version))
         if not any(reasons):
@@ -180,19 +214,22 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
     def diff(self, olds: IdentityProps, news: IdentityProps) -> bool:
         """
-        Request an update if versions change, or if the state lacks the admin CIDRs or the uid.
+        Return whether an update is needed: a version or `allows_current` has changed, or the state
+        lacks the detected admin CIDRs or the uid.
+
+        This also logs the warnings and the available upgrades that every preview shows.
         """
         for warning in _warnings(olds, news):
             log_warning(news.urn, warning)
         if newer := newer_versions(*news.versions, untested=news.untested_versions):
             log_info(news.urn, newer)
         lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
-        # A refresh reads `allows_current` from the outputs.
+        # `read` gets `allows_current` from the stored outputs, which only an update changes.
         is_toggled = olds.allows_current != news.allows_current
         return olds.versions != news.versions or lacks_address or is_toggled or not olds.uid
 
     def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
-        """Return the new inputs with the IP address and uid from the state."""
+        """Return the new inputs, with the detected admin CIDRs and the uid taken from the state."""
         return replace(news, admin_cidrs=olds.admin_cidrs, uid=olds.uid)
 
     def create(self, props: IdentityProps) -> IdentityProps:
@@ -207,7 +244,10 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
     def read(self, props: IdentityProps) -> IdentityProps:
         """
-        Warn if the firewall blocks this machine. A refresh runs no program, and cannot open it.
+        Warn if `adminCidrs` has the entry `current`, but the firewall blocks this machine.
+
+        A refresh does not run the program, so it cannot add this machine's IP address to the
+        firewall.
         """
         if props.allows_current:
             project = Project.for_preview(props.run, props.cluster_name)
@@ -216,12 +256,18 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return props
 
     def delete(self, props: IdentityProps) -> None:
-        """Delete snapshots and the SSH key that a killed run may have left out of the state."""
+        """
+        Delete the cluster's remaining Talos snapshots and SSH key. A run that was killed may have
+        created them without recording them in the state.
+        """
         remove_snapshots(props.run.account, props.cluster_name, uid=props.uid, urn=props.urn)
         remove_ssh_key(props.run.account, props.cluster_name, props.uid)
 
     def update(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
-        """Store the versions, and any value that an earlier release did not store."""
+        """
+        Store the new versions. Also fill in values such as the uid if an earlier release of Oxide
+        did not store them.
+        """
         return _recorded(self.previewed(olds, news))
 
 
@@ -229,23 +275,32 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     """
     Rejects changes of a cluster's immutable settings, and keeps its versions in the state.
 
-    `Cluster` and composed clusters declare their own. Use it only with standalone components.
+    Oxide declares this resource for a `Cluster`, and for a cluster that is composed of components.
+    Declare it yourself only if you use standalone components.
     """
 
     contract: pulumi.Output[str]
     """The Talos version whose config format the cluster uses. It is set at creation."""
     talos_version: pulumi.Output[str]
-    """Desired Talos version. Like the other versions, it is known in every preview."""
+    """
+    Desired Talos version. It is known in every preview, as are the Kubernetes and Cilium versions.
+    """
     kubernetes_version: pulumi.Output[str]
     """Desired Kubernetes version."""
     cilium_version: pulumi.Output[str]
     """Desired Cilium version."""
     admin_cidrs: pulumi.Output[list[str]]
-    """The operator's detected CIDRs. Empty without `detect_admin_cidrs`."""
+    """
+    The CIDRs of the operator's detected public IP addresses. Empty if they were never detected; see
+    `detect_admin_cidrs`.
+    """
     first_generation: pulumi.Output[float | None]
-    """The `credentials.generation` that the cluster was created with, if it is above 1."""
+    """
+    The value of the setting `credentials.generation` when the cluster was created. None if it was
+    1.
+    """
     uid: pulumi.Output[str]
-    """Random ID of the cluster, and a label of all its objects at Hetzner."""
+    """Random ID of the cluster. All of the cluster's resources at Hetzner have it as a label."""
 
     def __init__(
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
@@ -256,10 +311,14 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
 
 
 def _conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[str]:
-    """Return conflicts of new names and IP addresses with existing objects at Hetzner."""
+    """
+    Return an error for each new control plane or API load balancer whose name or private IP address
+    is already in use at Hetzner.
+    """
     before = olds.fixed_addresses if olds else {}
     new = dict((news.fixed_addresses or {}).items() - (before or {}).items())
-    # Earlier releases stored no addresses, so the names may be the cluster's own.
+    # Earlier releases of Oxide did not store `fixed_addresses`, so existing servers look new. Skip
+    # the name check in that case, because the names may belong to this cluster.
     return conflicts(news.run, news.cluster_name, new, news.network_id, names=before is not None)
 
 
@@ -268,7 +327,8 @@ def _missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | 
     if not news.gateway_api:
         return None
     version = gateway_api_of(news.cilium_version)
-    # Earlier releases stored no source, so the cluster may already have the CRDs.
+    # Earlier releases of Oxide did not store the source. Treat None as unchanged, because the
+    # cluster may already have the CRDs.
     has_source = olds and olds.gateway_api in (None, news.gateway_api)
     if olds and has_source and gateway_api_of(olds.cilium_version) == version:
         return None
@@ -276,7 +336,10 @@ def _missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | 
 
 
 def _recorded(props: IdentityProps) -> IdentityProps:
-    """Fill in the values that are determined once, at creation, and then kept in the state."""
+    """
+    Detect the admin CIDRs if requested, and generate the uid, unless `props` already has them. Both
+    are determined once and then kept in the state.
+    """
     admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
     uid = props.uid or secrets.token_hex(8)
     props.run.cluster(props.cluster_name).uid = uid
@@ -291,7 +354,7 @@ def _change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
         if _SETTING in one.metadata
         and (before := getattr(olds, one.name)) != (after := getattr(news, one.name))
     ]
-    # Pulumi would replace the secrets with those in the file.
+    # Reject a new secrets file, because Pulumi would replace the cluster's secrets with the file's.
     if news.secrets_file and news.secrets_file != olds.secrets_file:
         changed.append(f"oxide:backup.secretsFile: {news.secrets_file} is for new clusters only")
     head = f"These settings of the cluster {olds.cluster_name} cannot be changed:"
@@ -324,7 +387,9 @@ def _too_old(news: IdentityProps) -> str | None:
 
 
 def _skew(news: IdentityProps, *, untested: bool) -> list[str]:
-    """Return a message for each version that is incompatible with the others."""
+    """
+    Return a message for each incompatibility between the Talos, Kubernetes and Cilium versions.
+    """
     talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
     problems = skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)
     return [problem.text() for problem in problems]

@@ -1,9 +1,12 @@
 """
-The output `versions`: the running versions, which lag behind the settings during an upgrade.
+Provides the stack output `versions`: the versions that the cluster runs. During an upgrade, they
+lag behind the settings.
 
-Pulumi stores all outputs of a stack together. If `versions` always waited for the nodes, a failed
-run would not store the kubeconfig either. So it waits only until the desired versions have been
-observed once. The resource keeps that in its inputs, which change without an update.
+Pulumi stores the outputs of a stack only when all of them have resolved. If `versions` always
+waited for the nodes to be updated, a failed run would not store the kubeconfig either. So
+`versions` waits only if the cluster has not yet been seen running the desired versions. The
+`RunningVersions` resource keeps the last observed versions in its inputs, which Pulumi stores
+without an update of the resource.
 """
 
 from collections.abc import Mapping, Sequence
@@ -35,7 +38,7 @@ from .identity import ClusterIdentity
 _TIMEOUT = 3.0
 
 Versions = Mapping[str, str]
-"""Versions by the keys `talos`, `kubernetes` and `cilium`."""
+"""Maps `talos`, `kubernetes` and `cilium` to their versions."""
 
 
 @record
@@ -49,11 +52,17 @@ class RunningVersionsProps(Properties):
 
 
 class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
-    """Queries the Kubernetes API only until it has observed the desired versions."""
+    """
+    Reads the running versions from the Kubernetes API. Once they equal the desired versions, later
+    runs skip the query until a desired version changes.
+    """
 
     def __init__(self) -> None:
         self._checked: dict[str | None, Versions] = {}
-        """The versions before this update, by the URN of each resource that has been checked."""
+        """
+        The versions that were running before this update, by resource URN. `filled` stores them for
+        `call`.
+        """
 
     def filled(
         self, olds: RunningVersionsProps | None, news: RunningVersionsProps
@@ -62,7 +71,9 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
         if not all(map(is_known, news.desired.values())):
             return news
         if olds is None or not olds.desired == olds.running == news.desired:
-            # An earlier run may have started another upgrade, and this one may change Cilium.
+            # The condition includes `olds.desired`, because an earlier run may have started an
+            # upgrade to other versions. Expect the previous Cilium version, because this run has
+            # not upgraded Cilium yet.
             was_desired = replace(
                 news, desired={**news.desired, "cilium": (olds or news).desired["cilium"]}
             )
@@ -72,8 +83,10 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
 
     def call(self, props: RunningVersionsProps) -> dict[str, Any]:
         """
-        Return the running versions: queried now if there is a kubeconfig, otherwise those that
-        `check` has found.
+        Return the running versions to the program's invoke.
+
+        If `props` has a kubeconfig, query the cluster now. Otherwise return the versions that
+        `filled` found at the start of this update.
         """
         known = self._checked.get(props.urn)
         if props.kubeconfig:
@@ -82,7 +95,12 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
 
 
 class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersionsLifeCycle):
-    """A resource that is never updated. The program reads it with an invoke."""
+    """
+    Tracks the Talos, Kubernetes and Cilium versions that a cluster runs.
+
+    The resource is never updated, so its outputs are not used. `after` reads the versions with a
+    provider invoke.
+    """
 
     def __init__(
         self,
@@ -107,7 +125,13 @@ class RunningVersions(Resource[RunningVersionsProps], life_cycle=RunningVersions
     def after(
         self, finished: Sequence[pulumi.Resource], *, is_held: bool
     ) -> dict[str, pulumi.Output[str]]:
-        """Return an output with the versions that run once the given resources have finished."""
+        """
+        Return one output each for `talos`, `kubernetes` and `cilium`: the version that the cluster
+        runs once the resources in `finished` are done.
+
+        `is_held` says that a setting pauses the upgrade. A preview then shows the running Talos and
+        Kubernetes versions instead of the desired ones.
+        """
 
         def choose(both: Sequence[Versions]) -> pulumi.Input[Versions]:
             before, desired = both
@@ -144,7 +168,7 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
         api = KubernetesApi(props.kubeconfig, _TIMEOUT)
         revisions = HelmHistory(api, "cilium").revisions()
         if not revisions and last is None:
-            # The cluster is being created.
+            # Cilium has never been installed, so the cluster is still being created.
             return desired
         nodes = [one for one in api.list_nodes() if one.name in props.nodes]
         is_deployed = is_finished or any(one.status == "deployed" for one in revisions[-1:])
@@ -158,7 +182,10 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
 
 
 def _behind(running: Sequence[str], desired: str) -> str:
-    """Return the lowest version that differs from the desired one, or else the desired one."""
+    """
+    Return the lowest version in `running` that differs from `desired`. Return `desired` if there is
+    no such version.
+    """
     others = {one: parse(one.removeprefix("v")) for one in running if one != desired}
     numbers = {one: version.numbers for one, version in others.items() if version}
     return min(numbers, key=numbers.__getitem__, default=desired)

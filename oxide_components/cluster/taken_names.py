@@ -8,7 +8,10 @@ from oxide_components.hetzner.project import Project
 
 
 def _existing(run: Run, cluster_name: str) -> list[HetznerObject]:
-    """Return the objects with the cluster's name. Empty if Hetzner is unreachable."""
+    """
+    Return the Hetzner resources that are labeled with this cluster name. Empty if Hetzner is
+    unreachable.
+    """
     try:
         return Project.for_preview(run, cluster_name).namesakes()
     except OxideError:
@@ -20,7 +23,10 @@ def _named(found: list[HetznerObject]) -> str:
 
 
 def taken_refusal(run: Run, cluster_name: str) -> str | None:
-    """Return an error if a new cluster cannot use this name."""
+    """
+    Return an error message if the Hetzner project already has resources of a cluster with this
+    name, and otherwise None.
+    """
     if not (found := _existing(run, cluster_name)):
         return None
     taken = f"oxide:clusterName: {cluster_name} is the name of a cluster"
@@ -38,7 +44,13 @@ def taken_refusal(run: Run, cluster_name: str) -> str | None:
 
 
 def other_stack_warning(run: Run, name: str) -> str | None:
-    """Return a warning if the cluster has no uid yet, but objects with its name have one."""
+    """
+    Return a warning if Hetzner resources with this cluster name have a uid label, and otherwise
+    None.
+
+    Call it only for a cluster whose state has no uid yet. A different stack must then have set the
+    label.
+    """
     found = [(kind, one) for kind, one in _existing(run, name) if LABEL_UID in (one.labels or {})]
     if not found:
         return None
