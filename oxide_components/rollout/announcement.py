@@ -25,7 +25,8 @@ def announce(urn: str | None, change: str, effect: Effect) -> None:
     """
     Log a planned change of a node, and its impact.
 
-    For a change that is not made in this run (`Effect.WAITING`), the text in `change` must say why.
+    If the change is postponed to a later run (`Effect.WAITING`), the caller must include the reason
+    in the description (`change`).
     """
     log_info(urn, change if effect == Effect.WAITING else f"{change} ({effect})")
     log_facts(urn, change=change, effect=effect)

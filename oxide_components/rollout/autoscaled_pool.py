@@ -61,8 +61,10 @@ from .pending_pods import (
 
 _INTERRUPTED = ""
 """
-The value that a refresh records as the pool's `config` if an interrupted run has left nodes
-cordoned. It differs from every real value, so the next run updates the pool.
+A placeholder that forces an update of the pool.
+
+If an interrupted run has left nodes cordoned, a refresh stores this placeholder in
+`AutoscaledPoolProps.config`. It never equals the desired value, so the next run sees a change.
 """
 
 _SCALE_DOWN_DISABLED = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
@@ -73,19 +75,27 @@ _one_removal = threading.Lock()
 
 @record
 class AutoscaledPoolProps(ChangeInputs):
-    """The nodes that the cluster autoscaler has created for one pool."""
+    """
+    Properties of the `AutoscaledPool` resource, which replaces and deletes the nodes that the
+    cluster autoscaler has created for one pool.
+    """
 
     pool: str
     config: str
-    """Value of the `config` label on new servers. Servers with a different value are outdated."""
+    """
+    A hash of the pool's machine config, server type, location and `generation` setting. New servers
+    get the hash as their Hetzner label `config`, so a server with a different value is outdated.
+    """
     held: str = ""
     """Name of the setting that pauses the replacement of outdated nodes. Empty if not paused."""
     option: str = ""
     """The pool's value of the autoscaler's `--nodes` flag: `min:max:type:location:group`."""
     fallback_options: Sequence[str] = ()
     """
-    The value of the autoscaler's `--nodes` flag for each fallback server type. Each type has its
-    own node group, whose name starts with the name of the pool's main group (`id`).
+    The value of the autoscaler's `--nodes` flag for each of the pool's fallback server types.
+
+    Each fallback type is a separate node group in the autoscaler. The name of that group starts
+    with the name of the pool's main node group, which the `id` property returns.
     """
     expected: Annotated[ExpectedNode | None, SECRET] = None
     """The labels and taints that a new node of the pool will have."""
@@ -106,7 +116,10 @@ class AutoscaledPoolProps(ChangeInputs):
 
     @property
     def groups(self) -> dict[str, str]:
-        """The `--nodes` value of each of the pool's node groups, by group name."""
+        """
+        Maps the name of each of the pool's node groups to its value of the autoscaler's `--nodes`
+        flag.
+        """
         fallbacks = {one.rpartition(":")[2]: one for one in self.fallback_options}
         return {self.id: self.option, **fallbacks}
 
@@ -139,8 +152,8 @@ class AutoscaledNode(ClusterNode):
     """A node that the cluster autoscaler has created, together with its server."""
 
     def __init__(self, api: KubernetesApi, pool: AutoscaledPoolProps, server: BoundServer) -> None:
-        # Fall back to the provider ID: users can rename the server, and it has no label with the
-        # node's name.
+        # Find the Node object by the server's name, or else by its provider ID. A user may have
+        # renamed the server, and an autoscaled server has no label that holds the node's name.
         id_, name = f"hcloud://{server.id}", str(server.name)
         if not ((node := api.node(name)) and node.provider_id in ("", id_)):
             name = next((one.name for one in api.list_nodes() if one.provider_id == id_), name)
@@ -171,7 +184,8 @@ class AutoscaledNode(ClusterNode):
                 wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
                 # Drain again: the scheduler may have placed a pod here before it saw the cordon.
                 self.empty()
-            # Check again: a PVC may have been created since the first check.
+            # Check for local volumes again: a pod may have created one on this node since the
+            # replacement of the pool's nodes began.
             if reason := placement(api, [self.name]).erased_reason():
                 raise LeftBehindError(reason)
         self.remove()
@@ -179,14 +193,22 @@ class AutoscaledNode(ClusterNode):
             wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
 
     def wait_before_removal(self) -> None:
-        """Wait for the `rollout.waitFor` conditions before deleting a node of a removed pool."""
+        """
+        Wait until the `rollout.waitFor` conditions hold. Call this before deleting the node because
+        its pool is being removed.
+        """
         try:
             wait_for_conditions(self.api, self._pool, self.name)
         except UnmetConditionError as error:
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
 
     def empty(self, found: Placement | None = None, *, hint: str = "") -> None:
-        """Drain the node. Errors name the node, because Pulumi shows only the pool's resource."""
+        """
+        Drain the node.
+
+        Errors are prefixed with the node's name, because Pulumi shows only the name of the pool's
+        resource. `hint` is appended to the error message.
+        """
         try:
             self.drain(found)
         except OxideError as error:
@@ -196,7 +218,8 @@ class AutoscaledNode(ClusterNode):
         """
         Delete the server, then the Node object.
 
-        In this order, the Node object is kept if Hetzner rejects the server's deletion.
+        The server is deleted first so that the Node object still exists if Hetzner rejects the
+        deletion.
         """
         stop_if_interrupted(f"deleting {self.name}")
         remove_server(self._server)
@@ -232,7 +255,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
     def diff(self, olds: AutoscaledPoolProps, news: AutoscaledPoolProps) -> bool:
         """Report each outdated node in the preview, and return whether an update is needed."""
         try:
-            # Use the old control planes: a preview may not know the IP addresses of new ones yet.
+            # Look up the servers with the control planes from the state: a preview may not know the
+            # IP addresses of new control planes yet.
             known = replace(news, control_planes=olds.control_planes)
             found = list(filter(news.is_outdated, known.servers(LOOKUP_TIMEOUT)))
         except OxideError as error:
@@ -258,19 +282,20 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         Stop at the first node that cannot be deleted or whose pods stay pending.
         """
         api = KubernetesApi(props.kubeconfig)
-        # Sort outdated servers last, so that the others are uncordoned before any drain.
+        # Sort outdated servers last, so that up-to-date nodes are uncordoned before any drain.
         servers = sorted(props.servers(), key=props.is_outdated)
         outdated = [one for one in servers if props.is_outdated(one) and not props.held]
         _refuse_protected(outdated)
         try:
-            # Re-enable the pool's node groups. An attempt to delete the pool may have disabled
-            # them, and then been interrupted or limited by `--target` to the pool's nodes.
+            # Re-enable the pool's node groups in the autoscaler. Deleting a pool disables them
+            # first, so they stay disabled if that deletion was interrupted or was limited by
+            # `--target` to the pool's nodes.
             autoscaler_groups.serve(api, props.groups, props.urn)
             wait_for_places(api, props.homeless, props.urn, props.node_timeout)
             for server in servers:
                 if server not in outdated:
-                    # Uncordon it: an interrupted run may have cordoned it for a change that has
-                    # since been reverted.
+                    # Uncordon the node: an interrupted run may have cordoned it for a change that
+                    # has since been reverted.
                     AutoscaledNode(api, props, server).put_back()
             if outdated:
                 _replace_all(api, outdated, props)
@@ -326,8 +351,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             def undo() -> None:
                 autoscaler_groups.start(api, before)
                 for node in nodes():
-                    # Keep the `scale-down-disabled` annotation. A pool's deletion never sets it, so
-                    # a user must have.
+                    # Call the base class, which keeps the `scale-down-disabled` annotation.
+                    # Deleting a pool never sets that annotation, so if it is present, a user has
+                    # set it.
                     ClusterNode.put_back(node)
 
             with back_on_failure(props.urn, f"pool {props.pool}", undo):
@@ -343,11 +369,18 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
 
 
 class AutoscaledPool(Resource[AutoscaledPoolProps], life_cycle=AutoscaledPoolLifeCycle):
-    """The nodes that the cluster autoscaler has created for one pool."""
+    """
+    A resource that replaces the outdated nodes of one autoscaled pool. Deleting the resource drains
+    and deletes all nodes of the pool.
+    """
 
 
 def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
-    """Return the properties that must be up to date in the state for `delete` to work."""
+    """
+    Return the properties whose change requires an update even if no node is outdated.
+
+    The update saves their new values in the state, which a later `delete` relies on.
+    """
     return (
         props.config,
         props.fallback_options,
@@ -359,7 +392,12 @@ def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
 
 
 def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: AutoscaledPoolProps) -> None:
-    """In a preview, fail if local volumes would be lost, and warn if pods fit on no new node."""
+    """
+    Check in a preview whether the `outdated` servers can be replaced.
+
+    Raise if data on their local volumes would be lost. Warn if some of their pods could not be
+    rescheduled.
+    """
     try:
         api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
         names = [AutoscaledNode(api, props, server).name for server in outdated]
@@ -385,8 +423,8 @@ def _replace_all(
 ) -> None:
     current = [one for one in props.servers() if not props.is_outdated(one)]
     staying = {AutoscaledNode(api, props, server).name for server in current}
-    # Include Node objects without a server. They remain for about a minute after a scale-down, and
-    # cannot run pods.
+    # Also count Node objects whose server is gone as leaving. They remain for about a minute after
+    # a scale-down, but cannot run pods.
     old = {node.name for node in api.list_nodes(f"{NODE_GROUP_LABEL}={props.id}")} - staying
     names = sorted(old | {AutoscaledNode(api, props, server).name for server in outdated})
     if reason := unschedulable_reason(api, names, props.pool, props.expected):

@@ -17,7 +17,10 @@ _PODS: Final = f"/api/v1/namespaces/kube-system/pods?labelSelector=app%3D{CLUSTE
 
 
 def command(api: KubernetesApi) -> list[str]:
-    """Return the autoscaler's container command, or an empty list if it is not installed."""
+    """
+    Return the command of the cluster autoscaler's container, or an empty list if the autoscaler is
+    not installed.
+    """
     found = api.call("GET", _DEPLOYMENT)
     return _command(found["spec"]["template"]) if found else []
 
@@ -67,7 +70,11 @@ def serve(api: KubernetesApi, options: Mapping[str, str], urn: str | None) -> No
 
 
 def start(api: KubernetesApi, how: Sequence[str], *, replicas: int = 1) -> None:
-    """Set the autoscaler's command and replica count. Do nothing if it is not installed."""
+    """
+    Set the container command (`how`) and the replica count of the cluster autoscaler's Deployment.
+
+    Do nothing if the autoscaler is not installed.
+    """
     containers = [{"name": CLUSTER_AUTOSCALER, "command": list(how)}]
     patch = {"spec": {"replicas": replicas, "template": {"spec": {"containers": containers}}}}
     # A strategic merge patch merges containers by name.
@@ -77,11 +84,11 @@ def start(api: KubernetesApi, how: Sequence[str], *, replicas: int = 1) -> None:
 
 def restart(api: KubernetesApi) -> None:
     """
-    Restart the autoscaler to clear its cache of node templates.
+    Restart the cluster autoscaler to clear its cache of node templates.
 
-    The autoscaler uses the last node of each group as the template for new ones, and caches it for
-    ten years. Without a restart, it would not scale up an empty pool for a pod that needs a newly
-    added label.
+    To predict what a new node will look like, the autoscaler remembers the last node that it saw in
+    each node group, for ten years. If a label is added to an empty pool, the autoscaler therefore
+    does not scale the pool up for pods that need this label until it is restarted.
     """
     for pod in api.items(_PODS):
         api.call("DELETE", f"/api/v1/namespaces/kube-system/pods/{pod['metadata']['name']}")

@@ -56,12 +56,23 @@ class ChangingNode(WatchedNode):
         self.gate = Gate(talosctl, self.api, props, yields)
         self._has_waited = False
         self.mark: Mark | None = None
-        """The unfinished change that the Node object's `oxide/change` annotation records."""
+        """
+        The current content of the Node object's `oxide/change` annotation, which describes an
+        unfinished change of the node. None if there is no such annotation.
+        """
         self.next_mark: Mark | None = None
-        """The value to write to that annotation before the first step that changes the node."""
+        """
+        The content to write to the Node object's `oxide/change` annotation before the first step
+        that changes the node.
+        """
 
     def write_mark(self, **changes: Any) -> None:
-        """Annotate the Node object to record that a change is in progress."""
+        """
+        Record in the Node object's `oxide/change` annotation that a change is in progress.
+
+        The annotation is set to `next_mark`, with the fields in `changes` replaced. Nothing is
+        written if `next_mark` is None.
+        """
         if self.next_mark is None:
             return
         self.next_mark = replace(self.next_mark, **changes)
@@ -98,7 +109,8 @@ class ChangingNode(WatchedNode):
         if self.is_control_plane:
             self.gate.before_control_plane(name, goes_down=goes_down, timeout=timeout)
         elif not self.is_new:
-            # Also wait for workers that this run creates: they can run the evicted pods.
+            # Also wait for the workers that this run creates in the same pool, because the pods
+            # evicted from this node can move to them.
             expected = self._planned_peers() if goes_down else ()
             self.gate.before_worker(name, props.pool, props.max_unavailable, timeout, expected)
 
@@ -120,7 +132,9 @@ class ChangingNode(WatchedNode):
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
-        """Cordon and drain the node, and remove it from the API load balancer, for a restart.
+        """
+        Prepare the node for a restart: cordon it, drain it, and remove it from the Kubernetes API's
+        load balancer.
 
         Restart the node inside the `with` block, and call `finish` afterwards.
         """
@@ -134,14 +148,16 @@ class ChangingNode(WatchedNode):
                 self.drain(self.gate.before_drain(self.name, self._gate_timeout), comes_back=True)
             elif (node := self.node()) and node.is_ready:
                 self.drain(placement(self.api, [self.name], comes_back=True), comes_back=True)
-            # Check again: another node may have failed during the drain.
+            # Repeat the safety checks: another node may have failed during the drain.
             self.wait_for_others(goes_down=True)
             self.leave_load_balancer()
             yield
 
     def _can_be_cordoned(self) -> bool:
         """
-        Return False if the Kubernetes API is unreachable, the node has no Node object, or etcd's
+        Return whether the node can be cordoned.
+
+        It cannot if the Kubernetes API is unreachable, if the node has no Node object, or if etcd's
         database is full and rejects writes.
         """
         return self.node() is not None and not (
@@ -151,11 +167,13 @@ class ChangingNode(WatchedNode):
     @contextmanager
     def drained_for(self, new_taints: Sequence[Taint]) -> Iterator[None]:
         """
-        Evict the pods that new NoExecute taints would delete.
+        Evict the pods that do not tolerate the NoExecute taints that are about to be added to the
+        node.
 
         The caller adds the taints inside the `with` block, and calls `finish` afterwards. Unlike a
-        drain for a restart, this also evicts pods that fit on no other node. The taints would
-        delete them anyway, and an eviction respects their PDBs.
+        drain for a restart, this also evicts pods that fit on no other node. Kubernetes would
+        delete these pods anyway once the taints are set, and would ignore their PDBs, which an
+        eviction respects.
         """
         if not new_taints or (self.is_down and not ((node := self.node()) and node.is_ready)):
             yield
@@ -166,7 +184,10 @@ class ChangingNode(WatchedNode):
             yield
 
     def put_back_on_failure(self) -> AbstractContextManager[None]:
-        """Return a context manager that uncordons the node on failure, unless the node is down."""
+        """
+        Return a context manager that returns the node to service if the `with` block fails. A node
+        that was already down is left as it is.
+        """
         return back_on_failure(
             self.urn, self.name, lambda: None if self.is_down else self.put_back()
         )
@@ -174,14 +195,15 @@ class ChangingNode(WatchedNode):
     def cordon(self) -> None:
         """Wait until the node can safely go down, then cordon it."""
         if self._waits_for_conditions():
-            # Check the other nodes' health before the conditions: that check times out sooner, and
-            # names the node that causes the wait.
+            # Wait for the other nodes to be healthy before waiting for the `rollout.waitFor`
+            # conditions. The health check times out sooner, and its error names the unhealthy node.
             self.wait_for_others(goes_down=True)
             wait_for_conditions(self.api, self.props, self.name)
         self._has_waited = True
         while True:
-            # Check and cordon under one lock, or two threads could exceed maxUnavailable. Never
-            # wait while holding it: that would block nodes that have to be updated first.
+            # Run the safety checks and cordon under one lock, or two threads could both pass the
+            # checks and exceed maxUnavailable. Never wait while holding the lock: that would block
+            # nodes that have to be updated first.
             with _one_at_a_time:
                 if self.is_down or self._may_go_down():
                     return super().cordon()
@@ -189,10 +211,11 @@ class ChangingNode(WatchedNode):
             self.gate.before_drain(self.name, self._gate_timeout)
 
     def _waits_for_conditions(self) -> bool:
-        """Return whether to wait for the `rollout.waitFor` conditions before cordoning.
+        """
+        Return whether to wait for the `rollout.waitFor` conditions before cordoning the node.
 
-        A node that is new, down or already drained does not wait, because the conditions may depend
-        on that very node.
+        Oxide does not wait if the node is new, down or already cordoned by Oxide, because the
+        conditions may not hold until this node is back in service.
         """
         if not self.props.wait_for or self._has_waited or self.is_new or self.is_down:
             return False

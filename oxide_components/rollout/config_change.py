@@ -34,10 +34,13 @@ from .inputs import NodeInputs
 from .steps import keys_for_reboot
 
 _OF_THE_INSTALLER = "machine.install"
-"""The config section that only the installer reads. Changing it affects no running service."""
+"""
+The machine config section that only the Talos installer reads. Changing it affects no running
+service.
+"""
 
 _OF_THE_NODE_OBJECT = ("machine.nodeLabels", "machine.nodeAnnotations", "machine.nodeTaints")
-"""Config keys that Talos only copies to the Node object."""
+"""Machine config keys whose only effect is that Talos copies their values to the Node object."""
 
 _OF_THE_KUBELET = (
     "machine.kubelet",
@@ -126,9 +129,10 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
 
 def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
     """
-    Warn if the config changes the system disk's encryption, and return whether it does.
+    Warn if the `wanted` config changes the encryption of the system disk, and return whether it
+    does.
 
-    Such a change takes effect only when the disk is erased.
+    The user is warned because such a change takes effect only when the disk is erased.
     """
     if encrypted_volumes(applied) == encrypted_volumes(wanted):
         return False
@@ -158,9 +162,10 @@ def warn_of_type_change(node: NodeInputs, config: str) -> None:
 
 def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: str) -> None:
     """
-    Raise if the node's Talos upgrade is paused, and its current version cannot read the config.
+    Raise if `config` has parts that Talos `talos_version` cannot read.
 
-    `held` is the name of the setting that pauses the upgrade.
+    Call this for a node that stays on `talos_version` because its Talos upgrade is paused. `held`
+    is the name of the setting that pauses the upgrade, for the error message.
     """
     if parts := unreadable_parts(config, talos_version):
         raise OxideError(
@@ -171,8 +176,10 @@ def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: s
 
 def refuse(node: NodeInputs, live: str, wanted: str) -> None:
     """
-    Raise if the `wanted` config would bring back a CA or token that has been rotated, or would make
-    the data on the node's disk unusable.
+    Raise if it is unsafe to replace the node's current machine config (`live`) with `wanted`.
+
+    It is unsafe if `wanted` would bring back a CA or token that has since been rotated, or would
+    make the data on the node's disk unusable.
     """
     if reason := outdated_reason(live, wanted):
         raise OxideError(f"{node.node_name} {reason}")
@@ -201,9 +208,10 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
 
 def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:
     """
-    In a preview, raise if the secrets on the running node differ from those in `config`.
+    In a preview, raise if the cluster secrets (CAs, keys and tokens) in the node's running machine
+    config differ from those in `config`.
 
-    Only control planes are checked, because their configs contain all the secrets.
+    Only control planes are checked, because their machine configs contain all the secrets.
     """
     run = node.run.cluster(node.cluster_name)
     has_access = node.talosconfig and is_known(node.talosconfig) and recorded.control_planes
@@ -233,10 +241,10 @@ def ineffective_settings(
     name: str, config: str, accepted: str, *, is_worker: bool
 ) -> Iterator[str]:
     """
-    Yield a message for each config field that the node would ignore or fail on.
+    Yield an error message for each field in `config` that the node would ignore or fail on.
 
-    Fields that have the same problem in the `accepted` config, which is already in use, are not
-    reported.
+    `accepted` is a machine config that is already in use. A field that is also a problem in
+    `accepted` is not reported.
     """
     if wrong := _ineffective(config, is_worker=is_worker):
         had = _ineffective(accepted, is_worker=is_worker)
@@ -258,9 +266,10 @@ def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
 
 def _ineffective(config: str, *, is_worker: bool) -> dict[str, tuple[str, str]]:
     """
-    Return a reason and a fix for each config path that the node would ignore or fail on.
+    Find the fields of a machine config that the node would ignore or fail on.
 
-    The result contains no config values, because they can be secrets.
+    Return a mapping from each field's path to the reason and the suggested fix. These texts quote
+    no values from the config, because values can be secrets.
     """
     documents = documents_by_name(config).values()
     problems = [problem for one in documents for problem in ineffective(one, worker=is_worker)]

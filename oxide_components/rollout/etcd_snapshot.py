@@ -1,4 +1,6 @@
-"""Take an etcd snapshot before an upgrade, as the last resort for recovery."""
+"""
+Take an etcd snapshot before an upgrade, so that the cluster can be restored if the upgrade fails.
+"""
 
 import os
 import time
@@ -16,10 +18,13 @@ from . import object_storage
 from .inputs import ChangeInputs
 
 SNAPSHOT_TIMEOUT = 600.0
-"""Timeout in seconds for a snapshot. etcd holds at most a few gigabytes."""
+"""Timeout in seconds for taking an etcd snapshot, whose size is at most a few gigabytes."""
 
 _IGNORED = ("/*.db", f"/*-{'[0-9a-f]' * 12}", f"/{SCRATCH_PREFIX}*/")
-"""`.gitignore` patterns for upgrade snapshots, downloaded snapshots and temporary directories."""
+"""
+`.gitignore` patterns for the files that Oxide writes to the backup directory: etcd snapshots taken
+before upgrades, snapshots downloaded for a restore, and temporary directories.
+"""
 
 
 def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
@@ -65,10 +70,10 @@ def make_directory(directory: str) -> None:
 
 def _hide_from_git(directory: Path) -> None:
     """
-    Add patterns that match snapshot files to the directory's `.gitignore`.
+    Add patterns that match etcd snapshot files to the directory's `.gitignore`.
 
-    This is skipped if the directory is clearly not in a Git project. The patterns match none of the
-    user's own files.
+    Do nothing if neither the directory nor any parent contains `.git` or `.gitignore`. The
+    directory is not ignored as a whole, because it may also contain the user's own files.
     """
     above = (directory, *directory.parents)
     if not any(os.path.lexists(one / name) for one in above for name in (".git", ".gitignore")):

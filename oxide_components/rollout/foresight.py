@@ -13,7 +13,11 @@ from .inputs import NodeInputs
 
 
 def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
-    """In a preview, warn and return True if an earlier, failed change has left the node down."""
+    """
+    In a preview, check whether the node is down after a failed change in an earlier run.
+
+    If so, warn that the node will be updated first, and return True.
+    """
     run = node.run.cluster(node.cluster_name)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
         return False
@@ -34,11 +38,12 @@ def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
 
 def foresee_restart(node: NodeInputs) -> None:
     """
-    In a preview, report pods that cannot be moved off a node that will restart.
+    In a preview, report pods that cannot be moved off a node that will restart, because all other
+    nodes that could run them are unavailable.
 
-    Usually this is a warning, because the update may first repair or uncordon the nodes that the
-    pods could move to. It is an error if those nodes are in `rollout.skipNodes` or were cordoned by
-    a user.
+    Usually this logs a warning, because the update may repair or uncordon the unavailable nodes
+    first. It raises an error if these nodes are in `rollout.skipNodes` or were cordoned by a user,
+    because Oxide does not return such nodes to service.
     """
     run = node.run.cluster(node.cluster_name)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
@@ -69,6 +74,9 @@ def foresee_restart(node: NodeInputs) -> None:
 
 
 def _was_uncordoned(node: KubeNode) -> bool:
-    """Return whether the node was uncordoned so recently that it still has the cordon's taint."""
+    """
+    Return whether the node was uncordoned so recently that Kubernetes has not yet removed its
+    `node.kubernetes.io/unschedulable` taint.
+    """
     has_taint = any(taint["key"] == CORDON["key"] for taint in node.taints)
     return has_taint and node.is_ready and not node.is_cordoned

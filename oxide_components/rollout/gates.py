@@ -1,9 +1,9 @@
 """
-Read-only safety checks, called gates, that the other nodes must pass before a node is changed.
+Read-only safety checks, called gates, that a rolling update runs before it changes a node.
 
-They prevent a rolling update from taking down too many nodes, in both fixed-size and autoscaled
-pools. If the node to change is already down, the only check is that its restart cannot cost etcd
-its quorum (`before_restart_of_down`).
+The checks look at the cluster's other nodes, so that the update never takes down too many nodes at
+once. They apply to both fixed-size and autoscaled pools. If the node to change is already down,
+Oxide checks only that restarting it cannot make etcd lose quorum (`Gate.before_restart_of_down`).
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -33,11 +33,12 @@ _IF_DELETED = " (if its Node object was deleted, `pulumi up --refresh` registers
 
 class Gate:
     """
-    The safety checks that the other nodes must pass before a rolling update changes a node.
+    The safety checks that a rolling update runs on the cluster's other nodes before it changes a
+    node.
 
-    Nodes in `rollout.skipNodes` are assumed to be broken. Each method waits while its check fails
-    or an API is unreachable, and names the check in the error if it times out. Any other OxideError
-    ends the wait immediately.
+    Each `before_*` method polls until its check passes, and keeps polling while an API is
+    unreachable. On timeout, it raises an error that names the check. Any other OxideError ends the
+    wait immediately. Nodes in `rollout.skipNodes` are assumed to be broken.
     """
 
     def __init__(
@@ -58,9 +59,9 @@ class Gate:
         self, name: str, *, goes_down: bool, timeout: float = GATE_TIMEOUT
     ) -> None:
         """
-        Wait until all other control planes are healthy.
+        Wait until all control planes other than `name` are healthy.
 
-        If the change restarts the node (`goes_down`), the others must also be an etcd quorum.
+        If the change restarts the node (`goes_down`), also wait until etcd has quorum without it.
         """
         others = [node for node in self._control_planes if node.name != name]
         relied_on = [node for node in others if node.name not in self._skipped]
@@ -73,8 +74,8 @@ class Gate:
                     return f"the Kubernetes API of {node.name}: {why}"
             if why := self._health.etcd_reason(*(node.name for node in relied_on)):
                 return why
-            # If a change has broken a skipped control plane, it can break this one too, so check
-            # quorum even without a restart.
+            # A skipped control plane with an unfinished change may have been broken by that change,
+            # which could break this node too. In that case, check quorum even without a restart.
             skipped = [self._api.node(node.name) for node in others if node not in relied_on]
             is_at_risk = bool(name) and any(node and node.change for node in skipped)
             return self._quorum_reason(relied_on) if (goes_down or is_at_risk) and others else None
@@ -86,9 +87,11 @@ class Gate:
         wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
 
     def before_restart_of_down(self, name: str) -> None:
-        """Wait until restarting an unhealthy control plane cannot cost etcd its quorum.
+        """
+        Wait until an unhealthy control plane can be restarted without making etcd lose quorum.
 
-        Its etcd member may still be voting even though the node counts as down.
+        The check is needed because the node's etcd member may still be voting, for example if only
+        its API server or kubelet has failed.
         """
         others = [node for node in self._control_planes if node.name != name]
 
@@ -97,12 +100,14 @@ class Gate:
                 return self._quorum_reason(voting)
             (me,) = (node for node in self._control_planes if node.name == name)
             if not self._health.etcd_reason(name):
-                # It may be the only member, for example before the others have joined.
+                # Only this node's etcd member is healthy. Allow the restart if etcd has no other
+                # members, for example because they have not joined yet.
                 is_alone = len(etcd.members(self._talosctl, me)) == 1
                 return None if is_alone else "no other etcd member is healthy"
             with suppress(TalosError):
                 etcd.answer(self._talosctl, me, "status")
-                # This member responds, so the others are at fault. It may be the last one running.
+                # This node's etcd member responds, so it is unhealthy only because the other
+                # members are down. Do not restart it: it may be the last member that runs.
                 return f"{self._health.etcd_reason(*(node.name for node in others))}"
             # No etcd member is healthy, so there is no quorum to lose. But if an API server still
             # works, etcd must be running, and only the Talos API is unreachable.
@@ -120,9 +125,12 @@ class Gate:
         timeout: float = GATE_TIMEOUT,
         expected: Collection[str] = (),
     ) -> None:
-        """Wait until fewer than `most` other workers of the pool are unavailable.
+        """
+        Wait until fewer than `most` workers of the pool are unavailable, not counting the worker
+        `name`.
 
-        Workers in `expected` that have not joined yet count as unavailable.
+        A worker is unavailable if it is not Ready, if Oxide has cordoned it, or if it is listed in
+        `expected` and has not joined the cluster yet.
         """
 
         # Ignore workers that this run removes. Their servers are deleted after the update, whether
@@ -156,9 +164,9 @@ class Gate:
 
     def before_drain(self, name: str, timeout: float = GATE_TIMEOUT) -> Placement:
         """
-        Wait until the node's pods can be rescheduled, and return the prediction for each pod.
+        Wait as long as some pod of the node fits only on nodes that are currently unavailable.
 
-        The wait lasts while some pod fits only on nodes that are currently unavailable.
+        Return a `Placement`, which predicts for each pod whether it can be rescheduled.
         """
         found = Placement()
 
@@ -195,7 +203,10 @@ class Gate:
         return ""
 
     def _quorum_reason(self, relied_on: Sequence[Endpoint]) -> str | None:
-        """Return why the healthy members in `relied_on` are not a quorum, or None if they are."""
+        """
+        Return None if the etcd members of the healthy control planes in `relied_on` form a quorum.
+        Otherwise return a message that says how many members are needed.
+        """
         found = etcd.members(self._talosctl, relied_on[0]) if relied_on else []
         quorum = etcd.quorum_of(found, relied_on)
         if relied_on and quorum.holds:
@@ -215,6 +226,9 @@ class Gate:
 
 
 def _uncordon_hint(out: Sequence[KubeNode]) -> str:
-    """Return advice to uncordon those out-of-service nodes that are Ready, or an empty string."""
+    """
+    Return advice to run `kubectl uncordon` on the nodes in `out` that are Ready. Return an empty
+    string if none is Ready.
+    """
     ready = " ".join(node.name for node in out if node.is_ready)
     return f"; if no maintenance is in progress, run `kubectl uncordon {ready}`" if ready else ""

@@ -22,26 +22,37 @@ class WantedSystem:
     """Talos version, such as v1.13.9."""
     schematic_id: str
     kubernetes_version: str | None = None
-    """Kubernetes version without the `v`. None if this component does not upgrade Kubernetes."""
+    """
+    Kubernetes version without the `v` prefix. None if the Pulumi component that declares these
+    nodes does not upgrade Kubernetes.
+    """
     cilium_version: str = ""
     """Cilium version. Required if `kubernetes_version` is set."""
     talos_is_chosen: bool
     """
-    Whether the user set the Talos version. If not, the version comes from the Pulumi state, and no
-    node is upgraded to it.
+    Whether the user set the Talos version explicitly.
+
+    If not, `talos_version` is taken from the Pulumi state, and it never causes a node to be
+    upgraded.
     """
     kubernetes_is_chosen: bool = False
     """Whether the user set the Kubernetes version."""
     held: Callable[[NodeInfo | None], str]
     """
-    A function that returns the name of the setting that pauses a node's Talos upgrade, or an empty
-    string if the upgrade is not paused. Called with None, it answers for the Kubernetes upgrade.
+    A function that tells whether an upgrade is paused.
+
+    Pass a node to ask about its Talos upgrade, or None to ask about the cluster's Kubernetes
+    upgrade. The function returns the name of the setting that pauses the upgrade, such as
+    `rollout.pause`, or an empty string if the upgrade is not paused.
     """
 
 
 @record
 class ChangeInputs(DrainInputs):
-    """Cluster-wide settings of a rolling update, in addition to credentials and drain settings."""
+    """
+    The cluster-wide settings of a rolling update. The credentials and drain settings are inherited
+    from `DrainInputs`.
+    """
 
     max_unavailable: int = 1
     """Maximum number of workers in a pool that can be unavailable at the same time."""
@@ -52,14 +63,20 @@ class ChangeInputs(DrainInputs):
     skip_nodes: Sequence[str] = ()
     """Names of the nodes that rolling updates skip."""
     etcd_snapshot_directory: str | None = None
-    """Directory for the etcd snapshot that is taken before an upgrade. Empty to save no file."""
+    """
+    Directory for the etcd snapshot that is taken before an upgrade. If it is empty or None, the
+    snapshot is not saved locally.
+    """
     etcd_snapshot_bucket: Annotated[Bucket | None, SECRET] = None
     """Bucket for the etcd snapshot that is taken before an upgrade."""
 
 
 @record
 class NodeInputs(ChangeInputs):
-    """The node to change, together with the cluster-wide settings."""
+    """
+    The name, role and addresses of one node to update, plus the cluster-wide settings of the
+    rolling update.
+    """
 
     node_name: str
     role: str

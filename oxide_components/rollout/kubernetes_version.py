@@ -48,8 +48,9 @@ class KubernetesVersionProps(ChangeInputs):
     """Name of the setting that pauses the upgrade. Empty if not paused."""
     is_chosen: bool = True
     """
-    Whether the user set the version. If not, the version comes from the Pulumi state, and never
-    starts an upgrade.
+    Whether the user set the Kubernetes version explicitly.
+
+    If not, `version` is taken from the Pulumi state, and it never starts an upgrade.
     """
     pending: bool | None = None
     """Whether the upgrade is unfinished."""
@@ -57,8 +58,10 @@ class KubernetesVersionProps(ChangeInputs):
     """Names of the nodes in `rollout.skipNodes` that still run an older kubelet."""
     has_failed: bool | None = None
     """
-    Whether `talosctl upgrade-k8s` failed in its last step, which updates the manifests. This has to
-    be recorded, because all components already report the new version by then.
+    Whether `talosctl upgrade-k8s` failed in its last step, which updates the bootstrap manifests.
+
+    By that step, all components already report the new version. Without this flag, the next run
+    would consider the upgrade complete and would not retry it.
     """
 
 
@@ -81,8 +84,9 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
                 f"requested {after}. To stay on {before}, run `pulumi config set "
                 f"kubernetesVersion {before}`. To continue the upgrade, set it to {after}"
             )
-        # Validate here, not in `check`. `check` only gets the last run's inputs, and that run's
-        # upgrade may have been paused or have failed.
+        # Validate the upgrade path here, because `diff` gets the version that the cluster has
+        # reached. `check` gets only the version that the last run requested, and that upgrade may
+        # have been paused or have failed.
         if is_known(after):
             if problem := kubernetes_step_problem(before, after):
                 raise OxideError(f"kubernetesVersion: {problem}")
@@ -112,7 +116,9 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         self, olds: KubernetesVersionProps, news: KubernetesVersionProps
     ) -> KubernetesVersionProps:
         unfinished = replace(news, version=olds.version, pending=True, has_failed=olds.has_failed)
-        # Compare with the state: a killed run records nothing, so it still has the old version.
+        # If the state has a different version, run talosctl even if all components are already
+        # upgraded. An earlier run may have been killed before talosctl finished, and a killed run
+        # leaves the old version in the state.
         is_due = olds.version != news.version or bool(olds.has_failed)
         try:
             behind = _upgrade(news, is_due=is_due)
@@ -130,8 +136,8 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             # to it.
             return replace(unfinished, left_out=left_out)
         if is_due or olds.pending:
-            # Ignore errors: the label is only needed if the next run cannot reach any control
-            # plane.
+            # Ignore errors: the version label on the servers is only needed if the next run cannot
+            # reach any control plane.
             with suppress(OxideError):
                 label_upgrade(news, news.version)
         return replace(news, pending=False, left_out=left_out)
@@ -152,16 +158,22 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
 
 
 class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesVersionLifeCycle):
-    """The Kubernetes version that a cluster runs."""
+    """A resource that upgrades a cluster's Kubernetes version, and records the version reached."""
 
 
 class _ManifestsError(OxideError):
-    """`talosctl upgrade-k8s` failed, possibly after it had upgraded all components."""
+    """
+    `talosctl upgrade-k8s` failed, although no component is known to be still on the old version.
+
+    The failure is then assumed to be in talosctl's last step, which updates the bootstrap
+    manifests.
+    """
 
 
 def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     """
-    Upgrade Kubernetes, and return the nodes and pods that still run a different version.
+    Upgrade Kubernetes, and return the names of the nodes and control plane pods that still run a
+    different version.
 
     The result is empty unless the upgrade is paused or nodes are in `rollout.skipNodes`. If
     `is_due` is set, talosctl runs even if all components already have the desired version.
@@ -172,8 +184,9 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     behind = _not_at_version(api, props, nodes)
     if props.held or (set(behind) <= skipped and not is_due):
         return behind
-    # Validate the version change against the oldest running component. An unfinished upgrade can be
-    # reverted only until the last component is upgraded, and talosctl's own error suggests no fix.
+    # Check that the oldest running control plane component can move to the desired version. A user
+    # can revert an unfinished upgrade only while some component still has the old version. talosctl
+    # checks this too, but its error suggests no fix.
     tags = set().union(*_control_plane(api, nodes).values())
     versions = [found for tag in tags if (found := parse(tag[1:]))]
     oldest = min(versions, key=lambda one: one.numbers, default=None)
@@ -189,7 +202,8 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     with props.locked() as talosctl:
         if problem := talosctl_problem(talosctl.client_version(), props.talos_version):
             raise OxideError(problem)
-        # talosctl upgrades every node that Kubernetes lists, whether it is skipped or not.
+        # talosctl upgrades every node that has a Node object, even if it is in `rollout.skipNodes`.
+        # Only skipped nodes without a Node object can be left out.
         absent = skipped - {node.name for node in nodes}
         present = [one for one in props.control_planes if one.name not in absent]
         if not present:
@@ -216,8 +230,9 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
                 progress=_progress_without_manifests(props.urn),
             )
         except OxideError as error:
-            # Record a manifests failure only if all components were upgraded. Otherwise, reverting
-            # the version would have to run talosctl again.
+            # `_ManifestsError` forces the next run to call talosctl, so do not raise it if some
+            # components still have the old version. Otherwise talosctl would run needlessly after a
+            # user reverts an upgrade that changed nothing.
             with suppress(OxideError):
                 is_behind = not set(_not_at_version(api, props, api.list_nodes())) <= skipped
             raise (OxideError if is_behind else _ManifestsError)(str(error)) from None

@@ -1,9 +1,9 @@
 """
 The Node annotation `oxide/change`, which records that a change of the node is in progress.
 
-A killed run saves nothing to the Pulumi state, and no API reports which Talos version a node will
-boot next. From this annotation, the next run learns that a change is unfinished, and whether it has
-installed Talos.
+From this annotation, the next run learns that a change is unfinished, and whether that change has
+already installed a different Talos version. There is no other source for this information: a killed
+run saves nothing to the Pulumi state, and no API reports which Talos version a node will boot next.
 """
 
 import hashlib
@@ -25,13 +25,18 @@ class Mark:
 
     server: str
     """
-    ID of the server that was being changed. A replacement server reuses the Node object, so an
-    annotation with a different ID is ignored.
+    ID of the Hetzner server that was being changed.
+
+    If a node's server is replaced, the Node object and its annotation remain. The annotation is
+    therefore ignored if this ID is not that of the node's current server.
     """
     wanted: str
     """A hash of the config and Talos version that the change was meant to apply. See `digest`."""
     replaces_talos: str = ""
-    """The Talos version from before the change, if the change installs Talos."""
+    """
+    The Talos version that the node ran before the change. Empty if the change does not install
+    Talos.
+    """
     installed_in: str = ""
     """
     The node's boot ID when the change installed Talos. While the node still has this boot ID, the
@@ -39,8 +44,9 @@ class Mark:
     """
     may_need_reboot: bool = False
     """
-    Whether the change applied a config without a reboot while the node was down. If the node does
-    not recover, it is rebooted.
+    Whether the change applied a machine config, without rebooting, to a node that was down.
+
+    If this is set and the node does not recover with the new config, Oxide reboots it.
     """
 
 

@@ -20,9 +20,15 @@ SETTLE = 1.5
 
 
 def follow_up(node: ChangingNode, config: str, *, is_resumed: bool) -> None:
-    """Run the CA rotation steps that follow a config change. Safe to repeat.
+    """
+    If a CA rotation has changed the node's machine config, run the steps that must follow.
 
-    Call this while the node still has its `oxide/change` annotation.
+    A new worker, or one whose update is being resumed, requests a new Talos certificate. Once the
+    last control plane issues certificates with the new CAs, the kube-system workloads are
+    restarted.
+
+    The steps are safe to repeat. Call this before the node's `oxide/change` annotation is removed,
+    so that the next run repeats them if this run is interrupted.
     """
     if (stage := stage_of(config)) == Stage():
         return
@@ -40,12 +46,15 @@ def _is_last_control_plane(node: ChangingNode) -> bool:
 
 def _request_certificate(node: ChangingNode) -> None:
     """
-    Make a worker request a new Talos certificate and CA list from the control planes.
+    Make a worker request a new Talos certificate and list of trusted CAs from the control planes.
 
-    A CA rotation takes several runs, called passes. A new or repaired worker gets the config of a
-    pass before the control planes do, and caches their outdated response for 12 hours. In the next
-    pass, the control planes could then no longer reach the worker. Only a config change triggers a
-    new request, so a certificate SAN is added and removed again.
+    During a CA rotation, a new or repaired worker gets its new machine config before the control
+    planes get theirs. The control planes then send it a certificate and CA list for the previous
+    step of the rotation, and the worker caches these for 12 hours. After the rotation's next step,
+    the control planes could no longer connect to that worker.
+
+    Talos sends a new request only after a config change, so this function adds a dummy certificate
+    SAN and removes it again.
     """
     node.say("renews its Talos certificate")
     live, extra = node.machine.config(), "renewal.invalid"
@@ -59,9 +68,12 @@ def _request_certificate(node: ChangingNode) -> None:
 
 
 def _restart_system_pods(node: ChangingNode, config: str) -> None:
-    """Restart the kube-system workloads once the last API server uses the new CA.
+    """
+    Wait until the API server of this node, the last control plane to be updated, uses the new CA.
+    Then restart the workloads in kube-system.
 
-    The workers are updated next, and need Cilium and the CSR approver.
+    The restart cannot be left until the end of the run: the workers are updated next, and they need
+    a working Cilium and CSR approver.
     """
     api, timeout = node.api, node.props.node_timeout
     authority = value_at(documents_by_name(config)[""], "cluster.ca.crt")

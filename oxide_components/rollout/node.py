@@ -59,14 +59,14 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         """Report the node's changes in the preview. Raise if a change cannot be applied."""
         _refuse_sold_out(olds, news)
         if not (is_known(news.server_id) or news.kubeconfig):
-            # With `--replace`, Pulumi calls `diff` before it deletes the server, and calls it again
-            # later with the program's inputs.
+            # With `--replace`, Pulumi calls `diff` without the program's inputs before it deletes
+            # the server. Skip the checks: Pulumi calls `diff` again later, with the inputs.
             return True
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
         olds = _with_repair(_with_older_record(olds))
         changes = dict(_changes(olds, news))
-        # Skip these checks in a refresh, which has no program inputs: `oxide recover` may be about
-        # to finish an upgrade.
+        # A refresh passes no program inputs, so `kubeconfig` is empty. Skip these checks then: they
+        # could fail the refresh in `oxide recover`, which may be about to finish an upgrade.
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
             _warn_if_gone(news)
             _refuse(olds, news, has_changes=bool(changes or olds.pending))
@@ -109,7 +109,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
 
     def read(self, props: NodeProps) -> NodeProps:
         """Refresh the state from the node. Values that cannot be read stay unchanged."""
-        # Clear the record of what the server lacks, because the refresh reads the server again.
+        # Clear the recorded drift (missing labels, firewalls, network or name), because the refresh
+        # reads the server again.
         props = replace(props, lacks=ServerDrift())
         if props.is_skipped:
             return props
@@ -133,7 +134,11 @@ class Node(
     secret_outputs=NodeLifeCycle.secret_outputs,
     keeps_dependencies=("server_id",),
 ):
-    """One node of the cluster. Its creation or update completes once the node is healthy."""
+    """
+    A resource that brings one node to its desired server type, Talos version and machine config.
+
+    Creating or updating the resource completes once the node is healthy.
+    """
 
     @classmethod
     def of(
@@ -143,7 +148,7 @@ class Node(
         system: WantedSystem,
         opts: pulumi.ResourceOptions,
     ) -> "Node":
-        """Declare the resource for one node of a Pulumi program."""
+        """Declare the `Node` resource for `node`."""
         lacks = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
         properties = NodeProps(
             **vars(node_inputs(node, rollout)),
@@ -171,7 +176,7 @@ def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
     if is_known(news.server_id):
         return
     reason = None
-    # Ignore errors: if Hetzner is unreachable, the deletion fails too.
+    # Ignore errors: if Hetzner is unreachable, Pulumi cannot delete the server either.
     with suppress(OxideError), explained(olds.node_name):
         project = Project.for_preview(olds.run, olds.cluster_name)
         if server := by_id(project.client.servers, olds.server_id or None):
@@ -190,9 +195,10 @@ def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
 
 def _warn_if_gone(props: NodeProps) -> None:
     """
-    Warn if the node's server was deleted, so that the user knows before the update waits for it.
+    Warn if the node's server no longer exists at Hetzner.
 
-    This uses the list of servers that the run has already fetched, and sends no request.
+    Without the warning, the user would find out only when the update waits for the node. This
+    function uses the list of servers that the run has already fetched, and sends no request.
     """
     existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
     if existing and props.server_id not in existing:
@@ -230,10 +236,11 @@ def _is_gone(props: NodeProps) -> bool:
 
 def _with_older_record(olds: NodeProps) -> NodeProps:
     """
-    Migrate the state of Oxide 0.3 and older, where `NodeConfig` recorded the applied config.
+    Convert `Node` properties that Oxide 0.3 or older wrote to the state.
 
-    If the node's last update is unfinished, assume that it has installed a Talos version that is
-    not booted yet, unless the state rules that out.
+    These versions recorded the applied machine config in the `NodeConfig` resource, so it is copied
+    from there. If the node's last update is unfinished, assume that the update has installed a
+    Talos version that has not been booted yet, unless the state says otherwise.
     """
     if olds.machine_configuration:
         return olds
@@ -250,8 +257,10 @@ def _with_older_record(olds: NodeProps) -> NodeProps:
 
 def _with_repair(olds: NodeProps) -> NodeProps:
     """
-    Return the recorded properties, marked as unfinished (`pending`) if the node was repaired since
-    its last update. The state may then no longer match the node.
+    Return `olds`, with `pending` set if the `Repairs` resource has changed the node since the last
+    update of its `Node` resource.
+
+    After such a repair, the state may no longer match the node, and `pending` forces an update.
     """
     return olds if olds.last_repair_id in (None, olds.repair_id) else replace(olds, pending=True)
 
@@ -268,10 +277,11 @@ def _observe(props: NodeProps) -> Observed:
     with suppress(Exception):
         client = hetzner_api.client(props.run.account, server_type.PREVIEW_TIMEOUT)
         found = found.with_server(client.servers.get_by_id(int(props.server_id)))
-    # Query Talos only if the node is Ready: an unreachable node costs one timeout per control
-    # plane.
+    # Query Talos only if the node is Ready. For an unreachable node, the request would be tried
+    # through each control plane, and would time out each time.
     ways = props.control_planes if found.node and found.node.is_ready else []
-    # Always query a control plane directly: its config may be why the Kubernetes API is down.
+    # If the node is a control plane, query it directly even if it is not known to be Ready: its
+    # config may be the reason why the Kubernetes API is down.
     if ways := ways or [one for one in props.control_planes if one.name == props.node_name]:
         with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
             machine = TalosNode(talosctl, props.node_name, props.private_address, ways)
@@ -280,15 +290,18 @@ def _observe(props: NodeProps) -> Observed:
 
 
 def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
-    """Raise if the node cannot move to the desired Talos version, server type or config.
+    """
+    Raise if the node cannot move to the desired Talos version, server type or config.
 
-    This is part of `diff`, because `check` does not get the node's recorded outputs.
+    This validation is called from `diff` rather than `check`, because it needs the resource's
+    recorded outputs, which Pulumi does not pass to `check`.
     """
     _check_step(olds.talos_version, news)
     if needs_new_type(olds, news) and is_known(news.server_type):
         client = hetzner_api.client(news.run.account, server_type.PREVIEW_TIMEOUT)
         server_type.preview(client, news, news.server_type)
-        # Do not warn after a failed change: going back to the old type is the fix.
+        # Skip the warnings after a failed update. The user is then probably going back to the old
+        # server type, which is the fix.
         if olds.server_type and not olds.pending:
             server_type.warn_of_firmware(news, olds.server_type, news.server_type)
             config_change.warn_of_type_change(news, unpack(olds.machine_configuration))
@@ -325,8 +338,8 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
     if olds.server_id != news.server_id:
         yield "a new server joins under this name", Effect.CREATED
         return
-    # Report only new drift: drift that is already repaired stays in the state until the next
-    # refresh.
+    # Report only drift that differs from the last run's. Drift that an update has already repaired
+    # stays in the state until the next refresh.
     if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
         yield f"restores missing settings of its server: {news.lacks}", Effect.SERVING
     if needs_new_type(olds, news):

@@ -33,8 +33,10 @@ class NodeConfigProps(Properties):
     pool: str
     machine_configuration: Secret = ""
     """
-    The desired machine config, compressed. In states written by Oxide 0.3 and older, the output of
-    this name holds the applied config.
+    The desired machine config, compressed.
+
+    In a state written by Oxide 0.3 or older, the resource also has an output
+    `machine_configuration`, which holds the config that was last applied to the node.
     """
     server_type: str = ""
     fallback_types: Sequence[str] = ()
@@ -45,11 +47,16 @@ class NodeConfigProps(Properties):
     """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
     had_other_schematic: bool | None = None
     """
-    Whether an earlier run wanted a different schematic. The node may still have that one: the run
-    that changed the setting can have skipped the node, or failed before it.
+    Whether the node's Image Factory schematic has been changed in the settings at some point.
+
+    If so, the node may still run the old schematic, because the run that made the change may have
+    skipped the node, or failed before reaching it.
     """
     pending: bool | None = None
-    """Output of Oxide 0.3 and older: whether the config had not been applied yet."""
+    """
+    Whether the machine config had yet to be applied to the node. Only Oxide 0.3 and older wrote
+    this output.
+    """
 
     @property
     def id(self) -> str:
@@ -78,7 +85,13 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
     tells_changes = True
 
     def filled(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> NodeConfigProps:
-        """Remember a change of the schematic, so that a later repair of the node checks it."""
+        """
+        Return the new inputs, with `had_other_schematic` set if the Image Factory schematic changes
+        in this run or has changed in an earlier one.
+
+        If the node is later repaired because it is down, the flag makes Oxide check which schematic
+        the node runs.
+        """
         # Inputs of Oxide 0.3 and older have no schematic.
         if olds and (olds.had_other_schematic or olds.schematic_id not in ("", news.schematic_id)):
             return replace(news, had_other_schematic=True)
@@ -86,9 +99,11 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
 
     def check(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> Iterable[str]:
         """
-        Reject config fields that are new for this node and that Talos would silently ignore.
+        Reject newly added machine config fields that Talos would silently ignore.
 
-        This covers existing nodes. The `Node` resource does the same check for new nodes.
+        Only existing nodes are checked here. The `Node` resource does the same check for new nodes.
+        If the config is valid, the node's desired state is also made available to the run's other
+        resources.
         """
         if not (is_known(news.cluster_name) and is_known(news.node_name)):
             return []
@@ -115,10 +130,12 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
 
     def diff(self, olds: NodeConfigProps, news: NodeConfigProps) -> bool:
         """
-        Always report no change, because Pulumi records the new inputs even without an update.
+        Always return False. This resource needs no update, because Pulumi records its new inputs
+        anyway.
 
-        In a state from Oxide 0.3 or older, this resource's outputs hold the applied config. They
-        are passed on to the `Node` resource, which records that config now.
+        In a state from Oxide 0.3 or older, this resource's outputs hold the machine config that was
+        last applied. This method passes that config on to the `Node` resource, which records it in
+        current versions.
         """
         if olds.machine_configuration:
             reached = olds.machine_configuration, bool(olds.pending)
@@ -129,7 +146,12 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return replace(props, machine_configuration="")
 
     def update(self, olds: NodeConfigProps, _news: NodeConfigProps) -> NodeConfigProps:
-        """Do nothing. Pulumi calls this only after an update by an older Oxide has failed."""
+        """
+        Do nothing.
+
+        `diff` never requests an update, so Pulumi calls this method only to retry an update that
+        failed under an older version of Oxide.
+        """
         return olds
 
 
@@ -142,7 +164,7 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
     def of(
         cls, node: NodeInfo, cluster_name: str, system: WantedSystem, opts: pulumi.ResourceOptions
     ) -> "NodeConfig":
-        """Declare the resource for one node of a Pulumi program."""
+        """Declare the `NodeConfig` resource for `node`."""
         properties = NodeConfigProps(
             cluster_name=cluster_name,
             node_name=as_resolved(node["name"]),
@@ -160,6 +182,9 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
 
 
 def is_whole(wanted: WantedNode) -> bool:
-    """Return whether the node's desired state is fully known, which it may not be in a preview."""
+    """
+    Return whether the node's desired machine config, server type, Talos version and schematic are
+    all known. In a preview, they can be unknown.
+    """
     values = wanted.config, wanted.server_type, wanted.talos_version, wanted.schematic_id
     return all(map(is_known, values))

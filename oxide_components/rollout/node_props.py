@@ -23,13 +23,13 @@ class NodeProps(NodeInputs):
     server_urn: str = ""
     has_deletion: bool = False
     """
-    Whether the state has a `Deletion` resource, which deletes the node's server. States from Oxide
-    0.3 and older have none.
+    Whether the node's server is deleted by Oxide's `Deletion` resource rather than by the hcloud
+    provider. False in a state from Oxide 0.3 or older, which has no such resource.
     """
     lacks: ServerDrift = field(default_factory=ServerDrift)
     """
-    The labels, firewalls, network or name that the server should have but lacks, according to the
-    Pulumi state.
+    Drift of the node's server: the labels, firewalls, network attachment or name that it should
+    have, but does not have according to the Pulumi state. An update restores them.
     """
     talos_version: str
     schematic_id: str = ""
@@ -38,15 +38,20 @@ class NodeProps(NodeInputs):
     held: str = ""
     """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
     machine_configuration: Secret = ""
-    """Output: the last config applied to the node, compressed. `NodeConfig` has the desired one."""
+    """
+    Output: the machine config that was last applied to the node, compressed. The desired config is
+    an input of the node's `NodeConfig` resource.
+    """
     pending: bool | None = None
     """Whether the node has an unfinished update."""
     boots_other: bool | None = None
     """Whether an unfinished upgrade may have installed a Talos version that is not booted yet."""
     repair_id: str | None = None
     """
-    ID of the node's most recent repair at the time of this resource's last update. A newer repair
-    forces another update. See `RepairsProps.repair_ids`.
+    Output: the ID of the latest repair of the node that this resource has seen.
+
+    The `Repairs` resource generates a new ID whenever it changes a node that is down
+    (`RepairsProps.repair_ids`). If that ID differs from this one, the `Node` resource is updated.
     """
 
     @property
@@ -60,8 +65,8 @@ class NodeProps(NodeInputs):
         """
         The node's desired state.
 
-        It has no machine config if this run leaves out the node's `NodeConfig` resource, as
-        `--target` can.
+        The machine config comes from the node's `NodeConfig` resource. It is empty if the run
+        excludes that resource, for example with `--target`.
         """
         declared = None
         if is_known(self.cluster_name) and is_known(self.node_name):

@@ -1,4 +1,7 @@
-"""Update a `Node` resource: plan the node's steps from the state, and record the result."""
+"""
+Create or update a `Node` resource: bring the node to its desired state, and compute the outputs to
+save in the Pulumi state.
+"""
 
 from dataclasses import replace
 from functools import partial
@@ -74,8 +77,8 @@ def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
 def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
     wanted = news.wanted
     if had is None:
-        # Check the schematic if the image differs: a failed run may have created the server before
-        # the extensions changed.
+        # If the server was not created from the desired image, check its schematic. A failed run
+        # may have created the server before the user changed the system extensions.
         return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
     attempted = replace(wanted, config=unpack(had.machine_configuration))
     return replace(
@@ -90,7 +93,8 @@ def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
 def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> History:
     config = unpack(olds.machine_configuration) if olds else ""
     if had is None:
-        # A repair can change a server's type before its `Node` resource is created.
+        # Rely on `made_as` only if nothing has changed the server yet: the `Repairs` resource can
+        # change a server's type before its `Node` resource is created.
         is_untouched = olds is None and not (news.wanted.is_unfinished or news.last_repair_id)
         is_as_created = is_untouched and news.made_as in (news.server_type, *news.fallback_types)
         return History(
@@ -138,9 +142,10 @@ def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> Node
 
 def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
     """
-    Warn if the server type or Talos version was changed outside Oxide.
+    Warn if the node's server type or Talos version was changed outside Oxide.
 
-    Reverting such a change needs a restart that the preview did not show, so the next run does it.
+    The current run does not revert such a change, because that needs a restart that its preview did
+    not show. The next `pulumi up` reverts it.
     """
     differences = []
     if needs_new_type(found, news):
@@ -155,8 +160,8 @@ def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
 def _unfinished(news: NodeProps, olds: NodeProps | None, turn: Turn | None) -> NodeProps:
     """Return the properties to record for a node whose update failed or was skipped."""
     had = olds if olds and olds.server_id == news.server_id else news
-    # Keep the old config until the node has the new taints. Oxide needs the old config to tell its
-    # own taints from those that others have set.
+    # Keep the old config in the state until the Node object has the new taints. The old config
+    # shows which taints Oxide has set, as opposed to users or controllers.
     config = olds.machine_configuration if olds else ""
     if news.wanted.config and (not config or (turn and turn.has_taints)):
         config = pack(news.wanted.config)

@@ -16,10 +16,11 @@ _ATTEMPTS = 3
 
 
 def keep(file: Path, bucket: Bucket) -> str:
-    """Upload a file, verify its size, and return its URL, `s3://BUCKET/KEY`.
+    """
+    Upload a file, verify its size, and return its URL, `s3://BUCKET/KEY`.
 
-    It uses a single request, so that the storage verifies a checksum of the whole file. This limits
-    the size to 5 GiB.
+    The file is sent in a single request rather than a multipart upload, so that the server verifies
+    a checksum of the whole file. This limits the file size to 5 GiB.
     """
     key = "/".join(part for part in (bucket["prefix"], file.name) if part)
     address = f"s3://{bucket['name']}/{key}"
@@ -77,7 +78,12 @@ def _parts(address: str) -> tuple[str, str]:
 
 @contextmanager
 def _client(bucket: Bucket, address: str) -> Iterator[Any]:
-    """Yield an S3 client. Its errors become OxideErrors that name the URL but no credentials."""
+    """
+    Yield an S3 client for the bucket.
+
+    S3 errors in the `with` block are raised as OxideError. The message contains `address` but no
+    credentials.
+    """
     # Import lazily: boto3 takes half a second to load.
     import boto3
     from botocore.config import Config

@@ -25,9 +25,10 @@ from .repairs import Repairs, RepairsProps
 @dataclass
 class DeferredRepairs:
     """
-    A placeholder for the `Repairs` resource.
+    A placeholder for the `Repairs` resource, for use before that resource is declared.
 
-    It lets the `Roster` resource depend on `Repairs`, although `Repairs` is declared later.
+    The `Roster` resource, which removes nodes that are no longer desired, is declared first but
+    must run after `Repairs`. It depends on this placeholder's `output` instead.
     """
 
     output: pulumi.Output[Any]
@@ -36,9 +37,12 @@ class DeferredRepairs:
 
 @contextmanager
 def deferred_repairs() -> Iterator[DeferredRepairs]:
-    """Yield a placeholder for `Repairs`, and resolve it on exit.
+    """
+    Yield a placeholder for the `Repairs` resource, which the `with` block is expected to declare.
 
-    It is resolved after an error too, because Pulumi would otherwise wait forever.
+    On exit, the placeholder's output is resolved to the resource that the block has stored in
+    `declared`. The output is also resolved if the block raises, because Pulumi would otherwise wait
+    for it forever.
     """
     output: pulumi.Output[Any]
     resolve: Callable[[pulumi.Output[Any]], None]
@@ -59,11 +63,13 @@ def broken_nodes_first(
     scope: Scope,
 ) -> Repairs:
     """
-    Declare a `NodeConfig` for each node, and the `Repairs` resource, which updates nodes that are
-    down before all others.
+    Declare a `NodeConfig` resource for each node, and declare and return the `Repairs` resource.
 
-    Nothing here may depend on a server or the Kubernetes API. All servers depend on the `Roster`
-    resource, which must depend on the result, so that would be a dependency cycle.
+    `Repairs` updates the nodes that are down before any healthy node is changed.
+
+    These resources must not depend on a server or on the Kubernetes API. Every server depends on
+    the `Roster` resource (the list of desired nodes), and `Roster` depends on `Repairs`, so there
+    would be a dependency cycle.
     """
     options = scope.options()
     configs = [NodeConfig.of(node, rollout.cluster_name, system, options) for node in nodes]
@@ -86,17 +92,20 @@ def nodes_as_wanted(
     leaves_with: tuple[Sequence[PlannedNode], pulumi.Resource] | None = None,
 ) -> list[pulumi.Resource]:
     """
-    Declare the rolling update of all nodes, and return its last resource.
+    Declare the resources for the rolling update of all nodes, and return the one that finishes
+    last.
 
-    First each node gets its server type, Talos version and config. Then replaced workers are
-    removed, and finally Kubernetes is upgraded.
+    First each node gets its desired server type, Talos version and machine config. Then old workers
+    that new workers have replaced are removed. Finally, Kubernetes is upgraded.
 
     Args:
-        stages: The control planes, then the workers of each pool, in index order.
-        after: Resources that must be complete first.
-        leaves_with: Only for a pool that can be deleted without its cluster. A pair of the workers
-            to drain and remove when the pool is deleted, and a resource of the cluster. If that
-            resource is deleted too, the workers are not drained.
+        stages: The nodes in update order: the list of control planes, then one list of workers for
+            each pool.
+        after: Resources that must be complete before the first node is updated.
+        leaves_with: Pass this only for a worker pool that can be deleted while its cluster remains.
+            The first item lists the pool's workers, which are drained and removed when the pool is
+            deleted. The second is a resource that belongs to the cluster. If that resource is
+            deleted in the same run, the workers are not drained.
     """
     turns = _turns(stages, rollout.max_unavailable)
     nodes: dict[str, Node] = {}
@@ -146,11 +155,13 @@ def kubernetes_upgrade(
 
 
 _Link = tuple[NodeInfo, str | None]
-"""A node, and the name of the node whose update it waits for."""
+"""
+A node, and the resource name of the node that must be updated before it, or None if there is none.
+"""
 
 
 def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Link]) -> list[pulumi.Resource]:
-    """Return the node resources that no other node waits for."""
+    """Return the `Node` resources that no other `Node` resource depends on in the update order."""
     followed = {before for _, before in turns}
     return [one for name, one in made.items() if name not in followed]
 

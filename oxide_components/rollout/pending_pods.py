@@ -14,8 +14,10 @@ from oxide_components.nodes.waiting import wait_for
 
 _LOOKS: Final = 5
 """
-Number of consecutive polls that must find no pending pod. One is not enough: an evicted pod's
-replacement may not exist yet, or the scheduler may not have seen it.
+Number of consecutive polls without a pending pod after which the evicted pods count as rescheduled.
+
+One poll is not enough: the controller may not have recreated an evicted pod yet, or the scheduler
+may not have seen the new pod.
 """
 
 
@@ -31,10 +33,12 @@ def unschedulable_reason(
     api: KubernetesApi, leaving: Collection[str], pool: str, expected: ExpectedNode | None
 ) -> str | None:
     """
-    Return why the pods of the `leaving` nodes could not run on the pool's new nodes.
+    Return why the `leaving` nodes cannot be replaced with new nodes of the pool, or None if they
+    can.
 
-    `expected` has the labels and taints of a new node. Return None if all the pods can be
-    rescheduled, or if a preview cannot know that yet.
+    They cannot if some of their pods could not be rescheduled, or if data on local volumes would be
+    lost. `expected` has the labels and taints of a new node. If these are unknown, as in some
+    previews, only the volumes are checked.
     """
     if expected is None or not is_known(expected):
         return placement(api, leaving).erased_reason()
@@ -54,9 +58,10 @@ def wait_for_places(
     api: KubernetesApi, owners: Collection[str], urn: str | None, timeout: float, waited: int = 0
 ) -> None:
     """
-    Wait until the evicted pods of these controllers (`owners`, as UIDs) run again.
+    Wait until the pods that replace the evicted pods are no longer pending.
 
-    `waited` is the number of their pods that were already pending before the drain; that many may
+    `owners` holds the UIDs of the evicted pods' controllers, such as ReplicaSets. `waited` is the
+    number of these controllers' pods that were already pending before the drain; that many pods may
     stay pending. Raises PendingPodsError on timeout.
     """
     looks = 0
@@ -84,14 +89,15 @@ def wait_for_places(
 
 def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
     """
-    Return the names of the pending pods of these controllers (`owners`, as UIDs).
+    Return the names of the pending pods that belong to the controllers whose UIDs are in `owners`.
 
     Other pods are ignored, because they can be pending for unrelated reasons, such as a pool at its
     maximum size.
 
-    A pod that is scheduled but not running counts as pending, because it may be on a node whose
-    server was just deleted. Such a Node object remains for up to a minute, and a restarted
-    autoscaler removes the taint that kept pods off it.
+    A pod that is scheduled but not yet running also counts as pending, because it may have been
+    scheduled on a node whose server was just deleted. The Node object of such a node remains for up
+    to a minute. The autoscaler taints it to keep pods away, but removes that taint when it
+    restarts.
     """
     pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
     return {pod_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}

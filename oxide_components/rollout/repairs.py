@@ -1,10 +1,13 @@
 """
-Update the nodes that are down first, before any healthy node is changed.
+The `Repairs` resource, which applies the desired settings to nodes that are down before any healthy
+node is changed.
 
-This makes it possible to revert a setting that broke a node. Otherwise the healthy nodes would wait
-for the broken one, and node removals and Cilium's Helm release may need its API server. Repairs run
-before any other change to the cluster, and again whenever a node's update has to wait for other
-nodes.
+This order lets a user revert a setting that broke a node. In the normal order, the update of the
+healthy nodes would wait for the broken node to recover. Node removals and Cilium's Helm release may
+also need the broken node's API server.
+
+Repairs run before any other change to the cluster, and again whenever a node's update has to wait
+for other nodes.
 """
 
 import hashlib
@@ -43,15 +46,18 @@ from .turn import Turn
 @record
 class RepairsProps(ChangeInputs):
     """
-    The nodes to check for repairs.
+    Properties of the `Repairs` resource, which updates those of the listed `nodes` that are down.
 
-    This resource fetches its own kubeconfig from Talos, because it runs before the Kubernetes API
-    is known to be ready (`ApiGate`).
+    The `kubeconfig` input is empty, because the resource runs before the Kubernetes API is known to
+    be ready. The resource fetches a kubeconfig from Talos instead.
     """
 
     nodes: Sequence[str] = ()
     wanted: str = ""
-    """A hash of the desired state of these nodes. Empty if it is unknown in a preview."""
+    """
+    A hash of the desired state of all `nodes`, so that a change to any node updates this resource.
+    Empty if the desired state is unknown in a preview.
+    """
     removed: Sequence[Endpoint] | None = None
     """Control planes that have been removed from the settings, but whose servers still run."""
     last_kubeconfig: Secret = ""
@@ -62,16 +68,20 @@ class RepairsProps(ChangeInputs):
     """Whether a repair of a control plane has failed."""
     repair_ids: Mapping[str, str] | None = None
     """
-    The ID of each node's last repair, by node name. A `Node` resource needs an update as long as it
-    has not recorded that ID.
+    Output: a random ID for the latest repair of each node, by node name.
 
-    A run can fail between the repair and the `Node` update. Without the ID, the next run could find
-    that the settings match the state, although the node itself differs.
+    Each `Node` resource records the last ID that it has seen, and is updated if the ID here
+    differs. This matters if a run fails after a repair but before the `Node` resource is updated.
+    The repair has then changed the node without changing its state in Pulumi, so the next run could
+    otherwise find no difference.
     """
 
 
 class RepairsLifeCycle(LifeCycle[RepairsProps]):
-    """Repairs nodes that are down whenever the desired state of any node changes."""
+    """
+    Implements the `Repairs` resource. Whenever the desired state of any node changes, it updates
+    the nodes that are down.
+    """
 
     tells_changes = True
     secret_outputs = ("last_kubeconfig",)
@@ -89,8 +99,8 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
 
     def diff(self, olds: RepairsProps, news: RepairsProps) -> bool:
         news.run.cluster(olds.cluster_name).repair_ids.update(olds.repair_ids or {})
-        # Also repair before control planes are removed. One that has gone down since the last run
-        # would otherwise block the removal forever.
+        # Also run repairs if control planes are about to be removed. A control plane that has gone
+        # down since the last run would otherwise block the removal forever.
         return bool(olds.pending or news.removed) or olds.wanted != news.wanted
 
     def create(self, props: RepairsProps) -> RepairsProps:
@@ -100,12 +110,13 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         """
         Repair the nodes that are down.
 
-        A failed repair does not fail this resource. The node's own `Node` resource reports it
-        later.
+        If a repair fails, this update still succeeds. The error is reported later in the run, by
+        the `Node` resource of the affected node.
         """
         is_done, kubeconfig = True, olds.last_kubeconfig
-        # Changing the number of control planes changes every config. If etcd has not been
-        # bootstrapped yet, that must not restart any node.
+        # Changing the number of control planes changes every node's machine config. If etcd has not
+        # been bootstrapped yet, the nodes appear to be down, but must not be restarted because of
+        # that change.
         is_resized = len(olds.control_planes) != len(news.control_planes)
         news = replace(news, control_planes=[*news.control_planes, *(news.removed or ())])
         try:
@@ -128,7 +139,8 @@ def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
     """
     Return the control planes that are no longer in the settings but whose servers still run.
 
-    They vote in etcd until the `Roster` resource removes them, later in the run.
+    They remain voting etcd members until the `Roster` resource, which removes nodes that are no
+    longer desired, runs after the repairs.
     """
     if not (is_known(news.control_planes) and all(is_known(x.name) for x in news.control_planes)):
         return []
@@ -172,9 +184,12 @@ def _kubeconfig(talosctl: Talosctl, cluster: ChangeInputs, servers: dict[str, Bo
 def _awaits_bootstrap(
     talosctl: Talosctl, last: RepairsProps, servers: dict[str, BoundServer]
 ) -> bool:
-    """Return whether the first run failed to create all servers and never bootstrapped etcd.
+    """
+    Return whether the cluster's creation stopped early: some servers were never created, and etcd
+    was never bootstrapped.
 
-    In that case no node counts as down, because none was ever up.
+    In that case the nodes need no repair. They are not healthy only because the cluster has never
+    been up.
     """
     there = [one for one in last.control_planes if one.name in servers]
     is_incomplete = any(name not in servers for name in last.nodes)
@@ -215,7 +230,10 @@ def _lock(cluster: ChangeInputs, name: str) -> threading.Lock:
 
 
 def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
-    """Return whether an unfinished removal has cordoned the node and removed its etcd member."""
+    """
+    Return whether an earlier run began to remove this control plane from the cluster, and stopped
+    after cordoning it and removing its etcd member.
+    """
     if not (node.endpoint and observed.node and observed.node.is_cordoned_by_oxide) or node.mark:
         return False
     with suppress(TalosError):
@@ -226,10 +244,11 @@ def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
 
 class _Repair:
     """
-    One attempt to repair those of a set of nodes that are down.
+    One round of repairs, which finds the nodes that are down and updates them to their desired
+    state.
 
-    `is_first` is set for the attempt at the start of a run, before nodes are removed and new
-    servers are created. Later attempts happen while a node's update waits for other nodes.
+    `is_first` is set for the round at the start of a run, before nodes are removed and new servers
+    are created. Further rounds run while a node's update waits for other nodes to become healthy.
     """
 
     def __init__(
@@ -246,7 +265,10 @@ class _Repair:
         self._failed: set[str] = set()
 
     def run(self, names: Sequence[str]) -> bool:
-        """Repair the named nodes. Return False if the repair of a control plane failed."""
+        """
+        Repair each of the named nodes that is down. Return False if the repair of a control plane
+        failed.
+        """
         left_out = {*self._cluster.skip_nodes}
         wanted = [
             self._run.wanted[name]
@@ -262,7 +284,12 @@ class _Repair:
         return is_done
 
     def _repair(self, group: Sequence[WantedNode]) -> bool:
-        """Repair the nodes that are down. Return whether that restored the Kubernetes API."""
+        """
+        Repair the nodes in `group` that are down.
+
+        Return True if the Kubernetes API was unreachable before, and nodes were repaired without an
+        error, so that the API should be back.
+        """
         if not group:
             return False
         listed: dict[str, KubeNode] | None = None
@@ -272,7 +299,8 @@ class _Repair:
         found = [self._observe(one, listed) for one in group]
         repaired = []
         is_cut_off = listed is None and not any(one.observed.is_voting for one in found)
-        # Repair non-voting members first: a voting member can only restart once they vote again.
+        # Start with the nodes whose etcd member is unhealthy. A node with a healthy member can be
+        # restarted without losing quorum only once the other members have recovered.
         for turn in sorted(found, key=lambda one: bool(one.observed.is_voting)):
             with self._attempt(turn.node) as is_free:
                 if is_free and self._change(turn):
@@ -283,7 +311,8 @@ class _Repair:
             if turn.node.was_awaited and turn.node.next_mark:
                 # Stop: the change left this node unable to boot, and could do the same to others.
                 break
-        # Wait only after all repairs, because a control plane may need another one for quorum.
+        # Wait for the nodes only after all are repaired: a control plane may not recover until a
+        # second one is back and etcd has quorum.
         for node in repaired:
             with self._attempt(node) as is_free:
                 if is_free:
@@ -292,14 +321,16 @@ class _Repair:
 
     def _observe(self, wanted: WantedNode, listed: dict[str, KubeNode] | None) -> Turn:
         """
-        Find out whether a node is down, and return its update (`Turn`) with that observation.
+        Observe whether a node is down, and return a `Turn` (the object that updates one node) whose
+        `observed` attribute holds the result.
 
-        For a worker, this sends no request, because the Node objects in `listed` are enough.
+        `listed` holds the cluster's Node objects by name, or is None if the Kubernetes API is
+        unreachable. For a worker, its Node object is enough, so no request is sent.
         """
         server = self._servers[wanted.name]
         node = ChangingNode(self._talosctl, self._inputs(wanted, server))
-        # Blame a config change for a node that has not joined only at the start of the run. Later,
-        # its server may simply be new.
+        # At the start of the run, a node that has not joined may have been broken by its previous
+        # config. Do not assume this later in the run, when its server may simply be new.
         turn = Turn(node, replace(wanted, has_changed=wanted.has_changed and self._is_first))
         found = Observed(name=wanted.name, is_control_plane=node.is_control_plane)
         found = found.with_server(server)
@@ -323,7 +354,8 @@ class _Repair:
         if observed.power == Power.OFF and not self._may_start(node):
             return False
         if self._is_first and _was_removed_from_etcd(node, observed):
-            # No config can repair this node. `Roster` rebuilds it.
+            # A new config cannot repair a node without an etcd member. The `Roster` resource
+            # rebuilds its server later in the run.
             return False
         todo = [] if node.name in self._run.repaired else steps(turn.observe(), turn.wanted)
         if todo in ([], [Step.WAIT]) or not node.stays_down(turn.observed):
@@ -339,10 +371,12 @@ class _Repair:
 
     def _may_start(self, node: ChangingNode) -> bool:
         """
-        Return whether a powered-off server can safely be started.
+        Return whether a node's powered-off server can safely be started.
 
-        At the start of a run, a server may be off because an earlier run removed and wiped its
-        node. Such a server needs a rebuild, which the `Roster` resource does later.
+        At the start of a run, a server may be off because an earlier run removed its node from the
+        cluster and wiped its disk. Such a server must be rebuilt rather than started, which the
+        `Roster` resource does later in the run. This cannot be the case for a node with an
+        unfinished change, or for the first control plane, which is never removed.
         """
         is_never_removed = node.name == self._cluster.control_planes[0].name
         return not self._is_first or node.mark is not None or is_never_removed

@@ -35,7 +35,12 @@ class Replacement:
         self._node = ChangingNode(talosctl, props)
 
     def check(self, *, new_server: bool) -> set[str]:
-        """Return the PVCs that would lose data. Raise UntouchedError if replacing is unsafe."""
+        """
+        Check that the node can be replaced safely, and raise UntouchedError if not.
+
+        Return the PVCs, as `namespace/name`, whose data is on the node's local disk and would be
+        lost.
+        """
         node, wanted = self._node, self._wanted
         if not new_server:
             refuse_rebuild(node, self._talosctl, image_id=wanted.image_id, config=wanted.config)
@@ -74,10 +79,10 @@ class Replacement:
 
     def _mark(self) -> None:
         """
-        Annotate the Node object to record that a change is in progress.
+        Record in the Node object's `oxide/change` annotation that a change is in progress.
 
-        If this command is interrupted after the node has left etcd, the annotation makes
-        `pulumi up --refresh` restart the node.
+        If `oxide replace` is interrupted after the node has left etcd, the annotation makes the
+        next `pulumi up --refresh` restart the node.
         """
         node, server = self._node, self._props.server_id
         node.mark = mark_of(node.node(), server)
@@ -98,12 +103,18 @@ class Replacement:
         comes_true(lambda: node.server() is None, _DELETION_TIMEOUT)
 
     def _finish(self) -> None:
-        """Update the rebuilt node like a new one, because its image may have an older Talos."""
+        """
+        Update the rebuilt node to its desired state, and wait until it is healthy.
+
+        The update is needed because the image that the server was rebuilt from may have an older
+        Talos version.
+        """
         node = ChangingNode(self._talosctl, self._props, is_new=True)
         node.went_down = True
         if (server := node.server()) is None:
             raise node.gone_error()
-        # Keep the server type: a different one may be sold out, so leave that to `pulumi up`.
+        # Keep the current server type, and leave a type change to `pulumi up`: the desired type may
+        # be sold out.
         wanted = replace(self._wanted, server_type=server.server_type.name)
         history = History(config=unpack(self._props.machine_configuration), has_old_taints=True)
         node.wait_booted()
@@ -111,7 +122,8 @@ class Replacement:
         node.finish()
         recorded = replace(wanted, config=history.config, talos_version=self._props.talos_version)
         if digest(recorded) != digest(wanted):
-            # The node now differs from the state. Annotate it: if the settings are reverted, the
-            # state alone would show no change.
+            # The node now has a config or Talos version that the Pulumi state does not record.
+            # Annotate the node to force an update: if the user reverts the settings to match the
+            # state, `pulumi up` would otherwise see no change.
             mark = Mark(server=self._props.server_id, wanted=digest(wanted))
             set_mark(node.api, node.name, mark)

@@ -1,4 +1,4 @@
-"""Restart the services that Talos and Kubernetes do not restart by themselves."""
+"""Restart a node's kubelet or etcd after failures from which they do not recover by themselves."""
 
 import math
 import time
@@ -21,7 +21,8 @@ class Revival:
     """
     Restarts the failed services of one node, without changing its config.
 
-    `endpoint` has the addresses of a control plane, and is None for a worker.
+    If the node is a control plane, `endpoint` holds its addresses. For a worker, `endpoint` is
+    None.
     """
 
     def __init__(
@@ -38,10 +39,12 @@ class Revival:
 
     def start_services(self) -> bool:
         """
-        Restart the services that Talos has stopped retrying, and return whether that took a reboot.
+        Restart the kubelet or etcd if Talos has given up on starting it. Return whether the node
+        was rebooted.
 
-        etcd can only be restarted by a reboot. That does not affect quorum, because the member is
-        already down. A node that still runs pods is not rebooted.
+        The only way to restart etcd is to reboot the node. The reboot does not affect quorum,
+        because the node's etcd member is already down. It is skipped if the node has etcd data and
+        may still be running pods.
         """
         with suppress(TalosError):
             revive_kubelet(self._machine, self._urn)

@@ -47,11 +47,11 @@ _SKIP_CHECKS_FOR = 300.0
 
 def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | None:
     """
-    Return an error message if the desired server type has a different CPU architecture than the
-    type with which the server was created (`made_as`), else None.
+    Return an error message if a change to the server type `wanted` would change the server's CPU
+    architecture, otherwise None.
 
-    The architecture is derived from the type's name. A server that does not exist yet always
-    passes.
+    `made_as` is the type with which the server was created. Each architecture is derived from the
+    type's name. The result is None if the server does not exist yet.
     """
     if not (made_as and is_known(made_as) and is_known(wanted)):
         return None
@@ -77,14 +77,21 @@ def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | N
 
 def _generation(node: NodeInputs) -> str:
     """
-    Return the name of the setting that a user increases to replace all workers of the node's pool.
+    Return the name of the generation setting of the node's pool, for use in messages.
+
+    Increasing that number replaces all workers of the pool with new servers.
     """
     is_default = node.pool == naming.DEFAULT_WORKER_POOL
     return "rollout.workersGeneration" if is_default else "the pool's generation"
 
 
 def preview(client: Client, node: NodeInputs, wanted: str) -> None:
-    """Raise if the server can never have the desired type. Warn if the type is sold out."""
+    """
+    In a preview, check at Hetzner whether the node's server can change to the type `wanted`.
+
+    Raise if the change is impossible, for example because the type's disk is too small. Warn if the
+    type is only sold out.
+    """
     cluster = node.run.cluster(node.cluster_name)
     if time.monotonic() < cluster.skip_type_checks_until:
         return
@@ -102,7 +109,10 @@ def preview(client: Client, node: NodeInputs, wanted: str) -> None:
 
 
 def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
-    """Warn if the server may not boot with the new type."""
+    """
+    Warn if the change of the server type may switch the firmware between BIOS and UEFI, which can
+    leave the server unable to boot.
+    """
     generation = None if node.is_control_plane else _generation(node)
     if risk := firmware_warning(old, new, generation):
         log_warning(node.urn, f"{node.node_name}: {risk}")
@@ -112,10 +122,10 @@ def _obstacles(
     client: Client, server: BoundServer, wanted: str, node: NodeInputs
 ) -> tuple[str, str]:
     """
-    Return two messages: an error if the server can never have the desired type, and a warning if
-    the type is sold out.
+    Check whether the server can change to the type `wanted`, and return two messages.
 
-    Each is an empty string if it does not apply.
+    The first is an error that says why the change is impossible. The second is a warning that the
+    type is currently sold out. Each is an empty string if it does not apply.
     """
     kind = client.server_types.get_by_name(wanted)
     if kind is None:
@@ -162,8 +172,8 @@ class TypeChange:
     def restart(self) -> None:
         """Shut down a drained node, and start it with the desired type."""
         with explained(self.node.name):
-            # If the shutdown fails, the node keeps running. If it goes down anyway, the next run
-            # starts it.
+            # A failed shutdown needs no cleanup, because the node keeps running. If the server
+            # powers off later after all, the next run starts it.
             self._shut_down()
         self.change_and_start()
 
@@ -183,7 +193,8 @@ class TypeChange:
             try:
                 self._change()
             except refused as error:
-                # A second attempt in this run would most likely only cost another restart.
+                # Remember the rejection, so that this run does not try again. A second attempt
+                # would most likely restart the node only to fail too.
                 _rejected(node)[node.name] = f"Hetzner rejected {self.wanted}: {error}"
                 raise
         start(node, self.server)
@@ -214,7 +225,7 @@ class TypeChange:
         action = self.server.change_type(ServerType(name=self.wanted), upgrade_disk=False)
         for _ in range(0, STEP_TIMEOUT, _CHANGE_TIME):
             with suppress(ActionTimeoutException):
-                # The client polls once per second.
+                # The hcloud client polls once per second, so `max_retries` is in seconds.
                 action.wait_until_finished(max_retries=_CHANGE_TIME)
                 return
             if is_interrupted():
@@ -222,7 +233,7 @@ class TypeChange:
                     f"{self.node.name}: interrupted while Hetzner was changing the server type; "
                     "the server stays off until the next `pulumi up`"
                 )
-        # Give up. The server is locked while the action runs, so it cannot be started either.
+        # Give up without starting the server: Hetzner locks it while the action is running.
         raise ActionTimeoutException(action)
 
 
@@ -243,9 +254,11 @@ def start(node: ChangingNode, server: BoundServer) -> None:
 
 def prepare(node: ChangingNode, server: BoundServer, wanted: str) -> TypeChange:
     """
-    Check that a server can have the desired type, and return the `TypeChange` that applies it.
+    Check that the server can change to the type `wanted`, and return a `TypeChange` that makes the
+    change.
 
-    If it cannot, raise. A server that is powered off is first started with its current type.
+    If the change is impossible, raise an error. Before raising, return the node to service with its
+    current type, and start the server if it is powered off.
     """
     with explained(node.name):
         client = hetzner_api.client(node.props.run.account)

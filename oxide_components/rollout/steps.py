@@ -11,7 +11,10 @@ from oxide_components.talos.volume_changes import for_running_node, waits_for_bo
 
 
 class Step(StrEnum):
-    """One operation of a node update, such as a drain or a reboot. `Turn` executes these."""
+    """
+    One operation of a node update, such as a drain or a reboot. The `Turn` class executes the
+    steps.
+    """
 
     WAIT = "wait for the node to answer"
     START = "start the server"
@@ -26,11 +29,12 @@ class Step(StrEnum):
 
 
 def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) -> list[Step]:
-    """Return the steps that update a node, with at most one drain and one restart.
+    """
+    Return the steps that bring a node to its desired state, with at most one drain and one restart.
 
-    The list is empty if the node is up to date. If the node is unreachable, the steps only bring it
-    back up, and the caller must observe it again. Set `was_reset` if `Step.RESET` has already been
-    tried.
+    The list is empty if the node is up to date. If the node is unreachable, the steps only try to
+    make it reachable; the caller must then observe the node and call this function again. Set
+    `was_reset` if a reset of the server (`Step.RESET`) has already been tried.
     """
     new_type = [Step.CHANGE_TYPE] if needs_type(observed, wanted) else []
     if observed.power == Power.OFF:
@@ -49,7 +53,8 @@ def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) ->
     install = [Step.INSTALL] if needs_system(observed, wanted) else []
     if not (needs_reboot or install or new_type):
         return [Step.APPLY] * has_config
-    # If the node is down, apply the config first: the old one may prevent pulling the installer.
+    # If the node is down, apply the new config first: the old config may prevent the node from
+    # pulling the Talos installer image.
     is_applied = has_config and observed.is_down and not needs_reboot
     is_applied = is_applied and not unreadable_parts(wanted.config, observed.talos_version)
     return [
@@ -65,8 +70,9 @@ def _steps_for_silent(observed: Observed, wanted: WantedNode, *, was_reset: bool
     """
     Return the steps for a node whose Talos API is unreachable.
 
-    Only the Hetzner API can change such a node. Oxide does that only if the node is known to be
-    down, not merely unreachable.
+    Such a node can only be changed through the Hetzner API: by a reset, a rebuild or a change of
+    the server type. Oxide takes these steps only if the node is known to be down, for example
+    because it is NotReady. If only its Talos API is unreachable, Oxide waits.
     """
     if observed.power != Power.ON or not observed.is_down:
         return [Step.WAIT]
@@ -113,11 +119,11 @@ def config_changes(observed: Observed, wanted: WantedNode) -> list[str]:
 
 def keys_for_reboot(keys: Sequence[str], *, is_control_plane: bool) -> list[str]:
     """
-    Return those of the changed config keys that only take effect after a reboot.
+    Return the changed machine config keys in `keys` that take effect only after a reboot.
 
-    Talos accepts changes to etcd, volumes and workload isolation without asking for a reboot, but
-    reads them only at boot. Since version 1.14, Talos does not ask for a reboot for any key, so
-    Oxide has to know which keys need one.
+    Oxide needs its own list of these keys, because Talos does not report them reliably. Talos reads
+    the settings for etcd, volumes and workload isolation only at boot, but accepts changes to them
+    without asking for a reboot. Since version 1.14, it does not ask for a reboot for any key.
     """
     found = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
     found += [key for key in keys if key.startswith("SecurityProfileConfig")]

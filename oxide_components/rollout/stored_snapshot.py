@@ -31,7 +31,9 @@ name and the timestamp.
 
 
 def snapshot_file(backup: BackupSettings) -> str | None:
-    """Return the local snapshot file for `backup.restoreFrom`, or None if that is not set.
+    """
+    Return the path of a local, decrypted copy of the etcd snapshot that `backup.restoreFrom` names.
+    Return None if that setting is not set.
 
     A remote or encrypted snapshot is downloaded and decrypted once, and cached in
     `backup.directory` (or the default directory if that setting is empty).

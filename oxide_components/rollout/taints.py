@@ -23,7 +23,8 @@ def evicting(config: str) -> list[Taint]:
     Kubernetes deletes the pods that do not tolerate such a taint, regardless of their PDBs.
     """
     found = taints_of(config)
-    # Talos sets these on control planes. Each is `value:effect`, or only the effect.
+    # Include `machine.nodeTaints`, which Talos sets on control planes. Each entry maps a taint's
+    # key to `value:effect`, or only to the effect.
     of_talos = value_at(documents_by_name(config).get("", {}), "machine.nodeTaints")
     for key, text in of_talos.items() if isinstance(of_talos, dict) else ():
         value, _, effect = str(text).rpartition(":")
@@ -54,11 +55,12 @@ def replace(
     certain: bool = True,
 ) -> None:
     """
-    Update a Node object's taints: remove those of the old machine configs (`before`), and add those
-    of the new one (`after`).
+    Update a Node object's taints: remove the taints of the old machine configs (`before`), and add
+    the taints of the new machine config (`after`).
 
-    Taints set by others are kept. If all configs have the same taints, nothing is done, unless
-    `certain` is False. Pass that if the Node object may have other taints from an earlier server.
+    Taints that users or controllers have set are kept. If the old and new configs have the same
+    taints, the Node object is not checked. Pass `certain=False` to check it anyway, for example if
+    it may still have taints from the node's previous server.
     """
     new = taints_of(after)
     earlier = [taints_of(config) for config in before]
@@ -71,8 +73,8 @@ def replace(
     def change() -> None:
         if (node := api.node(name)) is None:
             return
-        # Also remove the taints in Oxide's annotation: a killed run may have set taints that
-        # neither the state nor the config has.
+        # Also remove the taints that the `oxide/taints` annotation lists. A killed run may have set
+        # taints that are in neither the state nor the node's machine config.
         gone = known.union(node.own_taints.split(","))
         kept = [one for one in node.taints if f"{one.get('key')}:{one.get('effect')}" not in gone]
         is_same = not added(wanted, node.taints) and len(kept + wanted) == len(node.taints)

@@ -37,11 +37,15 @@ class System(NamedTuple):
 
 @dataclass
 class TalosUpgrade:
-    """Upgrades or downgrades Talos on one node.
+    """
+    Upgrades or downgrades Talos on one node.
 
-    The boot loader has two slots. An installation overwrites the slot that is not set to boot next,
-    and Talos falls back to the other slot if the new one fails to boot. No API reports the slots'
-    contents, so when in doubt, the running version is installed again.
+    The boot loader has two slots, each with one Talos installation. A new installation overwrites
+    the slot that is not set to boot next, and makes it the default. If it fails to boot, Talos
+    falls back to the other slot.
+
+    No API reports the slots' contents. If Oxide is unsure which version will boot next, it installs
+    the running version again.
     """
 
     node: ChangingNode
@@ -64,12 +68,12 @@ class TalosUpgrade:
             return
         # Do not touch etcd during a leader election or while a member is down.
         node.wait_for_others(goes_down=True)
-        # Prepare etcd before taking the snapshot: enabling a downgrade converts etcd's data, so
-        # that both the old and the new version can restore the snapshot.
+        # Prepare etcd before taking the snapshot. For a downgrade, the preparation converts etcd's
+        # data to the older format, so that both etcd versions can restore the snapshot.
         what = f"etcd to be ready for Talos {version}"
         wait_for(what, node.urn, GATE_TIMEOUT, self.prepare_etcd_minor)
-        # Try the other control planes first, which are known to be healthy. If this node's etcd is
-        # down, the call would hang until the snapshot timeout.
+        # Take the snapshot from another control plane if possible, because these are known to be
+        # healthy. If this node's etcd is down, a request to it would hang until the timeout.
         others_first = sorted(node.props.control_planes, key=lambda one: one.name == node.name)
         etcd_snapshot.take_once(node.talosctl, replace(node.props, control_planes=others_first))
 
@@ -81,7 +85,8 @@ class TalosUpgrade:
         old = self._running_system()
         self._install_over(old)
         try:
-            # Check again: another node may have failed during the minutes of the installation.
+            # Repeat the safety checks: the installation takes minutes, and another node may have
+            # failed in that time.
             self.node.wait_for_others(goes_down=True)
             restart()
         except OxideError as error:
@@ -92,9 +97,10 @@ class TalosUpgrade:
 
     def revert_unbooted(self) -> None:
         """
-        Undo an installation that an earlier run may have left waiting for the next boot.
+        Make sure that the node's next reboot starts the Talos version that it is running now.
 
-        This is done by reinstalling the Talos version that the node is running.
+        An earlier run may have installed a different version without rebooting. If so
+        (`boots_other`), the running version is installed again.
         """
         if not self.boots_other:
             return
@@ -122,8 +128,9 @@ class TalosUpgrade:
         node.write_mark(replaces_talos=came_from or old.version, installed_in=node.boot_id)
         try:
             if self.boots_other:
-                # An earlier run installed a version that never booted. Reinstall the running
-                # version first, or its slot would be overwritten.
+                # An earlier run installed a version that never booted, so the next installation
+                # overwrites the slot of the running version. Reinstall the running version first,
+                # to keep it as the fallback.
                 self._install(old)
                 self.boots_other = False
             self._install(self.wanted)
@@ -195,9 +202,11 @@ class TalosUpgrade:
 
     def prepare_etcd_minor(self) -> str | None:
         """
-        Prepare etcd to accept a member with the etcd version that the desired Talos includes.
+        Prepare the etcd cluster for this node's change of etcd version, for example by enabling a
+        downgrade.
 
-        Return why etcd is not ready yet, or None once it is.
+        Each Talos version includes a specific etcd minor version. Return the reason why etcd is not
+        ready for the one in the desired Talos version, or None once it is ready.
         """
         minor = etcd_of(self.wanted.version)
         if minor is None or not self.node.props.is_control_plane:

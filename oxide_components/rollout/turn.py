@@ -37,10 +37,16 @@ SETTLE = 2.0
 
 @dataclass(frozen=True, kw_only=True, repr=False)
 class History:
-    """Information about a node that only the Pulumi state has, and no API reports."""
+    """
+    Information about a node's earlier updates that no API reports, and that comes from the Pulumi
+    state.
+    """
 
     config: str = ""
-    """The last applied config. It tells the taints that Oxide set from those that others set."""
+    """
+    The machine config that was last applied. It shows which of the node's taints Oxide has set, as
+    opposed to users or controllers.
+    """
     talos_version: str = ""
     """The Talos version from before an unfinished upgrade. Reverting to it is always allowed."""
     boots_other: bool = False
@@ -51,21 +57,25 @@ class History:
     """The server's type if it was just created, otherwise empty."""
     expects_type: bool = True
     """
-    Whether the preview showed a server type change. If not, the update keeps a type that was set
-    outside Oxide.
+    Whether the preview showed a change of the server type.
+
+    If not, and the server's type was changed outside Oxide, this update does not change it back.
     """
     expects_talos: bool = True
     """
-    Whether the preview showed a Talos version change. If not, the update keeps a version that was
-    installed outside Oxide.
+    Whether the preview showed a change of the Talos version.
+
+    If not, and a different version was installed outside Oxide, this update does not change it
+    back.
     """
 
 
 @dataclass(repr=False)
 class Turn:
     """
-    One node's part of a rolling update, which brings the node to its desired state.
+    The update of a single node within a rolling update.
 
+    `take` observes the node and executes the steps that bring it to the desired state (`planned`).
     Afterwards, the caller has to wait until the node is healthy.
     """
 
@@ -84,8 +94,8 @@ class Turn:
         self._server: BoundServer | None = None
         self._was_marked: bool | None = None
         """
-        Whether an earlier run had left the node annotated or cordoned. This is set when the node is
-        first observed.
+        Whether an earlier run left an unfinished change on the node, according to Oxide's
+        annotations and labels on the Node object. None until the Node object is first queried.
         """
         self._has_restarted = False
 
@@ -113,7 +123,12 @@ class Turn:
 
     @property
     def _never_joined(self) -> bool:
-        """Whether the server has no Node object, or only the one left by an earlier server."""
+        """
+        Whether the node's current server has never registered with Kubernetes.
+
+        That is the case if there is no Node object, or if the kubelet's lease was last renewed
+        before this server was created. Always False for a server that this run has created.
+        """
         observed, server = self.observed, self._server
         if observed.lease and server and datetime.fromisoformat(observed.lease) < server.created:
             return not self.node.is_new
@@ -127,8 +142,8 @@ class Turn:
         self._execute(todo)
         if Step.DRAIN not in todo:
             return
-        # Observe again after the restart: Talos may have fallen back to the old version, or the old
-        # version may have rejected the staged config.
+        # Observe the node again after the restart. Talos may have fallen back to the old version,
+        # or the config may still have to be applied because the old version rejected it.
         self._has_restarted = True
         rest = self._wake()
         if Step.INSTALL in todo and Step.INSTALL in rest:
@@ -172,7 +187,12 @@ class Turn:
         return found.with_schematic(node.machine) if self.wanted.needs_schematic else found
 
     def _wake(self) -> list[Step]:
-        """Bring the node back up if it is unreachable, and return the remaining steps."""
+        """
+        Observe the node, and return the steps that its update still needs.
+
+        If the node's Talos API is unreachable, first try to recover the node through the Hetzner
+        API, for example by starting or resetting its server. Raise if it stays unreachable.
+        """
         node = self.node
         done: list[Step] = []
         while True:
@@ -202,7 +222,10 @@ class Turn:
         return observed
 
     def _execute_at_hetzner(self, step: Step) -> None:
-        """Execute a step through the Hetzner API for an unreachable node, and wait for its boot."""
+        """
+        Execute a step that uses the Hetzner API because the node's Talos API is unreachable. Then
+        wait for the node to boot.
+        """
         node, server = self.node, self._known_server()
         if step == Step.START:
             server_type.start(node, server)
@@ -258,10 +281,10 @@ class Turn:
 
     def _begin(self, todo: Sequence[Step]) -> None:
         """
-        Run the safety and version checks for the steps in `todo`.
+        Run the safety checks and version checks that must pass before the steps in `todo`.
 
-        If the steps install no Talos version, also undo any installation that an earlier run has
-        left waiting for the next boot.
+        An earlier run may have installed a different Talos version without rebooting. Unless `todo`
+        installs Talos anyway, this method also reverts that installation.
         """
         node = self.node
         node.is_down = bool(todo) and node.stays_down(self.observed)
@@ -271,7 +294,8 @@ class Turn:
         if todo == [Step.APPLY] and not node.went_down:
             node.wait_for_others(goes_down=False)
         if todo:
-            # When resuming a change, keep the details that the earlier run put in the annotation.
+            # When resuming a change, keep the details that the earlier run put in the
+            # `oxide/change` annotation.
             mark = node.mark or Mark(server=node.props.server_id, wanted="")
             node.next_mark = replace(mark, wanted=digest(self.planned))
         if Step.INSTALL in todo:
@@ -285,7 +309,7 @@ class Turn:
             self._set_taints(config)
             is_applied = not applies or self._apply(config, keys)
         if not is_applied:
-            # Talos requires a reboot for a key that Oxide expected to apply without one.
+            # Talos requires a reboot for this config, although Oxide expected that it would not.
             self._restart([Step.DRAIN, Step.STAGE, Step.REBOOT], config)
         elif node.is_down and node.next_mark and node.next_mark.may_need_reboot:
             seconds = min(REBOOT_AFTER, node.props.node_timeout)
@@ -334,18 +358,19 @@ class Turn:
         """
         Take an etcd snapshot before a server type change if the node's disk is encrypted.
 
-        The encryption key may not survive the change, and etcd's data on this node would be lost.
+        The encryption key can depend on the server's UUID, which may change with the type. The node
+        could then no longer unlock the disk that holds its etcd data.
         """
         if encrypted_volumes(config):
             etcd_snapshot.take_once(self.node.talosctl, self.node.props)
 
     def _remove_unreadable(self, config: str, version: str) -> None:
         """
-        Before a Talos downgrade, apply the new config if the older version cannot read the current
-        one.
+        Before a downgrade to Talos `version`, apply the new machine config (`config`) if that
+        version cannot read the node's current config.
 
-        This has to happen before the installation, because any reboot after it starts the older
-        version.
+        This has to happen before the older version is installed, because from then on any reboot
+        starts it.
         """
         if unreadable_parts(self.observed.config or "", version):
             self._apply(config, config_changes(self.observed, self.wanted))
@@ -375,25 +400,26 @@ class Turn:
         return True
 
     def _stage(self, config: str, *, may_be_rejected: bool) -> None:
-        """Stage a config for the next boot.
+        """
+        Stage a machine config, so that Talos applies it at the next boot.
 
-        Until then the node reports its old config, so a later run can see that the change is
-        unfinished.
+        Until that boot, the node reports its old config. If this run is interrupted, the next run
+        therefore still sees that the config has to change.
         """
         try:
             self.node.machine.apply(config, staged=True)
         except TalosError as error:
-            # The config can contain documents that only the new Talos version accepts. In that case
-            # it is applied after the reboot.
+            # During an upgrade, the running Talos can reject documents that only the new version
+            # knows. Ignore that error: the config is then applied after the reboot.
             if is_lost(error) or not may_be_rejected:
                 raise
 
     def _set_taints(self, config: str) -> None:
         """
-        Update a worker's taints to those in `config`.
+        Update the taints on a worker's Node object to those in the machine config `config`.
 
-        Call this before applying the config, because Oxide needs the node's old config to tell its
-        own taints from those that others have set.
+        Call this before applying the new config. Oxide needs the node's old config to know which
+        taints it has set itself and may remove, as opposed to taints from users or controllers.
         """
         node, live = self.node, self.observed.config or ""
         if not node.is_control_plane:
@@ -420,7 +446,8 @@ class Turn:
         if wanted.is_unfinished or self.observed.is_voting is False:
             self.upgrade.refuse_old_etcd()
         if wanted.is_unfinished and not (installs or wanted.is_held):
-            # Undo a downgrade that the earlier run may have enabled in etcd. One attempt is enough.
+            # The interrupted run may have enabled a downgrade in etcd that is no longer wanted. Try
+            # once to cancel it.
             with suppress(TalosError):
                 self.upgrade.prepare_etcd_minor()
         return self.upgrade

@@ -27,21 +27,28 @@ from .mark import set_mark
 from .revival import Revival
 
 ANSWER_TIMEOUT = 60.0
-"""Seconds to wait for a node's Talos API before changing the node."""
+"""Seconds to wait for a node's Talos API to respond before the node is changed."""
 
 POWER_CHECK_AFTER = 60.0
-"""Seconds to wait for a new server's Talos API before checking at Hetzner that it is running."""
+"""
+Seconds to wait for a new server's Talos API to respond. After that time, Oxide asks Hetzner whether
+the server is powered on.
+"""
 
 DOWN_AFTER = 20.0
 """
-Seconds that a node must stay down before Oxide changes it without waiting for the other nodes to be
-healthy.
+Seconds to wait for an unhealthy node to recover by itself.
+
+After that time, the node counts as down, and Oxide updates it without waiting for the other nodes
+to be healthy.
 """
 
 JOIN_TIMEOUT = 180.0
 """
-Seconds to wait for an etcd member that was added but has not started, and so has no name yet. After
-that time, Oxide assumes that it belongs to an earlier server, and removes it.
+Seconds to wait for a control plane's etcd member to start, if it has been added to etcd but has no
+name yet because it has never started.
+
+After that time, Oxide assumes that the node's previous server added the member, and removes it.
 """
 
 
@@ -66,7 +73,10 @@ class WatchedNode(ClusterNode):
         self.was_awaited = False
         """Whether a wait for the node's boot has timed out, so that waiting again is pointless."""
         self.boot_id = ""
-        """The last known boot ID. The node is healthy only once its kubelet reports this ID."""
+        """
+        The boot ID that was last read from Talos. The node counts as healthy only once its Node
+        object shows the same ID.
+        """
         self._sign_of_life: Callable[[], str | None] | None = None
 
     def server(self) -> BoundServer | None:
@@ -92,7 +102,8 @@ class WatchedNode(ClusterNode):
     def wait_booted(self) -> None:
         """Wait until the node reports a boot ID that differs from the last known one."""
         if before := self.boot_id:
-            # No lease check is needed: the kubelet has to report the new boot ID instead.
+            # After a reboot, `finish` need not wait for a renewal of the kubelet's lease. The new
+            # boot ID on the Node object already proves that the kubelet works.
             self._sign_of_life = None
 
         def reason() -> str | None:
@@ -108,10 +119,10 @@ class WatchedNode(ClusterNode):
 
     def await_boot(self) -> None:
         """
-        Wait until the node has booted, like `wait_booted`.
+        Wait until the node has booted.
 
-        If the node was already down, a timeout is ignored, so that the caller can try the next
-        repair step.
+        Unlike `wait_booted`, this method does not raise on timeout if the node was already down
+        before the update. The caller can then try another way to repair the node.
         """
         try:
             self.wait_booted()
@@ -142,7 +153,8 @@ class WatchedNode(ClusterNode):
         try:
             super().put_back()
         finally:
-            # The state does not record which targets were removed, so always check at Hetzner.
+            # The state does not record whether the node was removed from the load balancer, so
+            # always check at Hetzner.
             if self.is_control_plane and self.set_balancer_target(on=True):
                 self.say(f"adding it to load balancer {self.props.load_balancer}")
 
@@ -155,10 +167,11 @@ class WatchedNode(ClusterNode):
 
     def expect_sign_of_life(self, before: KubeNode | None) -> None:
         """
-        Make `finish` wait for proof that the kubelet still works, such as a renewed lease.
+        Make the next call of `finish` wait until the kubelet shows that it still works, for example
+        by renewing its lease.
 
-        If the change may restart the kubelet, pass the Node object from before the change as
-        `before`.
+        If the config change may restart the kubelet, pass the Node object from before the change as
+        `before`. The check is then stricter, so that a crash-looping kubelet does not pass it.
         """
         self._sign_of_life = self.health.sign_of_life(
             self.name, before.reported_at if before else None
@@ -166,10 +179,11 @@ class WatchedNode(ClusterNode):
 
     def finish(self) -> None:
         """
-        Wait until the node is healthy and its kubelet has reported since the change.
+        Complete the node's update.
 
-        Then return the node to service, and remove the annotation that marks the change as
-        unfinished.
+        Wait until the node is healthy and its kubelet has contacted the API server since the
+        change. Then return the node to service, and remove the `oxide/change` annotation, which
+        marks the change as unfinished.
         """
         if not self.boot_id:
             # Read the boot ID from Talos: if an earlier run restarted the node, the Node object may
@@ -192,10 +206,12 @@ class WatchedNode(ClusterNode):
             set_mark(self.api, self.name, None)
 
     def wait_until_back(self) -> None:
-        """Wait until a repaired node is no longer down, then uncordon it.
+        """
+        Wait until a node that was down has recovered after its repair, then return it to service.
 
-        This does not wait for Ready: in a new cluster, repairs run before the bootstrap and before
-        Cilium is installed.
+        A node that is NotReady only because it has no CNI plugin counts as recovered. In a new
+        cluster, repairs run before etcd is bootstrapped and before Cilium is installed, so the node
+        could not become Ready.
         """
         if self.is_control_plane and not etcd.may_have_data(self.talosctl, self._existing()):
             return
@@ -209,10 +225,10 @@ class WatchedNode(ClusterNode):
 
     def stays_down(self, observed: Observed) -> bool:
         """
-        Return whether a node that was observed as down stays down.
+        Return whether the node is down according to `observed`, and does not recover by itself.
 
-        If the outage may be brief, such as an API server restart, wait `DOWN_AFTER` seconds for the
-        node to recover.
+        If the outage may be brief, such as an API server restart, wait up to `DOWN_AFTER` seconds
+        for the node to recover.
         """
         if self.is_new or not observed.is_down:
             return False
@@ -247,7 +263,13 @@ class WatchedNode(ClusterNode):
         wait_for(self.name, self.urn, self.props.node_timeout, reason, revive, cause)
 
     def revive(self, observed: Observed) -> None:
-        """Restart failed services on a control plane that blocks another node's update."""
+        """
+        Try to recover this control plane without changing its config, because another node's update
+        is waiting for it.
+
+        This restarts its failed services. It also makes the kubelet register again if the Node
+        object is missing, or removes an etcd member that the node's previous server left behind.
+        """
         self._revival.start_services()
         if observed.is_registered is False and observed.is_voting and observed.serves_api:
             comes_true(lambda: self._revival.registered_node() is not None, ANSWER_TIMEOUT)
@@ -268,9 +290,10 @@ class WatchedNode(ClusterNode):
         def reason() -> str | None:
             if etcd.has_data(self.talosctl, me):
                 return None
-            # Check membership first and data second, so that a node that joins in between is not
-            # mistaken for a stale member. Query this node too: in a new cluster, etcd may not run
-            # on the others yet.
+            # Check for etcd data again after listing the members. If the node has joined in the
+            # meantime, it has data now, and its member is not mistaken for a stale one. Ask this
+            # node for the members too: in a new cluster, etcd may not run on the other control
+            # planes yet.
             member = etcd.member_of(etcd.members_of_any(self.talosctl, [*others, me]), me)
             if member is None or etcd.has_data(self.talosctl, me):
                 return None
@@ -304,10 +327,11 @@ class WatchedNode(ClusterNode):
 
     def answers_soon(self) -> bool:
         """
-        Return whether the node's Talos API responds within a minute.
+        Wait up to a minute for the node's Talos API to respond, and return whether it did.
 
-        If an earlier run restarted the node, it may still be booting. In that case, keep waiting
-        until `node_timeout` seconds have passed since the node stopped being Ready.
+        If the node has Oxide's cordon annotation, an earlier run may have restarted it, and it may
+        still be booting. In that case, keep waiting until the node has been NotReady for
+        `rollout.nodeTimeout`.
         """
         if self._answers_within(ANSWER_TIMEOUT):
             return True
