@@ -1,1 +1,4 @@
-"""Rotate the Talos and Kubernetes CAs in three runs, called passes, and track the progress."""
+"""
+Rotate the Talos and Kubernetes CAs, and track the progress. A rotation has three steps, called
+passes, and each pass takes one `pulumi up`.
+"""

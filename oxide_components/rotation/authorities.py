@@ -1,16 +1,18 @@
 """
-The `Authorities` resource: holds a cluster's rotated CAs, and advances their rotation.
+The `Authorities` resource, which holds a cluster's rotated CAs and advances their rotation.
 
-A cluster has this resource if `credentials.generation` is above 1. A rotation takes three passes:
-nodes accept the new CAs, then issue certificates with them, then drop the old ones.
+A cluster has this resource if `credentials.generation` is above 1. Increasing that setting starts a
+rotation, which has three steps, called passes. In the first pass, nodes start to accept the new
+CAs. In the second, they issue certificates with the new CAs. In the third, they drop the old CAs.
 
-Machine configs and credentials are computed from this resource's output. Each key is therefore
-saved in the Pulumi state before any node gets it, and a pass is an ordinary rolling update of the
-machine configs.
+Machine configs and credentials are computed from this resource's output. Each new private key is
+therefore saved in the Pulumi state before any node gets it, and a pass is an ordinary rolling
+update of the machine configs.
 
-A run does at most one pass. Pulumi records the providers' credentials once per run, and the stack's
-outputs only at the end of the run. The credentials of one pass still work during the next pass, but
-not during the one after it.
+Each `pulumi up` does at most one pass. The credentials from one pass still work during the next
+pass, but not during the pass after that. Pulumi records the providers' credentials only once per
+run, and the stack's outputs only at the end of the run, so two passes in one run would leave them
+invalid.
 """
 
 import json
@@ -52,7 +54,10 @@ _EMPTY_KUBECONFIG: Final = "{clusters: [{cluster: {}}], users: [{}]}"
 
 @record
 class AuthoritiesProps(Properties):
-    """The desired `credentials.generation`, and the cluster's original and rotated CAs."""
+    """
+    Properties of the `Authorities` resource: the cluster's original and rotated CAs, and the
+    desired value of `credentials.generation`. Increasing that value starts a CA rotation.
+    """
 
     cluster_name: str
     generation: int
@@ -66,9 +71,10 @@ class AuthoritiesProps(Properties):
 
 class AuthoritiesLifeCycle(LifeCycle[AuthoritiesProps]):
     """
-    Advances a CA rotation to its next pass once all nodes have completed the current one.
+    Advances a CA rotation to the next of its three steps (passes) once all nodes have completed the
+    current step.
 
-    A rotation never returns to an earlier pass.
+    A rotation never returns to an earlier step.
     """
 
     tells_changes = True
@@ -76,7 +82,10 @@ class AuthoritiesLifeCycle(LifeCycle[AuthoritiesProps]):
 
     def __init__(self) -> None:
         self._planned: dict[str | None, Keyring] = {}
-        """The keyring that `diff` has chosen for this run, by resource URN. `update` records it."""
+        """
+        The CAs and client certificates that `diff` has computed for this run, by resource URN.
+        `update` saves them in the state.
+        """
 
     def check(self, olds: AuthoritiesProps | None, news: AuthoritiesProps) -> list[str]:
         if olds is None and news.first_generation == 1:
@@ -109,7 +118,10 @@ class Authorities(
     life_cycle=AuthoritiesLifeCycle,
     secret_outputs=AuthoritiesLifeCycle.secret_outputs,
 ):
-    """The CAs that replace a cluster's original ones, and the progress of their rotation."""
+    """
+    A resource that holds the CAs that replace a cluster's original CAs, and the progress of the CA
+    rotation.
+    """
 
     keyring: pulumi.Output[str]
 
@@ -118,9 +130,10 @@ def first_keyring(generation: int, first_generation: int, original: str) -> str:
     """
     Generate new CAs for a new `Authorities` resource, and return them as a serialized `Keyring`.
 
-    For a cluster that was created at `credentials.generation` 1, this starts a rotation away from
-    its `original` CAs. A cluster that is created at a higher generation uses the new CAs from the
-    start, and never the CAs in its secrets file.
+    `first_generation` is the value that `credentials.generation` had when the cluster was created.
+    If it is 1, the cluster uses the CAs in `original`, and the result starts a rotation from these
+    to the new CAs. If it is higher, the cluster uses the new CAs from the start, and never uses the
+    CAs in its secrets file.
     """
     old = json.loads(original) if first_generation == 1 else None
     return Keyring.create(generation, old).dump()
@@ -128,7 +141,11 @@ def first_keyring(generation: int, first_generation: int, original: str) -> str:
 
 def _next(keyring: Keyring, props: AuthoritiesProps) -> Keyring:
     """
-    Return the keyring for this run: start a CA rotation, advance it, or change nothing.
+    Return the CAs and client certificates to use in this run, given those in the state (`keyring`).
+
+    If `credentials.generation` has been increased, the result starts a CA rotation. If a rotation
+    is in progress and all nodes have completed its current step, the result advances to the next
+    step. Otherwise `keyring` is returned unchanged.
 
     A rotation in progress is always finished first, even if `credentials.generation` has been
     increased again in the meantime.
@@ -154,10 +171,10 @@ def _next(keyring: Keyring, props: AuthoritiesProps) -> Keyring:
 
 def _api(keyring: Keyring, props: AuthoritiesProps) -> KubernetesApi:
     """
-    Return a Kubernetes API client that uses the keyring's credentials.
+    Return a Kubernetes API client that uses the CAs and client certificate in `keyring`.
 
-    The control planes' addresses come from Hetzner, because the resources that know them come later
-    in the run.
+    The control planes' addresses are looked up at Hetzner. They cannot be inputs of the
+    `Authorities` resource, because it runs before the resources that output them.
     """
     hosts = [
         (name, address)

@@ -1,9 +1,13 @@
 """
 Record and read the progress of a CA rotation in the cluster itself.
 
-A rotation takes three runs, called passes. The resource that starts a pass is the first of a run,
-so it cannot read the outputs of the resource that ends a pass. The end of each pass is therefore
-recorded in a ConfigMap. If an etcd restore loses that record, the pass is repeated.
+A rotation has three steps, called passes, and each pass takes one `pulumi up`. The `Authorities`
+resource may start a pass only if the `RotationPass` resource has finished the previous one. But
+`Authorities` runs first and `RotationPass` last, so `Authorities` cannot depend on the outputs of
+`RotationPass`.
+
+The end of each pass is therefore recorded in a ConfigMap. If an etcd restore loses that record, the
+pass is repeated.
 """
 
 from typing import Final
@@ -19,7 +23,8 @@ _NAME: Final = "oxide-ca-rotation"
 
 def note_finished(api: KubernetesApi, stage: Stage) -> None:
     """
-    Record in a ConfigMap that all resources of the stack have reached this stage of a CA rotation.
+    Record in the ConfigMap `oxide-ca-rotation` that the given step of a CA rotation (`stage`) has
+    been applied to all resources of the stack.
     """
     note = {"metadata": {"name": _NAME}, "data": {"finished": str(stage)}}
     if api.call("PUT", f"{CONFIG_MAPS}/{_NAME}", note) is None:
@@ -28,9 +33,10 @@ def note_finished(api: KubernetesApi, stage: Stage) -> None:
 
 def is_finished(api: KubernetesApi, stage: Stage) -> bool:
     """
-    Return whether the cluster's ConfigMap records this pass of a CA rotation as finished.
+    Return whether the given step of a CA rotation (`stage`) is finished, according to the ConfigMap
+    `oxide-ca-rotation`.
 
-    A record of a later pass of the same rotation counts too.
+    The step also counts as finished if the ConfigMap names a later step of the same rotation.
     """
     note = api.call("GET", f"{CONFIG_MAPS}/{_NAME}") or {}
     finished = Stage.parse((note.get("data") or {}).get("finished"))
@@ -39,10 +45,12 @@ def is_finished(api: KubernetesApi, stage: Stage) -> bool:
 
 def lagging_reason(api: KubernetesApi, stage: Stage) -> str | None:
     """
-    Return a message that names the nodes for which the CA rotation has to wait, or None.
+    Return a message that names the nodes that prevent a CA rotation from continuing, or None if
+    there are none.
 
-    These are the nodes that have not reached `stage` or, while the rotation is in progress, are not
-    Ready. Nodes that another Pulumi program has created count too.
+    A node prevents it if its machine config has not reached the rotation step `stage`. Before the
+    rotation's last step, a node that is not Ready also prevents it. All nodes of the cluster are
+    checked, including those that another Pulumi program manages.
     """
     nodes = api.list_nodes()
     if behind := [node.name for node in nodes if _stage_of(node) < stage]:

@@ -1,7 +1,8 @@
 """
-The `RotationPass` resource, which ends each run of a CA rotation.
+The `RotationPass` resource, which runs last in each `pulumi up` of a CA rotation.
 
-It records that the run's pass is finished, and tells the user what to do next.
+A rotation has three steps, called passes, and each pass takes one `pulumi up`. The resource records
+that the current pass is finished, and tells the user what to do next.
 """
 
 from dataclasses import replace
@@ -20,8 +21,8 @@ from .progress import CONFIG_MAPS, lagging_reason, note_finished
 
 PATIENCE = 15.0
 """
-Seconds to wait for Talos to copy the rotation stage from a node's machine config to the annotations
-of its Node object.
+Seconds to wait until all Node objects show the current step of the CA rotation. Talos copies that
+annotation from each node's machine config, which takes a moment.
 """
 
 _ACCESS: Final = '`eval "$(bin/oxide access)"`'
@@ -40,7 +41,8 @@ an old copy of the state or of `join` can still forge tokens: keep them out of a
 @record
 class RotationPassProps(Properties):
     """
-    The stage of a CA rotation that this run has applied to the stack, and the rotation's goal.
+    Properties of the `RotationPass` resource: the step of a CA rotation that this run has applied
+    (`stage`), and the value of `credentials.generation` that the rotation leads to.
     """
 
     cluster_name: str
@@ -74,16 +76,21 @@ class RotationPassLifeCycle(LifeCycle[RotationPassProps]):
 
 
 class RotationPass(Resource[RotationPassProps], life_cycle=RotationPassLifeCycle):
-    """Completes once the current pass of a CA rotation has reached all resources of the stack."""
+    """
+    A resource that runs after one of the three steps (passes) of a CA rotation has been applied to
+    the stack. It records the step as finished, and tells the user how to continue.
+    """
 
 
 def _finish(props: RotationPassProps, *, is_repeated: bool) -> RotationPassProps:
     """
-    Record that the stack has finished a pass of the CA rotation, and tell the user the next step.
+    Record that the stack has finished one of the three steps (passes) of a CA rotation, and tell
+    the user what to do next.
 
-    If some nodes have not reached the pass, the run that applied it only warns. That run has to
-    succeed, because pools in other programs need its stack outputs to catch up. A later run that is
-    still at the same pass (`is_repeated`) fails instead.
+    Some nodes may not have reached this step, such as worker pools in other Pulumi programs. The
+    run that first applies the step then only logs a warning. That run has to succeed, because the
+    other programs need its stack outputs to update their nodes. If a later run is still at the same
+    step (`is_repeated`) and nodes are still behind, this function raises an error.
     """
     api, stage = KubernetesApi(props.kubeconfig), Stage.parse(props.stage)
     note_finished(api, stage)
@@ -101,8 +108,8 @@ def _finish(props: RotationPassProps, *, is_repeated: bool) -> RotationPassProps
         steps.append("Then run `pulumi up` again")
         log_warning(props.urn, f"{unfinished}: {stage.last_pass} is done. {'. '.join(steps)}")
         return props
-    # Delete the ConfigMap with the CAs that aggregated APIs trust, because API servers never remove
-    # old CAs from it. They recreate it immediately.
+    # Delete the ConfigMap that lists the CAs that aggregated APIs trust, because the API servers
+    # never remove old CAs from it. The API servers immediately recreate it with the current CAs.
     api.call("DELETE", f"{CONFIG_MAPS}/extension-apiserver-authentication")
     log_warning(props.urn, _DONE.format(stage.generation))
     return replace(props, is_complete=True)
