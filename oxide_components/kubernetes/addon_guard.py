@@ -17,10 +17,13 @@ CSI_DRIVER = "csi.hetzner.cloud"
 
 
 class _Users(NamedTuple):
-    """Describes the Kubernetes objects that depend on an add-on."""
+    """
+    Describes how to find the Kubernetes objects that depend on an add-on, and the error to report
+    if the add-on is disabled while such objects exist.
+    """
 
     kind: str
-    """A kind in the core API group, such as Service."""
+    """The kind of the dependent objects, such as Service. It must be in the core API group."""
     are: Callable[[Mapping[str, Any]], bool]
     """A function that takes an object's `spec`, and returns whether it depends on the add-on."""
     refusal: str
@@ -58,8 +61,8 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
     """
     Return an error message for each add-on that is being disabled but is still in use.
 
-    `before` and `after` list the enabled add-ons. The cluster is queried only if one is being
-    disabled.
+    `before` lists the add-ons that were enabled in the last run, and `after` those that are enabled
+    now. The cluster is queried only if an add-on is being disabled.
     """
     gone = [name for name in before if name not in after]
     if CSI in gone:

@@ -20,7 +20,10 @@ from .kubeconfig import credentials
 from .objects import CORDONED, KubeNode, claims_of
 
 LOOK_UP_TIMEOUT = 5.0
-"""Timeout in seconds per API server, for requests that a preview waits for."""
+"""
+Timeout in seconds for a request to one API server. It is short, for requests that would otherwise
+delay a preview while the cluster is down.
+"""
 
 ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
 MERGE_PATCH = "application/merge-patch+json"
@@ -28,7 +31,10 @@ _JSON = "application/json"
 _Body = Mapping[str, Any] | None
 
 _MAX_IDLE = 30.0
-"""Idle seconds after which connections are reopened, because a NAT may have dropped them."""
+"""
+Seconds without a request after which the client opens new connections, because a NAT gateway may
+have dropped the idle ones.
+"""
 
 _timed_out: set[str] = set()
 """
@@ -201,10 +207,12 @@ class KubernetesApi:
         self.call("DELETE", f"/api/v1/nodes/{name}")
 
     def evict(self, namespace: str, pod: str, *, is_trial: bool = False) -> str | None:
-        """Evict a pod. With `is_trial`, only do a dry run.
+        """
+        Evict a pod. With `is_trial`, only do a dry run.
 
-        Return None if the eviction is accepted or the pod is gone. Otherwise return the API's
-        reason, such as a PodDisruptionBudget.
+        Return None if the eviction is accepted or the pod no longer exists. Otherwise return the
+        API server's reason for rejecting it, for example that it would violate a
+        PodDisruptionBudget.
         """
         eviction = {
             "apiVersion": "policy/v1",
@@ -225,7 +233,7 @@ def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
 
     A proxy only tunnels the connection, so TLS is end to end.
     """
-    # Use requests: the standard library does not support CIDRs in NO_PROXY.
+    # Use the `requests` library: the standard library does not support CIDRs in NO_PROXY.
     from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
 
     if not (proxy := get_environ_proxies(server).get("https")):

@@ -84,7 +84,12 @@ class ConditionCheck:
         raise NoMatchError(f"the cluster has no resource type {wanted.resource}")
 
     def _resources(self, group: str) -> Iterator[tuple[str, Mapping[str, Any]]]:
-        """Yield the API path and description of each resource type in a group, or in all groups."""
+        """
+        Yield each resource type of an API group, or of all groups if `group` is empty.
+
+        Each item is the path of the group version, such as `/apis/apps/v1`, and the type's
+        `APIResource` entry from API discovery.
+        """
         groups = (self.api.call("GET", "/apis") or {}).get("groups", ())
         prefixes = [] if group else ["/api/v1"]
         for one in groups:
@@ -123,5 +128,10 @@ def _name(one: Mapping[str, Any]) -> str:
 
 
 def _comparable(value: str) -> str:
-    """Lowercase `True` and `False`, because YAML turns an unquoted `True` into `true`."""
+    """
+    Convert the strings `True` and `False` to lowercase, and return other values unchanged.
+
+    A condition's status is `True` in Kubernetes, but YAML parses an unquoted `True` in the settings
+    as a boolean, which reaches Oxide as `true`.
+    """
     return value.lower() if value in ("True", "False") else value

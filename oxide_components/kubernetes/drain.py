@@ -32,15 +32,19 @@ period has ended. Such a node has no working kubelet to finish the termination.
 """
 
 VOLUME_TIMEOUT = 60.0
-"""Seconds to wait for the volumes of a drained node to be detached.
+"""
+Seconds to wait for the volumes of a drained node to be detached.
 
-If the node goes down first, Kubernetes waits 6 minutes before it attaches them elsewhere
-(`maxWaitForUnmountDuration`).
+If the node goes down while volumes are still attached, Kubernetes waits 6 minutes
+(`maxWaitForUnmountDuration`) before it attaches them to another node.
 """
 
 
 class DrainTimeoutError(WaitTimeoutError):
-    """Pods remained on a node after `rollout.drainTimeout`. The message includes the fix."""
+    """
+    A drain did not evict all pods within `rollout.drainTimeout`. The error message tells the user
+    how to fix this.
+    """
 
 
 def is_evictable(pod: Mapping[str, Any]) -> bool:
@@ -78,11 +82,14 @@ def drain(
     comes_back: bool = False,
     stays: Callable[[Pod], bool] = lambda _pod: False,
 ) -> None:
-    """Evict the pods of a cordoned node, and wait until their volumes are detached.
+    """
+    Evict the pods of a cordoned node, and wait until their volumes are detached.
 
-    Pods for which `stays` returns True are skipped. If the node only restarts (`comes_back`), pods
-    without a controller are skipped too: they stop with the node, but can still be inspected. On
-    timeout, the error lists the remaining pods and what blocks each.
+    Pods for which `stays` returns True are not evicted. If the node is only being restarted
+    (`comes_back`), pods without a controller are not evicted either. Their containers stop with the
+    node, but the Pod objects remain, so that a user can still inspect them.
+
+    On timeout, the error lists the remaining pods and the reason why each is still there.
     """
     moving: set[str] | None = None
     had_late_pods: set[str] = set()
@@ -95,9 +102,9 @@ def drain(
         pods = _still_there(api, node, pods, due)
         if moving is None:
             volumes, moving = api.volumes_of(pods), set(map(_uid, pods))
-        # Evict pods that appear during the drain only once per owner. Such a pod may have been
-        # scheduled just before the cordon. But one that tolerates the cordon or sets nodeName would
-        # return after every eviction.
+        # A pod that appears during the drain may have been scheduled just before the cordon, so
+        # evict it too. Do this only once per owner, and not for pods that tolerate the cordon: such
+        # pods, and pods that set nodeName, would return after every eviction.
         late = [pod for pod in pods if _uid(pod) not in moving and not tolerations_of(pod, CORDON)]
         moving.update(_uid(pod) for pod in late if _owner(pod) not in had_late_pods)
         had_late_pods.update(map(_owner, late))
@@ -124,9 +131,10 @@ def _still_there(
     """
     Return the pods that the drain still has to wait for.
 
-    Pods that are stuck terminating on a NotReady node are left out. That is safe because a drained
-    node is stopped afterwards. `due` holds the time at which each pod counts as stuck, by UID, and
-    this function adds to it.
+    Pods that are stuck terminating on a NotReady node are left out. That is safe because the node
+    is shut down or rebooted after the drain, which stops them. `due` maps the UID of each
+    terminating pod to the time from which it counts as stuck. This function adds an entry when it
+    first sees a pod terminating.
     """
     now = time.monotonic()
     for pod in pods:

@@ -21,8 +21,10 @@ _SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
 
 NEXT_IS_OURS = "oxide/next-revision"
 """
-Annotation that Oxide sets on a Helm revision just before an upgrade. It holds the number of the
-next revision, and so shows that `pulumi up` has started that revision, not a user.
+Annotation that marks a Helm upgrade as started by `pulumi up` rather than by a user.
+
+Just before an upgrade, Oxide sets the annotation on the Secret of the release's newest revision.
+Its value is the number of the revision that the upgrade will create.
 """
 
 _DEPLOYED = "deployed"
@@ -32,7 +34,9 @@ _UNFINISHED = frozenset({"pending-install", "pending-upgrade", "pending-rollback
 
 
 def owned_by(release: str) -> dict[str, dict[str, str | None]]:
-    """Return the metadata by which Helm recognizes an object of a release."""
+    """
+    Return the labels and annotations that mark a Kubernetes object as belonging to a Helm release.
+    """
     return {
         "labels": {"app.kubernetes.io/managed-by": "Helm"},
         "annotations": {
@@ -85,11 +89,12 @@ class HelmHistory:
 
     def share(self, secrets: Mapping[str, bool]) -> None:
         """
-        Label existing Secrets as part of the release, because Helm refuses to update objects that
-        it does not own.
+        Label and annotate existing Secrets as belonging to the release, because Helm does not
+        update objects that it does not own.
 
-        `secrets` maps each Secret's name to whether Helm must keep it when the chart no longer
-        contains it. That is needed if a controller in the cluster renews the Secret from then on.
+        `secrets` maps each Secret's name to a flag. If the flag is True, Helm does not delete the
+        Secret when the chart stops rendering it. Set the flag if a controller in the cluster takes
+        over renewing the Secret.
         """
         for name, is_kept in secrets.items():
             metadata = owned_by(self._release)
@@ -98,11 +103,11 @@ class HelmHistory:
 
     def clear_for_install(self) -> list[str]:
         """
-        Delete the history of a release that is not in the Pulumi state, so that Helm can install
-        it.
+        Delete all revisions of the release, so that Helm can install it under the same name.
 
-        The release's objects remain, and the new revision adopts them. Return one log line per
-        deleted revision.
+        Call this before Pulumi creates the release, in case the cluster still has revisions that
+        the Pulumi state does not know. The release's Kubernetes objects remain, and the new
+        installation adopts them. Return one log line per deleted revision.
         """
         done = []
         for revision in self.revisions():
@@ -116,16 +121,17 @@ class HelmHistory:
         self, now: datetime, abandoned_after: timedelta, end_orphans: Callable[[], object]
     ) -> list[str]:
         """
-        Repair the history, so that the next upgrade starts from the last attempted revision.
+        Repair the release's history, so that Helm bases the next upgrade on the newest revision,
+        even if that revision failed or is still pending. Return log lines that describe the repair.
 
-        Helm rejects any operation while another is pending. After a failed upgrade, Helm computes
-        its changes against the last deployed revision, and so never undoes what the failed upgrade
-        did.
+        The repair solves two problems. Helm rejects every operation while a revision is pending.
+        And after a failed upgrade, Helm computes its changes against the last successful revision,
+        so it never reverts what the failed upgrade has changed.
 
-        A pending operation that `pulumi up` started is assumed to be dead, because a stack has only
-        one update at a time. A pending operation that a user started with Helm raises an error
-        until it is older than `abandoned_after`. `end_orphans` stops the processes that a killed
-        run left on this machine. Return log lines that describe the repair.
+        If `pulumi up` started the pending operation, it is assumed to have been killed, because a
+        stack has only one update at a time. If a user started it with Helm, this method raises an
+        error, unless the operation is older than `abandoned_after`. `end_orphans` is called to stop
+        the processes that a killed run has left on this machine.
         """
         revisions = self.revisions()
         killed = revisions[-1] if revisions and revisions[-1].status in _UNFINISHED else None
@@ -154,15 +160,18 @@ class HelmHistory:
         return []
 
     def _make_base(self, last: Revision, deployed: list[Revision], killed: bool) -> None:
-        """Make Helm use the `last` revision as the base of the next upgrade.
+        """
+        Make Helm compute the next upgrade against the failed or pending revision `last`.
 
-        It is marked as deployed. If no revision was ever deployed, marking it as failed is enough.
+        To that end, `last` is marked as deployed, and the revisions in `deployed` are marked as
+        superseded. If no revision was ever deployed, Helm uses the newest one anyway, so `last` is
+        only marked as failed.
         """
         release = last.release
         release["info"]["description"] = f"Was {last.status}; the next revision starts from it"
         if killed and deployed:
-            # Append the previous manifest: the killed upgrade may not have deleted its obsolete
-            # objects yet.
+            # Append the previous revision's manifest, so that the next upgrade deletes the objects
+            # that the killed upgrade should have deleted.
             release["manifest"] += f"\n---\n{deployed[-1].release['manifest']}"
         self._write(last, release, _DEPLOYED if deployed else _FAILED)
         for earlier in deployed:
@@ -171,7 +180,8 @@ class HelmHistory:
     def _write(self, revision: Revision, release: dict[str, Any], status: str) -> None:
         release["info"]["status"] = status
         packed = base64.b64encode(gzip.compress(json.dumps(release).encode()))
-        # Send the resourceVersion: if the revision has changed, an operation is still running.
+        # Send the resourceVersion, so that the patch fails if the revision has changed. That would
+        # mean that a Helm operation is still running.
         version = revision.metadata["resourceVersion"]
         change = {
             "metadata": {"resourceVersion": version, "labels": {"status": status}},

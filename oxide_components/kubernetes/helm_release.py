@@ -42,25 +42,29 @@ def helm_release(
     Declare a Helm release in kube-system.
 
     Args:
-        name: The Helm release name. It is explicit, so Pulumi's auto-naming does not affect Helm's
-            history.
-        repository: None if the chart is a path or an oci:// URL.
-        kubeconfig: Used to clean up after a killed Helm operation. If None, such an operation
-            blocks Helm.
+        name: The Helm release name. It is set explicitly instead of by Pulumi's auto-naming, so
+            that the release keeps one name and one history.
+        repository: The URL of the chart repository. None if the chart is a path or an oci:// URL.
+        kubeconfig: Used to repair the release's history after a Helm operation was killed. If None,
+            the killed operation stays pending and blocks later upgrades.
         timeout: Seconds that Helm waits for pods. A pending operation of another Helm client is
             assumed to be abandoned once it is this old.
-        shared_secrets: Secrets that either Helm or a controller writes, depending on the values.
-            See `HelmHistory.share`.
-        take_ownership: Adopt objects of the chart that already exist. Only used on creation.
+        shared_secrets: Secrets that either Helm or a controller in the cluster writes, depending on
+            the Helm values. Maps each Secret's name to whether Helm must keep it when the chart
+            stops rendering it.
+        take_ownership: Whether Helm adopts objects of the chart that already exist in the cluster.
+            Only used when the release is created.
     """
 
     def checked(found: Mapping[str, Any]) -> pulumi.Input[Mapping[str, Any]]:
         """
-        Return the Helm values, or fail if they disable a security feature that is enabled now.
+        Return the Helm values, or fail if they disable a security feature that the installed
+        release has enabled.
         """
         if kubeconfig is None or not any(weaknesses(name, found)):
             return found
-        # Use the kubeconfig only here: depending on it makes the values unknown in a first preview.
+        # Depend on the kubeconfig only if the check needs it. The kubeconfig is unknown in a new
+        # cluster's preview, and would make the values unknown too.
         refuse = with_run_error(partial(_refuse_new_weaknesses, name, found))
         return pulumi.Output.from_input(kubeconfig).apply(refuse)
 
@@ -69,7 +73,10 @@ def helm_release(
         return history.clear_for_upgrade(datetime.now(UTC), timedelta(seconds=timeout), end_orphans)
 
     def hook(moment: str, clear: Callable[[HelmHistory], list[str]]) -> pulumi.ResourceHook:
-        """Return a hook that repairs the history just before Helm runs. Previews skip it."""
+        """
+        Return a Pulumi resource hook that calls `clear` to repair the release's Helm history just
+        before an install or upgrade. The hook does not run in previews.
+        """
 
         async def run(_args: pulumi.ResourceHookArgs) -> None:
             text = await pulumi.Output.from_input(kubeconfig).future()
@@ -113,7 +120,10 @@ def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:
 def _refuse_new_weaknesses(
     release: str, values: Mapping[str, Any], kubeconfig: str
 ) -> Mapping[str, Any]:
-    """Return `values`, or raise if they disable a security feature that is currently enabled."""
+    """
+    Return `values`, or raise if they disable a security feature that the installed release has
+    enabled.
+    """
     try:
         api = KubernetesApi(kubeconfig, timeout=LOOK_UP_TIMEOUT)
         recorded = HelmHistory(api, release).values()

@@ -1,7 +1,9 @@
-"""Create and parse kubeconfigs that work from outside the cluster.
+"""
+Create and parse kubeconfigs that work from outside the cluster.
 
-The admin kubeconfig from Talos uses the cluster-internal endpoint. This module replaces it with
-reachable addresses: the load balancer, if any, and one context for each control plane.
+The admin kubeconfig from Talos has an endpoint that is reachable only inside the cluster. This
+module replaces that endpoint with external addresses. The default context uses the API load
+balancer, if there is one, and each control plane gets a context of its own.
 """
 
 import base64
@@ -12,7 +14,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.ports import KUBERNETES_API_PORT
 from oxide_components.formats import go_yaml
 
-# Used instead of the parser's error, which could quote the private key.
+# This message replaces the YAML parser's error, which could quote the private key.
 _UNREADABLE = "kubeconfig: not a kubeconfig with an embedded client key"
 
 

@@ -21,8 +21,9 @@ TAINTS: Final = "oxide/taints"
 
 BY_OXIDE: Final = "oxide"
 """
-The value that Oxide gives the exclude-from-load-balancers label. Any other value means that a user
-has set the label.
+The value that Oxide sets for the Node label
+`node.kubernetes.io/exclude-from-external-load-balancers`. Any other value means that a user has set
+the label.
 """
 
 NETWORK_NOT_READY: Final = "node.cilium.io/agent-not-ready"
@@ -64,7 +65,10 @@ class KubeNode:
         self.internal_address = next(iter(self.addresses("InternalIP")), "")
         self.is_ready: bool = ready_condition(self.raw).get("status") == "True"
         self.reported_at: str | None = ready_condition(self.raw).get("lastHeartbeatTime")
-        """Time of the kubelet's last status report: sent at startup, then every few minutes."""
+        """
+        Time at which the kubelet last reported the node's status. The kubelet reports when it
+        starts, and then every few minutes.
+        """
 
         reported = self._status.get("nodeInfo") or {}
         self.boot_id: str = reported.get("bootID", "")
@@ -75,7 +79,12 @@ class KubeNode:
 
     @property
     def needs_restoring(self) -> bool:
-        """Whether the node still has Oxide's cordon annotation or load balancer exclusion."""
+        """
+        Whether Oxide took the node out of service and has not fully returned it.
+
+        That is the case if the node has the `oxide/cordoned` annotation, or the label by which
+        Oxide excludes it from external load balancers.
+        """
         return self.has_cordon_annotation or self.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE
 
     @property

@@ -1,7 +1,8 @@
 """
 Predict whether the pods of nodes that are removed or restarted can run on other nodes.
 
-For each pod, the answer is yes, not now, or never.
+For each pod, there are three possible results (`Answer`): it can be rescheduled now, it can be
+rescheduled once an unavailable node is back, or it fits on no other node.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -35,7 +36,9 @@ from .scheduling import (
 )
 
 PLACE_TIMEOUT = 60.0
-"""Seconds that a node removal waits for another node that can run the pods to become available."""
+"""
+Seconds to wait before removing a node if its pods fit only on nodes that are currently unavailable.
+"""
 
 _AUTOSCALER: Final = (
     "/apis/apps/v1/namespaces/kube-system/deployments"
@@ -47,7 +50,10 @@ _Claim = tuple[str, str]
 
 
 class LeftBehindError(UntouchedError):
-    """Removing or restarting some nodes would leave pods without a node, or erase data."""
+    """
+    Some nodes cannot be removed or restarted, because their pods could not be rescheduled or data
+    on their local volumes would be lost.
+    """
 
 
 class Answer(Enum):
@@ -55,9 +61,12 @@ class Answer(Enum):
 
     YES = auto()
     NOT_NOW = auto()
-    """Other nodes fit, but none of them is available: cordoned, not Ready or not joined."""
+    """
+    The pod fits on other nodes, but each of these is cordoned, is not Ready, or has not joined the
+    cluster yet.
+    """
     NEVER = auto()
-    """No other node fits, even if all of them are healthy."""
+    """The pod fits on no other node, even if all nodes are healthy."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,15 +78,22 @@ class Verdict:
     answer: Answer
     needs: str = ""
     """
-    If the answer is NEVER: the pod's selectors and volume requirements that no node matches. Empty
-    if the pod is only kept off the other nodes by their taints.
+    A description of the pod's node selectors and volume requirements that no other node meets.
+
+    It is set only if `answer` is NEVER. It is empty if the pod fits no other node only because of
+    their taints.
     """
     blocked_by: Mapping[str, str] = field(default_factory=dict)
-    """If the answer is NOT_NOW: why each suitable node is unavailable, by node name."""
+    """
+    Maps the name of each node that fits the pod to the reason why that node is unavailable. Set if
+    `answer` is NOT_NOW.
+    """
     stays: bool = False
     """
-    Whether the drain leaves the pod on its node. No other node accepts the pod, so its PDB would
-    wait forever for a replacement.
+    Whether a drain should skip this pod, because no other node can run it.
+
+    If the pod were evicted, its replacement would stay pending, and its PDB could block the drain
+    forever.
     """
 
     def __str__(self) -> str:
@@ -93,18 +109,23 @@ class Placement:
 
     verdicts: Sequence[Verdict] = ()
     lone_pods: Sequence[str] = ()
-    """Pods without a controller, which nothing recreates."""
+    """Names of the pods that have no controller, and so are not recreated after an eviction."""
     erased: Mapping[_Claim, str] = field(default_factory=dict)
-    """PVCs whose data is on the local disk of a removed node, each with that node's name."""
+    """
+    The PVCs whose data would be lost, because it is on the local disk of a node to be removed. Maps
+    each PVC to the name of that node.
+    """
     claims: Sequence[str] = ()
     """
-    PVCs whose data survives the removal, but whose volumes no remaining node can attach. PVCs of
-    pods that are already reported as unschedulable are left out.
+    Names of the PVCs whose volumes survive the removal of the nodes, but cannot be attached to any
+    remaining node.
+
+    A PVC is left out if `verdicts` already reports its pod as unschedulable.
     """
     has_other_workers: bool = False
     """
-    Whether any worker of a fixed-size pool remains. If none does, the control planes become
-    schedulable.
+    Whether any worker of a fixed-size (not autoscaled) pool remains after the removal. If none
+    remains, Oxide allows ordinary pods to run on the control planes.
     """
 
     def pods(self, answer: Answer) -> list[Verdict]:
@@ -112,11 +133,17 @@ class Placement:
 
     @property
     def staying(self) -> list[str]:
-        """Names of the pods that are not evicted and stop with their node."""
+        """
+        Names of the pods that a drain should skip because no other node can run them. They stop
+        when their node shuts down.
+        """
         return [one.pod for one in self.verdicts if one.stays]
 
     def not_now_reason(self) -> str | None:
-        """Return an error message if pods need a node that is currently unavailable, else None."""
+        """
+        Return an error message if some pods fit only on nodes that are currently unavailable,
+        otherwise None.
+        """
         if not (pods := self.pods(Answer.NOT_NOW)):
             return None
         problems = {name: text for one in pods for name, text in sorted(one.blocked_by.items())}
@@ -134,12 +161,13 @@ class Placement:
 
     def never_reason(self) -> str | None:
         """
-        Return an error message if a removal would erase data, or leave pods that no node can ever
-        run. Otherwise return None.
+        Return an error message if removing the nodes would erase data on local volumes, or if some
+        of their pods fit on no other node. Otherwise return None.
         """
         if self.erased:
             return self.erased_reason()
-        # If no workers remain, ignore taints: the control planes become schedulable in this run.
+        # If no workers remain, ignore pods that only taints keep off the other nodes: this run
+        # makes the control planes schedulable.
         pods = [one for one in self.pods(Answer.NEVER) if one.needs or self.has_other_workers]
         if not pods:
             return None
@@ -165,7 +193,8 @@ class Placement:
 
     def let_wait(self, pods: Sequence[Verdict]) -> str:
         """
-        Return advice for users who accept that these pods stay pending: drain their nodes by hand.
+        Return a sentence for an error message that tells users how to proceed if they accept that
+        `pods` stay pending. It contains the `kubectl drain` command for these pods' nodes.
         """
         command = self._drain_command(_nodes_of(pods))
         return f"If these pods can stay pending, drain their nodes yourself: {command}"
@@ -180,15 +209,20 @@ class Placement:
 
 @dataclass(frozen=True, kw_only=True)
 class Change:
-    """The other node changes of the same run, which affect where pods can be rescheduled."""
+    """
+    The nodes that the current run adds, removes or keeps. `placement` takes them into account when
+    it predicts where the pods of a drained node can be rescheduled.
+    """
 
     coming: Sequence[Place] = ()
     """
-    Nodes that are created before the removal. A node with a node group label stands for that whole
-    group of the cluster autoscaler.
+    Nodes that the run creates before the drain, and that pods can therefore move to.
+
+    An entry that has the cluster autoscaler's node group label represents all future nodes of that
+    group.
     """
     leaving: Collection[str] = ()
-    """Names of other nodes that are removed too."""
+    """Names of further nodes that the run removes, and that pods therefore cannot move to."""
     ended_groups: Collection[str] = ()
     """Node groups of the cluster autoscaler that are removed with all their nodes."""
     staying: Sequence[PlannedNode] = ()
@@ -206,11 +240,14 @@ def placement(
     comes_back: bool = False,
 ) -> Placement:
     """
-    Predict where the pods of the named nodes can run if these nodes are removed.
+    Predict whether the pods of the named nodes can be rescheduled if these nodes are removed.
 
-    If the nodes only restart (`comes_back`), their volumes are safe and pods without a controller
-    are not evicted. CPU, memory and pod affinity are ignored. If a pod stays pending because of
-    those, its PDB stops the drain.
+    Set `comes_back` if the nodes are only restarted. Their local volumes are then not lost, and
+    pods without a controller are not evicted.
+
+    The prediction considers taints, node selectors, node affinity and volume affinity. It ignores
+    CPU, memory and pod affinity. If a recreated pod stays pending for one of these reasons, only
+    its PDB can stop the drain.
     """
     change = change or Change()
     nodes = {node.name: node for node in api.list_nodes()}
@@ -243,8 +280,8 @@ def placement(
             verdict = _verdict(name, pod, affinity, others, scalable)
             if not has_controller(pod):
                 lone_pods.append(f"pod {verdict.pod}")
-                # A pod without a controller blocks a removal only while a suitable node is
-                # unavailable.
+                # A pod without a controller is not recreated, so it normally needs no other node.
+                # It blocks a removal only if the nodes that fit it are all unavailable.
                 if comes_back or verdict.answer is not Answer.NOT_NOW:
                     continue
             if comes_back and verdict.answer is Answer.NOT_NOW and _is_broken(nodes.get(name)):
@@ -297,9 +334,11 @@ def refuse_left_behind(
     api: KubernetesApi, names: Collection[str], change: Change, urn: str | None
 ) -> None:
     """
-    Before any node is changed, wait until the named nodes' pods can all be rescheduled.
+    Check that the named nodes can be removed, before any of them is changed.
 
-    Every failure is raised as an UntouchedError, which tells the caller that nothing was changed.
+    This waits up to `PLACE_TIMEOUT` until all their pods can be rescheduled. It raises an
+    UntouchedError if they cannot, if local volumes would be erased, or if the Kubernetes API is
+    unreachable. That error type tells the caller that nothing was changed.
     """
     try:
         wait_for_removal(api, names, change, urn)
@@ -320,10 +359,10 @@ def _verdict(
     scalable: Sequence[Place],
 ) -> Verdict:
     """
-    Decide whether one pod can be rescheduled.
+    Decide whether one pod can be rescheduled on one of the nodes in `others` or `scalable`.
 
-    `scalable` holds the nodes that the autoscaler could create. They count only if no other node
-    fits, because the autoscaler may never create them.
+    `scalable` holds the nodes that the cluster autoscaler could create. These are considered only
+    if no node in `others` fits the pod, because the autoscaler may never create them.
     """
     bonds = [(f"PVC {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
     if terms := selector_terms(pod):
@@ -362,7 +401,8 @@ def _local_claims(
     }
     for claim in sorted(volumes.keys() - ephemeral):
         spec, terms = volumes[claim]["spec"], volume_terms(volumes[claim])
-        # Match the node's name under any key: CSI drivers for local disks use their own labels.
+        # Look for the node's name in the volume's node affinity under any label key, because CSI
+        # drivers for local disks use their own labels.
         is_named = any(
             demand["operator"] == "In" and node.name in demand["values"]
             for term in terms
@@ -402,7 +442,7 @@ def _nodes_of(pods: Iterable[Verdict]) -> list[str]:
 
 def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list[Place]:
     """
-    Return placeholders for the expected workers that have no Node object.
+    Return a `Place`, marked as unavailable, for each expected worker that has no Node object.
 
     Control planes are left out, because their taints keep ordinary pods off them.
     """
@@ -414,7 +454,12 @@ def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list
 
 
 def _not_located(places: Iterable[Place]) -> list[Place]:
-    """Return placeholders for new nodes that have not received their location label yet."""
+    """
+    Return a copy, marked as unavailable, of each node that has no location label yet.
+
+    Such a node is new, and its location is unknown. The copy matches any required location, so a
+    pod that needs one waits for the label instead of being reported as unschedulable.
+    """
     return [
         replace(place, is_planned=True, problem="has not reported its location")
         for place in places
@@ -423,7 +468,10 @@ def _not_located(places: Iterable[Place]) -> list[Place]:
 
 
 def _autoscaled(api: KubernetesApi, ended: Collection[str | None]) -> list[Place]:
-    """Return one placeholder node for each node group of the cluster autoscaler."""
+    """
+    Return one `Place` for each node group of the cluster autoscaler, which represents the nodes
+    that the group could add. Groups in `ended` are left out.
+    """
     options = [
         word.removeprefix("--nodes=").split(":")
         for deployment in api.items(_AUTOSCALER)

@@ -1,5 +1,6 @@
 """
-Find the objects of a Helm release that were deleted from the cluster, which Helm does not notice.
+Find and recreate objects of a Helm release that were deleted from the cluster. Helm itself does not
+detect such deletions.
 """
 
 from collections.abc import Mapping
@@ -17,12 +18,15 @@ from .helm_history import NAMESPACE, HelmHistory, owned_by
 WORKLOADS: Final = ("DaemonSet", "Deployment", "StatefulSet")
 
 _TRANSIENT: Final = ("Job", "Pod")
-"""Kinds whose objects Kubernetes deletes after they have finished."""
+"""
+Kinds of objects that may be deleted once they have run to completion, so that their absence is not
+a problem.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
 class ReleaseObject:
-    """One object of a release's current revision."""
+    """One Kubernetes object from the manifest of a Helm release's newest revision."""
 
     release: str
     manifest: Mapping[str, Any] = field(repr=False)
@@ -43,7 +47,10 @@ class ReleaseObject:
         return f"{self.kind} {self.name}"
 
     def restore(self, api: KubernetesApi) -> None:
-        """Recreate the object with Helm's metadata. Do nothing if it already exists."""
+        """
+        Recreate the object from its manifest, with the labels and annotations that mark it as part
+        of the Helm release. Do nothing if the object already exists.
+        """
         metadata = dict(self.manifest["metadata"])
         for key, entries in owned_by(self.release).items():
             metadata[key] = {**(metadata.get(key) or {}), **entries}

@@ -1,9 +1,9 @@
 """
 Restart system pods after the Kubernetes CA has changed.
 
-Talos gives pods only the CA that currently issues certificates, and most programs read it once at
-startup. A pod that calls the API therefore has to restart after the API servers have switched to
-the new CA.
+During a CA rotation, Talos gives pods only the CA that currently issues certificates, not both the
+old and the new one. Most programs read that CA only at startup. A pod that calls the Kubernetes API
+therefore has to restart after the API servers have switched to the new CA.
 """
 
 import hashlib
@@ -20,16 +20,24 @@ _RESTARTED_FOR: Final = "oxide/restarted-for-ca"
 
 _AWAITED: Final = ("daemonsets/cilium", "deployments/cilium-operator", "deployments/coredns")
 """
-The workloads that must be ready again after their restart, because other pods need them. Oxide does
-not wait for the rest, which may have been broken before the restart.
+The workloads that Oxide waits for after restarting them, because other pods depend on them.
+
+Oxide does not wait for the other workloads in kube-system, because they may already have been
+broken before the restart.
 """
 
 _WITHOUT_API: Final = ("daemonsets/cilium-envoy",)
-"""Workloads that are not restarted: Envoy carries user traffic, and never calls the API."""
+"""
+Workloads that are not restarted after a CA change. Cilium's Envoy proxy never calls the Kubernetes
+API, and restarting it would interrupt user traffic.
+"""
 
 
 def unpublished_reason(api: KubernetesApi, authority: str) -> str | None:
-    """Return why new pods in kube-system do not get this CA yet, or None once they do."""
+    """
+    Return None if the ConfigMap `kube-root-ca.crt` in kube-system contains the CA certificate
+    `authority`, so that new pods trust it. Otherwise return a message that says it is missing.
+    """
     found = api.call("GET", f"/api/v1/namespaces/{NAMESPACE}/configmaps/kube-root-ca.crt") or {}
     has_it = authority.strip() in (found.get("data") or {}).get("ca.crt", "")
     return None if has_it else "the controller manager has not published it"
@@ -47,10 +55,11 @@ def workloads(api: KubernetesApi) -> list[str]:
 
 def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
     """
-    Restart a workload in kube-system, unless it has already been restarted for this CA.
+    Restart a workload in kube-system, so that its pods load the CA certificate `authority`.
 
-    Return why its new pods are not ready yet. Return None once they are, or if Oxide does not wait
-    for this workload.
+    Repeated calls with the same CA restart the workload only once, so this function can be polled.
+    It returns a message while the new pods are not ready, and None once they are. For workloads
+    other than Cilium and CoreDNS, it returns None without checking the pods.
     """
     annotations = {_RESTARTED_FOR: hashlib.sha256(authority.encode()).hexdigest()[:16]}
     patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
@@ -71,7 +80,11 @@ def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
 
 
 def restart_advice(api: KubernetesApi) -> str | None:
-    """Return advice to restart the pods outside kube-system that can call the API, if any."""
+    """
+    Return a message that advises the user to restart the pods outside kube-system that have a
+    service account token, and so can call the Kubernetes API. Return None if there are no such
+    pods.
+    """
     pods = api.items(f"/api/v1/pods?fieldSelector=metadata.namespace!%3D{NAMESPACE}")
     namespaces = sorted({pod["metadata"]["namespace"] for pod in pods if _has_token(pod)})
     if not namespaces:

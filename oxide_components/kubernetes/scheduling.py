@@ -9,9 +9,15 @@ from oxide_components.facts.naming import POOL_NODE_LABEL
 from .objects import NETWORK_NOT_READY, KubeNode
 
 LOCATION: Final = "csi.hetzner.cloud/location"
-"""Node label that Hetzner's CSI driver sets at startup and uses in volume node affinity."""
+"""
+Node label that holds the node's Hetzner location, such as fsn1. Hetzner's CSI driver sets it at
+startup, and uses it in the node affinity of volumes.
+"""
 _REGION: Final = "topology.kubernetes.io/region"
-"""The cloud controller's location label. It is set earlier than the CSI driver's."""
+"""
+Node label in which the cloud controller stores the node's Hetzner location. A new node gets this
+label before the CSI driver's location label (`LOCATION`).
+"""
 _ZONE: Final = "topology.kubernetes.io/zone"
 """Node label in which the cloud controller stores the datacenter, such as fsn1-dc14."""
 HOST: Final = "kubernetes.io/hostname"
@@ -48,21 +54,25 @@ Terms = Sequence[Mapping[str, Any]]
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
-    """A node that pods could move to."""
+    """
+    An existing or planned node, with the labels and taints that decide whether pods can move to it.
+    """
 
     labels: Mapping[str, str]
     taints: Collection[Taint] = ()
     is_planned: bool = False
     """
-    Whether the node does not exist yet. Not all of its labels are known then, so it is assumed to
-    meet any requirement on a label that is missing here.
+    Whether the node does not exist yet.
+
+    Only some labels of such a node are known. If a pod has a requirement on a label that is not in
+    `labels`, the node is assumed to meet it.
     """
     problem: str = ""
     """The reason why the node accepts no pods right now, such as "is cordoned". Empty if none."""
 
     @classmethod
     def of(cls, node: KubeNode) -> Self:
-        """Describe an existing node in its current condition."""
+        """Create a `Place` from an existing Node object."""
         known = {LOCATION: node.labels[_REGION]} if _REGION in node.labels else {}
         problem = "is not Ready" if not node.is_ready else "is cordoned" if node.is_cordoned else ""
         labels = {HOST: node.name, **known, **node.labels}
@@ -70,7 +80,10 @@ class Place:
 
     @classmethod
     def planned(cls, location: str, pool: str = "", name: str = "") -> Self:
-        """Describe a node that does not exist yet. An empty argument means unknown."""
+        """
+        Create a `Place` for a node that does not exist yet. Pass an empty string for a value that
+        is unknown.
+        """
         where = dict.fromkeys((LOCATION, _REGION, _ZONE), location)
         labels = {key: value for key, value in {**where, POOL_NODE_LABEL: pool}.items() if value}
         return cls(labels={HOST: name, **labels}, is_planned=True)
@@ -80,7 +93,10 @@ class Place:
         return self.labels.get(HOST, "")
 
     def is_tolerated_by(self, pod: Pod) -> bool:
-        """Return whether the pod tolerates all permanent taints of the node."""
+        """
+        Return whether the pod tolerates all NoSchedule and NoExecute taints of the node. Taints for
+        temporary conditions, such as not-ready, are ignored.
+        """
         return all(key in _TEMPORARY for key in self._untolerated(pod))
 
     def problem_for(self, pod: Pod) -> str:

@@ -1,4 +1,7 @@
-"""Kubernetes objects that Talos creates from its own, inline and extra manifests."""
+"""
+Helpers for the Kubernetes objects that Talos creates from its built-in manifests, such as CoreDNS,
+and from the inline and extra manifests in the machine config.
+"""
 
 from typing import Final
 
@@ -19,8 +22,10 @@ _COREDNS_FIELDS: Final = (
     ("/apis/apps/v1/namespaces/kube-system/deployments", "f:spec", "replicas"),
 )
 """
-CoreDNS fields that users often edit. Each entry has the API path that lists the objects, the parent
-field as `managedFields` names it, and the field.
+The CoreDNS fields that users often edit, and that a Kubernetes upgrade resets.
+
+Each entry is a tuple of the API path that lists objects of the kind, the key of the field's parent
+in `managedFields`, and the field's name.
 """
 
 
