@@ -379,7 +379,7 @@ def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
     """
     Return the properties whose change requires an update even if no node is outdated.
 
-    The update saves their new values in the state, which a later `delete` relies on.
+    The update saves their new values as outputs in the Pulumi state.
     """
     return (
         props.config,
