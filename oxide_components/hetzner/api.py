@@ -15,10 +15,16 @@ REQUEST_TIMEOUT = 120.0
 """The default timeout in seconds for one request, including retries."""
 
 CLEANUP_GRACE = 60.0
-"""The seconds after Ctrl-C during which a run keeps trying to delete billed resources."""
+"""
+For how many seconds after Ctrl-C a run keeps trying to delete temporary resources that cost money,
+such as the server that builds a Talos image.
+"""
 
 LOOKUP_TIMEOUT = 10.0
-"""The timeout in seconds for all requests of one lookup in a preview or a refresh."""
+"""
+The short timeout in seconds for read-only queries in a preview or a refresh. With a client from
+`look`, it limits all requests together.
+"""
 
 Kind = Literal[
     "server", "network", "load balancer", "primary IP", "firewall", "placement group", "volume"
@@ -42,7 +48,7 @@ KINDS: Final[Mapping[str, Kind]] = {
     SERVER: "server",
     LOAD_BALANCER: "load balancer",
 }
-"""The kinds of Hetzner resources that have a name and labels, by Pulumi type."""
+"""Maps the Pulumi type token of each Hetzner resource that has a name and labels to its `Kind`."""
 
 
 class HetznerError(OxideError):
@@ -51,7 +57,10 @@ class HetznerError(OxideError):
 
 @contextmanager
 def explained(subject: str) -> Iterator[None]:
-    """Convert hcloud client errors in the block to a HetznerError that starts with `subject`."""
+    """
+    Convert hcloud client errors in the `with` block to a HetznerError whose message starts with
+    `subject`.
+    """
     try:
         yield
     except ERRORS as error:
@@ -74,22 +83,36 @@ def noun(kind: Kind) -> str:
 
 
 def listing(hetzner: Client, kind: Kind) -> Any:
-    """Return the sub-client for a resource kind, such as `client.servers`."""
+    """
+    Return the part of the hcloud client that handles a resource kind, such as `hetzner.servers` for
+    "server".
+    """
     return getattr(hetzner, f"{noun(kind)}s".replace("-", "_"))
 
 
 def client(account: Account, timeout: float = REQUEST_TIMEOUT) -> Client:
-    """Return a Hetzner client that stops retrying on Ctrl-C. Raise OxideError without a token."""
+    """
+    Return a Hetzner client that stops retrying on Ctrl-C. Raise OxideError if the account has no
+    API token.
+    """
     return _client(account, timeout=timeout, given_up=is_interrupted)
 
 
 def look(account: Account, timeout: float | None = None) -> Client:
-    """Return a client for a preview or a refresh, with one short timeout for all requests."""
+    """
+    Return a Hetzner client for quick queries in a preview or a refresh.
+
+    The timeout applies to all of the client's requests together, not to each one.
+    """
     return _client(account, timeout=timeout or LOOKUP_TIMEOUT, in_all=True, given_up=is_interrupted)
 
 
 def cleaner(account: Account, timeout: float) -> Client:
-    """Return a client for deleting billed resources, which retries for a while after Ctrl-C."""
+    """
+    Return a Hetzner client for deleting temporary resources that cost money.
+
+    Unlike other clients, it keeps retrying for `CLEANUP_GRACE` seconds after Ctrl-C.
+    """
     return _client(
         account, timeout=timeout, in_all=True, given_up=lambda: is_interrupted(CLEANUP_GRACE)
     )

@@ -1,7 +1,9 @@
 """
 Repairs drift of a server's network attachment, firewalls, name and labels.
 
-The hcloud provider ignores these after the creation, because it would remove what users add.
+Oxide tells the hcloud provider to ignore changes to these properties once the server exists,
+because the provider would also remove networks, firewalls and labels that users have added. This
+module restores only Oxide's own values.
 """
 
 import threading
@@ -24,14 +26,21 @@ _renaming = threading.Lock()
 
 @dataclass(frozen=True, kw_only=True)
 class ServerDrift:
-    """The properties that are missing from a server. It is truthy if any is missing."""
+    """
+    The network attachment, firewalls, labels and name that a server should have but does not.
+
+    Empty fields need no repair. An instance is truthy if any field needs one.
+    """
 
     subnet_id: str = ""
     """The subnet to attach the server to, in the provider's format `<network ID>-<CIDR>`."""
     firewall_ids: Sequence[int] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
     name: str = ""
-    """The name to restore. The cloud controller finds a re-registering node's server by name."""
+    """
+    The name that the server should have, or empty if it has not been renamed. The name matters
+    because, when a node registers again, the cloud controller manager looks up its server by name.
+    """
 
     def __bool__(self) -> bool:
         return bool(self.subnet_id or self.firewall_ids or self.labels or self.name)
@@ -52,8 +61,9 @@ def restore_missing(
     """
     Restore a server's missing network attachment, firewalls, labels and name.
 
-    `address` is the server's static IP address in the subnet, or empty to let Hetzner choose.
-    Return the IP address after attaching the server, or `address` if it was not detached.
+    `address` is the server's static IP address in the subnet, or empty to let Hetzner choose. If
+    the network attachment was missing, return the private IP address that the server has now.
+    Otherwise return `address` unchanged.
     """
     with explained(f"server {server_id}"):
         server = project.client.servers.get_by_id(int(server_id))
@@ -81,8 +91,8 @@ def _rename(project: Project, server: BoundServer, name: str, say: Callable[[str
         with _renaming:
             holder = project.client.servers.get_by_name(name)
             if holder and project.owns(holder) and node_name(name, holder.labels) != name:
-                # Two nodes' server names were swapped. The other server gets its name back in its
-                # own update.
+                # Another node's server has this name, for example because two names were swapped.
+                # Give that server a temporary name. Its own node's update restores the right one.
                 holder.update(name=f"{name}-{holder.id}")
             server.update(name=name)
     except ERRORS as error:

@@ -1,4 +1,7 @@
-"""Finds foreign servers and load balancers that use a name or private IP that a run needs."""
+"""
+Finds servers and load balancers that do not belong to the cluster, but already use a name or
+private IP address that the cluster is about to use.
+"""
 
 import shlex
 from collections.abc import Iterator, Mapping
@@ -21,15 +24,17 @@ def conflicts(
     names: bool = True,
 ) -> list[str]:
     """
-    Return an error message for each name or private IP address that is already in use.
+    Return an error message for each name or private IP address in `wanted` that another server or
+    load balancer already uses.
 
     The list is empty if Hetzner cannot be queried.
 
     Args:
-        wanted: The static IP address of each new server and of the API load balancer, by name. The
-            address is empty if Hetzner assigns it.
-        network_id: The ID of the network, or 0 for the cluster's own network, if it exists.
-        names: Whether to check the names too.
+        wanted: Maps the name of each new server, and of the API load balancer, to its static IP
+            address. The address is empty if Hetzner assigns it.
+        network_id: The ID of the network in which to check the addresses. With 0, the cluster's own
+            network is used, if it already exists.
+        names: Whether to check the names in addition to the addresses.
     """
     if not wanted:
         return []
@@ -69,8 +74,8 @@ def _taken_addresses(
         for link in one.private_net or ():
             for address in (link.ip, *(getattr(link, "alias_ips", None) or ())):
                 heir = heirs.get(str(address))
-                # Skip the cluster's own resource if its labels were removed. The next run restores
-                # them.
+                # A resource that has both the wanted name and the wanted address is the cluster's
+                # own, with its labels removed. Skip it: the next run restores the labels.
                 if heir and heir != one.name and link.network.id in networks:
                     yield (
                         f"{kind} {one.name} has {address} in the cluster's network, which {heir} "

@@ -1,10 +1,11 @@
 """
-Deletes servers and placement groups, because the hcloud provider fails if they are already gone.
+The `Deletion` resource, which deletes a server or placement group in place of the hcloud provider.
+The provider's own deletion fails if the object is already gone.
 
-Each server or group has a `Deletion` resource, which is created before it and is the target of its
-`deleted_with` option. If a run deletes both, Pulumi only removes the server or group from the
-state, and this module deletes it at Hetzner. If a run deletes only the server or group, as with
-`--replace` or `--target`, the hcloud provider does the deletion.
+Each server and each placement group has its own `Deletion`, which is created first and is set as
+the object's `deleted_with` option. If a run deletes both the object and its `Deletion`, Pulumi only
+removes the object from the state, and the `Deletion` deletes it at Hetzner. If a run deletes only
+the object, as with `--replace` or `--target`, the hcloud provider deletes it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -27,7 +28,10 @@ from .ownership import belongs, is_unlabelled
 from .project import REMOVAL_TIMEOUT, Project
 
 SUFFIX = "-deletion"
-"""The suffix that turns an object's Pulumi name into the name of its `Deletion`."""
+"""
+Appended to the Pulumi name of a server or placement group to form the name of its `Deletion`
+resource.
+"""
 
 
 @record
@@ -41,14 +45,19 @@ class DeletionProps(Properties):
     cluster_name: str
     kind: Kind = "server"
     name: str
-    """The name with which the object is created."""
+    """The Hetzner name with which the server or placement group is created."""
     labels: Mapping[str, str]
-    """The labels with which the object is created."""
+    """The Hetzner labels with which the server or placement group is created."""
     uses_subnet: str = ""
     uses_group: Mapping[str, str] | None = None
-    """Maps the name of the server's placement group to the group's ID."""
+    """
+    For a server: a mapping with one entry, from the name of its placement group to that group's ID.
+    """
     uses_others: Sequence[Any] = ()
-    """The IDs of the firewalls and the primary IP, which must be deleted after the server."""
+    """
+    For a server: the IDs of its firewalls and its primary IP. Passing them makes this resource
+    depend on them, so that Pulumi deletes them only after the server is gone.
+    """
     is_composed: bool | None = None
     """
     Whether the server's `WorkerPool` was declared with the argument `control_plane` instead of
@@ -104,10 +113,12 @@ class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, keeps_depe
 
 def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
     """
-    Return an error if a change would reuse an existing server for a different node.
+    Return an error message if the change from `olds` to `news` would reuse an existing server for a
+    different node, else None.
 
-    That happens if a pool is renamed or switches between `control_plane` and `join`. Pulumi would
-    keep the server, but Oxide would wipe it as a removed node.
+    That happens if a `WorkerPool` gets a new pool name, or switches between the arguments
+    `control_plane` and `join`. Pulumi would keep the server, but Oxide would consider its node
+    removed and wipe its disk.
     """
     fix = (
         "Revert the change. To move the workloads, add a WorkerPool with a different component "
@@ -130,9 +141,11 @@ def _note_group(server: DeletionProps) -> None:
 
 def _find(project: Project, props: DeletionProps) -> Any:
     """
-    Find the server or placement group at Hetzner, by its recorded ID or else by its labels.
+    Return the server or placement group that `props` describes, or None if it is not found.
 
-    The ID comes from the state of the resources that depend on the object.
+    Look it up by ID if the ID is known, and otherwise by its name and labels. A `Deletion` does not
+    store the ID itself. Resources that depend on the object have the ID in their state, and pass it
+    on earlier in the same run.
     """
     recorded = props.run.cluster(props.cluster_name).recorded_ids.get((props.kind, props.name))
     client = project.client.servers if props.kind == "server" else project.client.placement_groups
@@ -160,10 +173,12 @@ def _find(project: Project, props: DeletionProps) -> Any:
 
 def _renamed_group(project: Project, props: DeletionProps) -> Any:
     """
-    Find a placement group that a user has renamed, if its ID is unknown.
+    Find the placement group that `props` describes when its ID is unknown and no group has its
+    name, because a user may have renamed it.
 
-    The ID is unknown if an earlier run has deleted the group's servers. Return the pool's only
-    empty group that no other resource manages, or None if there is not exactly one.
+    The ID is unknown if an earlier run has deleted the group's servers. A group matches if it has
+    the expected labels, is empty and belongs to no other Pulumi resource. Return the matching
+    group, or None unless there is exactly one.
     """
     cluster = props.run.cluster(props.cluster_name)
     ids = {id_ for (kind, _), id_ in cluster.recorded_ids.items() if kind == props.kind}
@@ -178,9 +193,10 @@ def _renamed_group(project: Project, props: DeletionProps) -> Any:
 
 def _candidates(project: Project, props: DeletionProps) -> list[Any]:
     """
-    Return the Hetzner objects that are named `props.name`, or were before a user renamed them.
+    Return the servers or placement groups that could be the object that `props` describes.
 
-    A server's original name is derived from its labels.
+    A candidate is named `props.name` and does not belong to another cluster. A server that a user
+    has renamed also matches, because its original name is derived from its labels.
     """
     return [
         one
@@ -227,7 +243,8 @@ def _delete(props: DeletionProps, thing: Any) -> None:
 
 def _is_replaced_without_refresh(props: DeletionProps) -> bool:
     """
-    Return whether the engine's command line has `--replace` for this server and no `--refresh`.
+    Return whether the running `pulumi` command has `--replace` for this server, but not
+    `--refresh`.
     """
     words = engine_command()
     server = "Server::" + (props.urn or "").rpartition("::")[2].removesuffix(SUFFIX)

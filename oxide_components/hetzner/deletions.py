@@ -1,8 +1,9 @@
 """
-Finds the resources that block a deletion: protected ones, and those that other servers use.
+Finds Hetzner resources that cannot be deleted, because they have delete protection or are in use by
+servers that remain.
 
-These checks run before the first deletion. Pulumi deletes servers first, so they would be gone by
-the time that Hetzner rejects the rest.
+These checks run before anything is deleted. Without them, Pulumi would delete the servers first,
+and only then fail on a primary IP, firewall or other resource that Hetzner refuses to delete.
 """
 
 import shlex
@@ -37,7 +38,8 @@ def is_protected(thing: Any) -> bool:
 
 def protection(things: Iterable[HetznerObject]) -> tuple[str, str]:
     """
-    Return the names of the protected resources, and the command that disables the protection.
+    Return two strings for an error message: the names of those `things` that have delete
+    protection, and the `hcloud` command that disables it.
 
     Both strings are empty if no resource is protected.
     """
@@ -73,7 +75,8 @@ def deletion_refusal(
     load_balancer: bool = False,
 ) -> str | None:
     """
-    Return an error message if these nodes and autoscaled pools cannot be deleted, else None.
+    Return an error message if Hetzner resources of the given nodes or autoscaled `pools` cannot be
+    deleted, because they are protected or still in use. Otherwise return None.
 
     The check covers their servers, primary IPs and placement groups, and the API load balancer if
     `load_balancer` is true.
@@ -108,9 +111,10 @@ def used_by_others(
     project: Project, things: Sequence[HetznerObject], going: Collection[int]
 ) -> list[str]:
     """
-    Return a message with a fix for each remaining server that uses one of these resources.
+    Check whether any of `things`, which are about to be deleted, is used by a server that remains.
 
-    `going` are the IDs of the servers that are deleted too.
+    Return one error message, including a fix, for each such use. `going` holds the IDs of the
+    servers that are also being deleted, whose uses are ignored.
     """
     uses = [
         (kind, one, user, through)
@@ -134,10 +138,12 @@ def used_by_others(
 
 def _users(kind: Kind, thing: Any) -> dict[int, str]:
     """
-    Return the servers that use a volume, primary IP, placement group or firewall, by ID.
+    Return a dict whose keys are the IDs of the servers that use a volume, primary IP, placement
+    group or firewall.
 
-    If a firewall applies to a server through a label selector, the value is the `hcloud` arguments
-    that name the selector. Otherwise it is "".
+    The values are normally empty strings. If a firewall applies to a server through a label
+    selector, the value holds the arguments that identify this selector to
+    `hcloud firewall remove-from-resource`.
     """
     if kind == "primary IP":
         return {thing.assignee_id: ""} if thing.assignee_id else {}

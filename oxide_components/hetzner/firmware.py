@@ -1,9 +1,10 @@
 """
 Warns that a server may no longer boot Talos after a change of its type.
 
-An image has boot loaders for BIOS and for UEFI, and Talos deletes the unused one at its first boot.
-Hetzner's API does not report a type's firmware. Users report BIOS for cx, and UEFI for ccx and
-newer types.
+A Talos image has boot loaders for both BIOS and UEFI, but Talos deletes the unused one at its first
+boot. The server then cannot boot as a type with the other firmware. Hetzner's API does not report
+which firmware a type has. According to user reports, cx types have BIOS, and ccx and newer types
+have UEFI.
 """
 
 from string import digits
@@ -13,10 +14,12 @@ from oxide_components.facts.hetzner_limits import server_type_architecture
 
 def firmware_warning(old: str, new: str, generation_setting: str | None) -> str | None:
     """
-    Return a warning if a server type changes between x86 families, otherwise None.
+    Return a warning if `old` and `new` are x86 server types of different families, such as cx and
+    ccx, which may have different firmware. Otherwise return None.
 
-    `generation_setting` is the setting that replaces the pool's servers, or None for control
-    planes.
+    `generation_setting` is the name of the setting that the user can increase to get new servers
+    for the pool instead. The warning suggests it. Pass None for control planes, which have no such
+    setting.
     """
     is_x86 = {server_type_architecture(old), server_type_architecture(new)} == {"x86"}
     if not is_x86 or _family(old) == _family(new):

@@ -1,4 +1,9 @@
-"""Builds Talos snapshots: a temporary server writes the image to its disk in rescue mode."""
+"""
+Builds the Hetzner snapshots from which servers boot Talos.
+
+A temporary server, the builder, boots into Hetzner's rescue system and writes the Talos image to
+its own disk. The snapshot is then taken of that disk.
+"""
 
 import shlex
 from collections.abc import Sequence
@@ -28,16 +33,21 @@ _SNAPSHOT_TIMEOUT = 1200.0
 
 _OFFERS = 5
 """
-How many (server type, location) pairs to try for the builder server. This many in-stock pairs are
-tried first, then as many that are listed as sold out.
+Limits how many combinations of server type and location are tried when creating the temporary
+server that builds a snapshot. Up to this many combinations that Hetzner lists as available are
+tried first, then up to this many that it lists as sold out.
 """
 
 _MIN_MEMORY = 2
-"""The GB of memory that the builder needs to hold the rescue system and the downloaded image."""
+"""
+The minimum memory in GB of the temporary server that builds a snapshot. Both the rescue system and
+the downloaded image are kept in memory.
+"""
 
 _CURL: Final = (
     "curl --fail --silent --show-error --location --retry 5 --connect-timeout 30 "
-    # The factory builds an image at its first request, and sends nothing meanwhile.
+    # Tolerate a long stall: the Image Factory builds an image when it is first requested, and sends
+    # no data during the build.
     "--speed-limit 10000 --speed-time 120"
 )
 
@@ -60,18 +70,23 @@ class TalosSource(Properties):
 
     cluster_name: str
     uid: str | None = None
-    """The cluster's uid, or None if an earlier release created the snapshot."""
+    """The cluster's unique ID, or None if an older Oxide release created the snapshot."""
     architecture: str
     """The CPU architecture of the snapshot."""
     talos_version: str
     schematic_id: str
     """The ID of the Image Factory schematic."""
     extensions: Sequence[str] = ()
-    """The system extensions of the schematic. Empty if the factory already knows the schematic."""
+    """
+    The Talos system extensions in the schematic. If there are any, the schematic is registered with
+    the Image Factory before the download. Empty if the Image Factory already knows the schematic.
+    """
 
     @property
     def name(self) -> str:
-        """The name of the temporary server and SSH key that build the snapshot."""
+        """
+        The Hetzner name of both the temporary server that builds the snapshot and its SSH key.
+        """
         return f"{self.cluster_name}-{self.architecture}"
 
     @property
@@ -110,11 +125,12 @@ class TalosSource(Properties):
 
 def talos_snapshot(source: TalosSource, location: str, recorded: str | None = None) -> str:
     """
-    Return the ID of the cluster's snapshot for `source`, and create the snapshot if needed.
+    Return the ID of the cluster's Talos snapshot for `source`, and build the snapshot if it does
+    not exist. The cluster's other snapshots of the same architecture are deleted.
 
-    The builder server is ordered in `location` if possible. `recorded` is the snapshot ID in the
-    state. After an error or Ctrl-C, the builder is deleted. If that fails, a warning names it, and
-    the next run deletes it.
+    `recorded` is the snapshot ID in the Pulumi state. The build uses a temporary server, in
+    `location` if possible. That server is deleted afterwards, even after an error or Ctrl-C. If its
+    deletion fails, a warning is logged and the next run deletes it.
     """
     hetzner, cluster = client(source.run.account), source.cluster_name
     project = Project(cluster, hetzner, source.uid)
@@ -141,7 +157,8 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
 
 
 def _is_from(image: BoundImage, source: TalosSource) -> bool:
-    # Filter by status here: the client's own filter sends the page size instead (hcloud 2.27).
+    # Check the status here, because the hcloud client's status filter is broken: it sends the page
+    # size in place of the status (hcloud 2.27).
     return bool(image.status == "available" and source.content.items() <= image.labels.items())
 
 
@@ -171,9 +188,10 @@ def remove_snapshots(
     urn: str | None,
 ) -> None:
     """
-    Delete the cluster's snapshots, and any leftover servers that built them.
+    Delete the cluster's Talos snapshots, and any temporary servers left over from building them.
 
-    This covers one architecture or all. `uid` is None for a cluster from an earlier release.
+    If `architecture` is None, the snapshots of all architectures are deleted. `uid` is the
+    cluster's unique ID, or None if an older Oxide release created the cluster without one.
     """
     try:
         with explained(f"Talos images of {cluster_name}"):
@@ -186,7 +204,10 @@ def remove_snapshots(
 
 
 def owned_by(cluster_name: str, architecture: str | None) -> str:
-    """Return the label selector for the cluster's snapshots and builders. It matches no node."""
+    """
+    Return the Hetzner label selector for the cluster's Talos snapshots, and for the temporary
+    servers and SSH keys that build them. The servers of the cluster's nodes do not match it.
+    """
     image = f"{naming.LABEL_IMAGE}={architecture}" if architecture else naming.LABEL_IMAGE
     return f"{naming.LABEL_CLUSTER}={cluster_name},{image}"
 
@@ -210,7 +231,10 @@ def _remove_images(images: Sequence[BoundImage], urn: str | None) -> None:
 def _remove_helpers(
     account: Account, cluster_name: str, architecture: str | None, uid: str | None
 ) -> None:
-    """Delete the temporary servers and SSH keys that build snapshots, also those of killed runs."""
+    """
+    Delete the temporary servers and SSH keys that are used to build snapshots, including any that a
+    killed run has left behind.
+    """
     # Use a long timeout: Hetzner locks a server while it takes the snapshot.
     hetzner = cleaner(account, _SNAPSHOT_TIMEOUT)
     selector = owned_by(cluster_name, architecture)
@@ -258,9 +282,10 @@ def _small_server(
     hetzner: Client, source: TalosSource, location: str, key: BoundSSHKey
 ) -> BoundServer:
     """
-    Order a powered-off builder server with the smallest available disk.
+    Create the temporary server that builds the snapshot, powered off, and return it.
 
-    A snapshot boots only on servers whose disk is at least as large as the builder's.
+    The available server type with the smallest disk is used, because a snapshot boots only on
+    servers whose disk is at least as large as the disk that it was taken from.
     """
     offers = [
         (kind, offer)
@@ -298,7 +323,7 @@ def _small_server(
 
 def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:
     """Write the Talos image to the server's disk."""
-    # Import late: this module imports paramiko.
+    # Import late: `rescue_system` imports paramiko, which is slow to import.
     from .rescue_system import run_script
 
     writes = partial(source.tell, "writing the image to the server's disk")

@@ -11,14 +11,16 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.hetzner_limits import server_type_architecture
 
 Images = Mapping[str, pulumi.Input[str]]
-"""IDs of snapshots by architecture."""
+"""The IDs of Talos snapshots at Hetzner, by CPU architecture (x86, arm)."""
 
 
 def given_images(image: str, parent: pulumi.Resource) -> pulumi.Input[Images]:
     """
-    Resolve `talos.image`, an ID or a label selector, to snapshot IDs by architecture.
+    Resolve the setting `talos.image`, which is a snapshot ID or a label selector, to snapshot IDs
+    by architecture.
 
-    A missing snapshot causes an error only when a server needs it.
+    If the selector matches no snapshot for an architecture, that is not an error here. `image_for`
+    raises the error when a server of that architecture is declared.
     """
     if image.isdigit():
         return {"x86": image, "arm": image}

@@ -1,8 +1,8 @@
 """
 Determines which cluster owns a Hetzner resource.
 
-Two clusters can have the same name, so each cluster labels its resources with a uid. Resources from
-earlier releases get the label with the next `pulumi up`.
+Two clusters can have the same name, so each cluster also labels its resources with a unique ID, its
+uid. Resources that older Oxide releases created get this label in the next `pulumi up`.
 """
 
 import hashlib
@@ -29,10 +29,11 @@ _LABEL_VALUE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
 def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOptions:
     """
-    Return component options that add the cluster's uid label to the component's Hetzner resources.
+    Return resource options for a component, with a transformation that labels the component's
+    Hetzner resources with the cluster's unique ID (uid).
 
-    `uid` is a callable, because the component is created before the `ClusterIdentity` that
-    generates the uid.
+    `uid` is a callable because the value is not available yet: the component is created before the
+    `ClusterIdentity` resource that generates the uid.
     """
 
     def label(
@@ -43,7 +44,8 @@ def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOpti
             return None
         own = without_dependencies(uid())
         marked = (
-            # Add it as one entry, so that a preview without the uid still knows the other labels.
+            # Add the uid as a single entry, so that the other labels stay known in a preview in
+            # which the uid is unknown.
             {**labels, LABEL_UID: own}
             if isinstance(labels, Mapping)
             else computed(with_uid, labels, own)
@@ -54,27 +56,37 @@ def labelled(uid: Callable[[], pulumi.Input[str | None]]) -> pulumi.ResourceOpti
 
 
 def with_uid(labels: Mapping[str, str], uid: str | None) -> dict[str, str]:
-    """Return the labels plus the uid label, if there is a uid."""
+    """
+    Return a copy of `labels` with an added label for the cluster's unique ID, if `uid` is set.
+    """
     return {**labels, LABEL_UID: uid} if uid else dict(labels)
 
 
 def stack_label() -> str:
-    """Return `<project>.<stack>` as a label value, or its hash if Hetzner would reject it."""
+    """
+    Return the value of the Hetzner label that identifies the current Pulumi stack.
+
+    The value is `<project>.<stack>`, or a hash of that string if it is not a valid label value.
+    """
     name = f"{pulumi.get_project()}.{pulumi.get_stack()}"
     return name if _LABEL_VALUE.fullmatch(name) else hashlib.sha256(name.encode()).hexdigest()[:32]
 
 
 def with_stack(labels: Mapping[str, str]) -> dict[str, str]:
-    """Return a server's labels plus the label of the current stack."""
+    """
+    Return a copy of a server's labels, with an added label that identifies the current Pulumi
+    stack.
+    """
     return {**labels, LABEL_STACK: stack_label()}
 
 
 def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None) -> bool:
     """
-    Return whether a resource with these labels belongs to the cluster.
+    Return whether a Hetzner resource with these labels belongs to the given cluster.
 
-    Compare the uids if both the resource and the cluster have one, otherwise the cluster names.
-    Resources from earlier releases and from the cluster autoscaler have no uid.
+    If the resource has a label with a cluster's unique ID (uid) and `uid` is set, the two IDs are
+    compared. Otherwise the cluster names are compared. Resources that older Oxide releases or the
+    cluster autoscaler created have no uid label.
     """
     found = labels or {}
     theirs = found.get(LABEL_UID)
@@ -82,7 +94,10 @@ def belongs(labels: Mapping[str, str] | None, cluster_name: str, uid: str | None
 
 
 def is_unlabelled(thing: Any) -> bool:
-    """Return whether a Hetzner resource has neither a cluster label nor a uid label."""
+    """
+    Return whether a Hetzner resource has neither of the labels that identify a cluster: the
+    cluster's name and its unique ID.
+    """
     return not {LABEL_CLUSTER, LABEL_UID} & {*(thing.labels or {})}
 
 
@@ -90,16 +105,18 @@ def by_node(
     servers: Iterable[Any], clusters: Mapping[str, str | None], recorded: Mapping[str, str]
 ) -> dict[str, Any]:
     """
-    Return the clusters' servers by node name. `clusters` maps cluster names to uids.
+    Return those of `servers` that belong to one of `clusters`, keyed by node name.
 
-    `recorded` maps node names to server IDs, which match even if the labels were removed. Other
-    servers are matched by their labels.
+    `clusters` maps each cluster's name to its unique ID. `recorded` maps node names to the server
+    IDs in the Pulumi state. A server with such an ID is included even if its labels were removed.
+    All other servers are identified by their labels.
     """
     there = {str(one.id): one for one in servers}
     found = {node: there[id_] for node, id_ in recorded.items() if id_ in there}
     known = {str(one.id) for one in found.values()}
     others = [one for id_, one in there.items() if id_ not in known]
-    # Prefer servers with an index label. The others can be matched only by name.
+    # If two servers map to the same node, prefer the one with a node index label. A server without
+    # that label is identified only by its current name.
     for one in sorted(others, key=lambda one: LABEL_INDEX not in (one.labels or {})):
         if any(belongs(one.labels, name, uid) for name, uid in clusters.items()):
             found.setdefault(node_name(one.name, one.labels), one)

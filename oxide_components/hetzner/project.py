@@ -1,8 +1,8 @@
 """
 Queries and changes one cluster's resources in the stack's Hetzner project.
 
-A failed request raises HetznerError and never returns an empty list. An empty list does not prove
-that resources are gone either, because the token may belong to another project.
+A failed request raises HetznerError instead of returning an empty list. Even so, an empty list does
+not prove that the resources were deleted, because the API token may belong to a different project.
 """
 
 from collections.abc import Collection, Mapping
@@ -22,7 +22,10 @@ from .api import KINDS, HetznerObject, Kind, explained
 from .ownership import belongs, by_node, is_unlabelled
 
 REMOVAL_TIMEOUT: Final = 300.0
-"""The seconds for which a server's deletion is retried. A server is locked while it is created."""
+"""
+For how many seconds the deletion of a server is retried. Hetzner locks a server while it is being
+created, and rejects the deletion during that time.
+"""
 
 TYPE_CHANGE_TIMEOUT: Final = 1800
 """Seconds that Hetzner may take to change the type of a server."""
@@ -32,20 +35,27 @@ _LEFT: Final = ("load_balancer_target_not_found", "not_found")
 
 
 class Project:
-    """One cluster's resources at Hetzner. Nothing is cached: each method sends new requests."""
+    """
+    A Hetzner API client for querying and changing the resources of one cluster.
+
+    Nothing is cached: each method sends new requests.
+    """
 
     def __init__(self, cluster: str, client: Client, uid: str | None = None) -> None:
         self.cluster, self.client, self.uid = cluster, client, uid
 
     @classmethod
     def of(cls, run: Run, cluster: str, timeout: float = api.REQUEST_TIMEOUT) -> Self:
-        """Return the project of a cluster, with a timeout of `timeout` seconds per request."""
+        """
+        Return a `Project` for the named cluster, with a timeout of `timeout` seconds per request.
+        """
         return cls(cluster, api.client(run.account, timeout), run.cluster(cluster).uid)
 
     @classmethod
     def for_preview(cls, run: Run, cluster: str) -> Self:
         """
-        Return the project for a preview or a refresh, with one short timeout for all requests.
+        Return a `Project` for quick queries in a preview or a refresh. One short timeout applies to
+        all of its requests together.
         """
         return cls(cluster, api.look(run.account), run.cluster(cluster).uid)
 
@@ -64,12 +74,19 @@ class Project:
         """
         List the cluster's resources of these kinds.
 
-        This filters locally, because a label selector cannot match either the name or the uid.
+        A resource can be identified by the label with the cluster's unique ID or by the label with
+        its name. A Hetzner label selector cannot express that "or", so all resources are fetched
+        and filtered locally.
         """
         return [(kind, one) for kind in kinds for one in self.all(kind) if self.owns(one)]
 
     def namesakes(self) -> list[HetznerObject]:
-        """List the resources of all clusters with this name, except for image builders."""
+        """
+        List the resources that are labelled with this cluster's name, including those of other
+        clusters with the same name.
+
+        Temporary servers, such as those that build Talos images, are excluded.
+        """
         selector = f"{naming.LABEL_CLUSTER}={self.cluster},!{naming.LABEL_IMAGE}"
         found = [(kind, one) for kind in KINDS.values() for one in self.all(kind, selector)]
         # Hetzner still lists a server for some seconds after its deletion.
@@ -77,10 +94,13 @@ class Project:
 
     def certain(self, found: Collection[Any]) -> list[Any]:
         """
-        Return those of the resources that certainly belong to this cluster, not just to its name.
+        Return the resources in `found` that certainly belong to this cluster, and not to another
+        cluster with the same name.
 
-        A resource with the cluster's uid always does. One without a uid does if other resources
-        have this cluster's uid, or if no cluster of this name has any resources.
+        A resource that is labelled with this cluster's unique ID (uid) is always included.
+        Resources without a uid label are included only in two cases: the Hetzner project has other
+        resources with this cluster's uid, or it has no servers, networks or similar resources of
+        any cluster with this name.
         """
         uid = self.uid
         marked = [one for one in found if uid and _uid(one) == uid]
@@ -92,7 +112,8 @@ class Project:
 
     def servers(self, nodes: Collection[str] = ()) -> list[BoundServer]:
         """
-        List the cluster's servers, including unlabelled ones that are named like one of `nodes`.
+        List the cluster's servers. A server without cluster labels is included too if its name is
+        in `nodes`.
         """
         found = self.all("server")
         return [
@@ -100,12 +121,17 @@ class Project:
         ]
 
     def with_server(self, nodes: Collection[str]) -> set[str]:
-        """Return the names in `nodes` that have a server."""
+        """Return the subset of the node names in `nodes` for which a server exists at Hetzner."""
         found = self.servers(nodes) if nodes else ()
         return {naming.node_name(one.name, one.labels) for one in found}.intersection(nodes)
 
     def by_node(self, recorded: Mapping[str, str] | None = None) -> dict[str, BoundServer]:
-        """Return the cluster's servers by node name. `recorded` maps node names to known IDs."""
+        """
+        Return the cluster's servers by node name.
+
+        `recorded` maps node names to the server IDs in the Pulumi state, so that a server is found
+        even if its labels were removed.
+        """
         return by_node(self.all("server"), {self.cluster: self.uid}, recorded or {})
 
     def network(self, network_id: int) -> Any:
@@ -114,7 +140,10 @@ class Project:
             return by_id(self.client.networks, network_id)
 
     def volumes(self, network_id: int) -> list[Any]:
-        """List the volumes of the cluster's PVCs, by their cluster and network labels."""
+        """
+        List the Hetzner volumes that back the cluster's PVCs. They are identified by their labels
+        with the cluster's name and the network's ID.
+        """
         selector = f"{naming.LABEL_CLUSTER}={self.cluster},{naming.LABEL_NETWORK}={network_id}"
         return self.all("volume", selector)
 
@@ -129,7 +158,9 @@ class Project:
 
     def change_type(self, server: BoundServer, wanted: str) -> None:
         """
-        Change the type of an idle server and restart it. The disk keeps its size.
+        Power off a server, change its type, and power it on again. The disk keeps its size.
+
+        The node is not drained, so use this only for a server that runs no workloads.
         """
         name = naming.node_name(server.name, server.labels)
         self.power(name, on=False)
@@ -142,9 +173,11 @@ class Project:
 
     def set_target(self, balancer_name: str, server_id: int, *, on: bool) -> bool:
         """
-        Add or remove a server as a target of the API load balancer. Return whether it changed.
+        Add a server to the targets of the API load balancer, or remove it if `on` is false. Return
+        whether the targets changed.
 
-        The last target is never removed: no target is no better than one that is about to go down.
+        The last target is never removed: a load balancer without targets cannot serve requests
+        either, so the removal would gain nothing.
         """
         with explained(f"load balancer {balancer_name}"):
             found = list(filter(self.owns, self.client.load_balancers.get_all()))
@@ -170,9 +203,10 @@ class Project:
 
 def autoscaled(servers: Collection[BoundServer], network_id: int | None) -> list[BoundServer]:
     """
-    Return the servers that the cluster autoscaler created, oldest first.
+    Return those of `servers` that the cluster autoscaler created, oldest first.
 
-    They are not Pulumi resources. A server in a different network is excluded, whatever its labels.
+    Such servers are not Pulumi resources, and are recognized by their node group label. A server
+    that has the label but is attached only to networks other than `network_id` is excluded.
     """
 
     def is_inside(server: BoundServer) -> bool:
@@ -186,7 +220,12 @@ def autoscaled(servers: Collection[BoundServer], network_id: int | None) -> list
 
 
 def remove_server(server: BoundServer) -> None:
-    """Delete a server if it still exists. Its client needs a timeout of `REMOVAL_TIMEOUT`."""
+    """
+    Delete a server if it still exists.
+
+    `server` must have been fetched with a client whose timeout is `REMOVAL_TIMEOUT`, so that the
+    deletion is retried for long enough if the server is locked.
+    """
     with explained(f"{server.name} cannot be deleted"), api.unless_gone():
         server.delete().wait_until_finished()
 

@@ -11,7 +11,10 @@ from hcloud.servers import BoundServer
 from oxide_components.engine.progress import comes_true, wait_until
 
 RESCUE_PORT: Final = int(os.environ.get("OXIDE_RESCUE_PORT", "22"))
-"""The SSH port of the rescue system. The lab overrides it, because port 22 needs root."""
+"""
+The SSH port of Hetzner's rescue system. Tests against the local Hetzner emulator override it,
+because listening on port 22 requires root.
+"""
 
 _BOOT_TIMEOUT = 300.0
 """The timeout in seconds for the rescue system to accept SSH connections."""
@@ -29,7 +32,11 @@ def run_script(
     urn: str | None,
     when_it_answers: Callable[[], None],
 ) -> str | None:
-    """Wait for a server's rescue system and run a script. Return its error, or None on success."""
+    """
+    Wait until a server's rescue system accepts SSH connections, then run `script` on it.
+
+    Return an error message if the script fails, or None on success.
+    """
     address = server.public_net.ipv4.ip
     # Silence paramiko, which logs a traceback for each connection attempt that is too early.
     logging.getLogger("paramiko").addHandler(logging.NullHandler())

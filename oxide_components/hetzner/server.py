@@ -1,4 +1,7 @@
-"""Declares Talos servers at Hetzner, with options that keep a change from replacing them."""
+"""
+Declares the Hetzner servers of Talos nodes, with resource options that prevent Pulumi from
+replacing a server when its inputs change.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -24,9 +27,11 @@ from .user_data import user_data
 
 _AT_CREATION_ONLY = ["user_data", "image", "location", "ssh_keys", "server_type", "public_nets"]
 """
-The inputs that are ignored after a server is created. A change of the first four would make the
-provider replace the server. A change of the last two would make it power off the server, and for
-`public_nets` also delete primary IPs. `rollout/` updates existing nodes instead.
+Server inputs whose changes Pulumi ignores once the server exists.
+
+The hcloud provider would replace the server if `user_data`, `image`, `location` or `ssh_keys`
+changed. It would power off the server if `server_type` or `public_nets` changed, and for
+`public_nets` also delete primary IPs. Existing nodes are updated by the `rollout` package instead.
 """
 
 _LEFT_ALONE = [
@@ -40,9 +45,12 @@ _LEFT_ALONE = [
     "name",
 ]
 """
-The properties that users may change at Hetzner, and that the provider must not revert after a
-refresh. It would disable backups, which deletes them, or detach nodes from a network that a user
-added. It also fails if two servers have swapped names. `Node` restores Oxide's own values.
+Server properties that users may change directly at Hetzner, and that Pulumi therefore ignores.
+
+Otherwise the hcloud provider would revert such changes after a refresh. For example, it would
+disable backups, which deletes the existing ones, or detach a server from a network that a user
+added. It would also fail if two servers had swapped names. Oxide's `Node` resource restores the
+network, firewalls, labels and name that Oxide needs.
 """
 
 
@@ -51,22 +59,31 @@ class ServerPool:
     """Declares the servers of the control planes or of one worker pool."""
 
     name: str
-    """The name of the `parent` component, which prefixes the names of its resources."""
+    """
+    The Pulumi name of the `parent` component. It is the prefix of the names of all resources that
+    this class declares.
+    """
     parent: pulumi.Resource
     opts: pulumi.ResourceOptions | None
-    """Options of `parent`."""
+    """The resource options of the `parent` component."""
     cluster: pulumi.Input[str]
     uid: pulumi.Input[str | None]
-    """The cluster's uid. `ownership` adds it to new servers as a label."""
+    """
+    The cluster's unique ID. A transformation from the `ownership` module adds it to new servers as
+    a label.
+    """
     ssh_key_id: pulumi.Input[str | None] = None
     spreads: pulumi.Input[bool | None] = None
-    """Whether new servers join placement groups. If false, the groups remain for older servers."""
+    """
+    Whether new servers are added to spread placement groups. None means true. If false, the groups
+    are still declared, because existing servers may be in them.
+    """
     generation: int = 1
     server_type: pulumi.Input[str]
     fallback_types: Sequence[str] = ()
     """
-    The server types to try for new servers if `server_type` is sold out. They are used only after a
-    call to `with_types`.
+    The server types to try for new servers if `server_type` is sold out. They take effect only in
+    the `ServerPool` that `with_types` returns.
     """
     image: pulumi.Input[str]
     subnet_id: pulumi.Input[str]
@@ -76,7 +93,10 @@ class ServerPool:
     rdns: str | None
     """The reverse DNS name, with {name} for the server's name. None keeps Hetzner's default."""
     is_composed: bool = False
-    """Whether the servers are workers of a composed cluster. See `DeletionProps`."""
+    """
+    Whether the servers belong to a `WorkerPool` that was declared with the argument `control_plane`
+    instead of `join`.
+    """
     _types: ServerTypes | None = None
     _addresses: list[hcloud.PrimaryIp] = field(default_factory=list)
     _groups: dict[int, hcloud.PlacementGroup] = field(default_factory=dict)
@@ -86,9 +106,10 @@ class ServerPool:
 
     def with_types(self, nodes: Sequence[PlannedNode], opts: pulumi.ResourceOptions) -> Self:
         """
-        Return a pool that chooses these nodes' types with a `ServerTypes` resource.
+        Declare a `ServerTypes` resource, which finds a server type that is in stock for each of
+        `nodes`. Return a copy of this pool that creates its servers with the chosen types.
 
-        Without fallback types, return this pool unchanged.
+        If the pool has no fallback types, declare nothing and return this pool unchanged.
         """
         if not self.fallback_types:
             return self
@@ -101,17 +122,19 @@ class ServerPool:
             fallback_types=self.fallback_types,
             ssh_key_id=as_resolved(self.ssh_key_id),
         )
-        # The server that builds the image counts against the project's limits until it is done.
+        # Wait for the Talos image first: until it is built, the temporary server that builds it
+        # counts against the project's server limit.
         built: Any = without_dependencies(apply_all(lambda _: None, self.image))
         options = child_options(self.parent, opts, depends_on=[built])
         return replace(self, _types=ServerTypes(f"{self.name}-types", props, options))
 
     def primary_ip(self, node: PlannedNode, *, protect: bool, moves: bool) -> hcloud.PrimaryIp:
         """
-        Declare a primary IP that outlives its server, so that a replaced control plane keeps it.
+        Declare a primary IP that outlives its server, so that a replaced control plane keeps its
+        public IP address.
 
-        Set `moves` if the IP is not assigned to a server and is in a different location than the
-        node. It is then replaced by an IP in the node's location.
+        Pass `moves=True` if the existing IP is not assigned to a server and is in a different
+        location than the node. Pulumi then replaces it with an IP in the node's location.
         """
         # Leave Hetzner's delete protection to the user.
         ignored = ["delete_protection"] if moves else ["location", "delete_protection"]
@@ -129,8 +152,8 @@ class ServerPool:
                 ignore_changes=ignored,
                 # Names are unique, so the old IP must be deleted first.
                 delete_before_replace=moves or None,
-                # Create the IPs in order, so that at the project's limit the lowest-numbered nodes
-                # have theirs.
+                # Create the IPs one after another. If the project's limit is reached, the
+                # lowest-numbered nodes are then the ones that have an IP.
                 depends_on=waits_for(self._addresses[-1:]),
             ),
         )
@@ -147,7 +170,8 @@ class ServerPool:
         """
         Declare a server that boots with its machine config as user data.
 
-        Hetzner assigns any IP address that is not given.
+        If the server is to have a public IP address and `primary_ip` is None, Hetzner assigns one.
+        Hetzner also assigns the private IP address if `node` has no static one.
         """
         group = self._group(node)
         group_id = apply_all(
@@ -215,8 +239,8 @@ class ServerPool:
         def address(networks: Any, subnet_id: str, id_: str) -> Any:
             if recorded := _address_in(networks or (), subnet_id):
                 return recorded
-            # Query Hetzner: the provider never adds a network to a state without one, even in a
-            # refresh.
+            # Query Hetzner directly. If the server's state has no network, the hcloud provider
+            # never adds one to the state, not even in a refresh.
             opts = pulumi.InvokeOptions(parent=self.parent)
             shown = hcloud.get_server_output(id=int(id_), opts=opts).recover(
                 lambda error: _warn_if_gone(server, node.name, error)
@@ -229,9 +253,11 @@ class ServerPool:
         self, node: PlannedNode, server: hcloud.Server, address: pulumi.Output[str]
     ) -> pulumi.Output[ServerDrift]:
         """
-        Return the drift of a server in the state: a missing network, firewall, label or name.
+        Compare a server's Pulumi state with the desired values, and return the network attachment,
+        firewalls, labels and name that have to be restored.
 
-        `address` is its private IP address, which is empty if it is not attached.
+        `address` is the server's private IP address. An empty string means that the server is not
+        attached to the cluster's network.
         """
         wanted = (self.subnet_id, self._firewalls(), self._all_labels(node), node.name)
         return apply_all(
@@ -248,7 +274,8 @@ class ServerPool:
         """
         Declare the reverse DNS entries of a server's public IP addresses.
 
-        The IPv6 entry is for the first address of the server's network, which Talos uses.
+        Hetzner assigns each server a whole IPv6 network. The IPv6 entry is for the first address in
+        that network, which is the address that Talos uses.
         """
         if not self.rdns:
             return []
@@ -282,7 +309,9 @@ class ServerPool:
 
     def _group(self, node: PlannedNode) -> hcloud.PlacementGroup:
         """
-        Return a node's spread placement group, declaring it on first use. It holds ten servers.
+        Return the spread placement group for a node, and declare the group on first use.
+
+        A group holds at most ten servers, so a larger pool has several groups.
         """
         number = naming.group_index(node.index)
         if number not in self._groups:
@@ -316,15 +345,22 @@ class ServerPool:
         return computed(with_uid, computed(with_stack, self._labels(node)), self.uid)
 
     def _firewalls(self) -> pulumi.Input[Sequence[int]]:
-        """Return the firewall IDs, or none for private servers, for which Hetzner rejects them."""
+        """
+        Return the IDs of the firewalls to attach to the servers.
+
+        The list is empty for servers without public IPs, because Hetzner rejects firewalls for
+        them.
+        """
         return computed(lambda ids, ok: list(ids) if ok else [], self.firewall_ids, self.public)
 
 
 def _warn_if_gone(server: hcloud.Server, name: pulumi.Input[str], error: Exception) -> None:
     """
-    Warn if a server in the state does not exist at Hetzner.
+    Log a warning if `error`, from looking up a server that is in the Pulumi state, says that the
+    server does not exist at Hetzner.
 
-    Pulumi records a server as soon as Hetzner accepts the order, which can still fail.
+    Pulumi records a server as soon as Hetzner accepts the request to create it, but the creation
+    can still fail afterwards.
     """
     if re.search("not found|no server found", str(error), re.IGNORECASE):
         text = (
@@ -342,10 +378,10 @@ def _tell_group(
     server: hcloud.Server, name: str, id_: str, there: int | None, own: int | None
 ) -> None:
     """
-    Log how to put a server back if it is no longer in its placement group.
+    If a server is no longer in its placement group, log instructions for adding it again.
 
-    Oxide does not do that itself: the server must be off, and a user may have removed it on purpose
-    to find capacity.
+    Oxide does not add the server itself: that requires powering it off, and a user may have removed
+    it from the group on purpose, so that Hetzner can place it on any host with free capacity.
     """
     if own and there != own:
         pulumi.log.info(
@@ -360,8 +396,9 @@ def _address_in(networks: Sequence[Any], subnet_id: str) -> str:
     """
     Return a server's IP address in the cluster's subnet, or "" if it is not attached.
 
-    The server may be in other networks too. Data from a lookup has no subnet IDs, so the CIDR is
-    compared as well.
+    `networks` are the server's network attachments, which may include other networks. An attachment
+    matches if it has the subnet's ID or an IP address in the subnet's CIDR. The second test is
+    needed because the results of `hcloud.get_server` contain no subnet IDs.
     """
     ip_range = subnet_id.partition("-")[2]
     for one in networks:

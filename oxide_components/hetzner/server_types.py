@@ -1,10 +1,12 @@
 """
-Chooses the type of each new server in a pool that has fallback types.
+The `ServerTypes` resource, which chooses a server type that is in stock for each new server of a
+pool with fallback types.
 
-The only reliable way to learn whether a type is in stock is to order a server, but a failed
-`hcloud.Server` cannot be retried within a run. So this resource first orders temporary "trial"
-servers, all at once, and deletes them again. A rejected order is free. An accepted one is billed
-for an hour.
+The only reliable way to learn whether a type is in stock is to try to create a server, but a failed
+`hcloud.Server` cannot be retried with another type in the same run. This resource therefore first
+creates temporary test servers, one for each new node and all at the same time, and then deletes
+them. A request that Hetzner rejects is free. Each test server that is created is billed for one
+hour.
 """
 
 from collections.abc import Mapping, Sequence
@@ -36,7 +38,9 @@ _TRIAL: Final = "trial"
 
 @record
 class ServerTypesProps(Properties):
-    """The nodes of a pool, or the control planes, and their allowed server types."""
+    """
+    The nodes of one worker pool or of the control plane, and the server types that they may use.
+    """
 
     cluster_name: str
     uid: str | None = None
@@ -46,7 +50,7 @@ class ServerTypesProps(Properties):
     fallback_types: Sequence[str] = ()
     ssh_key_id: str | None = None
     chosen: Mapping[str, str] | None = None
-    """The type to order for each node, by its index."""
+    """The server type to create each node's server with, keyed by the node's index in the pool."""
 
     @property
     def id(self) -> str:
@@ -55,10 +59,10 @@ class ServerTypesProps(Properties):
     @property
     def trial_labels(self) -> dict[str, str]:
         """
-        The labels of the temporary servers that test whether a type is in stock.
+        The labels of the temporary servers that test whether a server type is in stock.
 
-        They include the image builder's label, so that these servers do not count as nodes and a
-        destroy deletes them.
+        They include the label that marks the temporary servers for building Talos images. Servers
+        with that label are not mistaken for nodes, and are deleted by a destroy.
         """
         labels = with_uid(naming.labels(self.cluster_name, pool=self.pool), self.uid)
         return {**labels, naming.LABEL_IMAGE: _TRIAL}
@@ -76,7 +80,10 @@ class ServerTypesProps(Properties):
 
 
 class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
-    """Chooses server types in each run in which a node has no server. It never changes a server."""
+    """
+    Chooses the server types for a pool's nodes, and chooses again in every run in which a node has
+    no server. It never changes the type of an existing server.
+    """
 
     tells_changes = True
 
@@ -96,7 +103,10 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
 
     def create(self, props: ServerTypesProps) -> ServerTypesProps:
         """
-        Choose a type for each node. A node that has a server keeps its type, even with `--replace`.
+        Choose a server type for each node.
+
+        If a node already has a server of one of the allowed types, that type is chosen, so it stays
+        the same even if the server is recreated with `--replace`.
         """
         _delete_trial_servers(props)
         servers = props.servers(REQUEST_TIMEOUT)
@@ -117,17 +127,23 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
 
 
 class ServerTypes(Resource[ServerTypesProps], life_cycle=ServerTypesLifeCycle):
-    """Chooses the server type for each new server of a pool, among its fallback types."""
+    """
+    A resource that chooses the type of each new server in a pool: the preferred type, or a fallback
+    type if the preferred one is sold out.
+    """
 
     chosen: pulumi.Output[Mapping[str, str] | None]
-    """The type for each node, by its index. None if the engine has skipped the resource."""
+    """
+    The chosen server type for each node, keyed by the node's index in the pool. None if Pulumi has
+    skipped this resource, for example because of `--target`.
+    """
 
 
 class _Trial:
     """
-    Tests which server types are in stock by ordering temporary servers.
+    Tests which server types are in stock by creating temporary servers.
 
-    The servers stay off and have no IP address. The caller deletes them.
+    The servers stay powered off and have no IP address. The caller must delete them.
     """
 
     def __init__(self, props: ServerTypesProps) -> None:
@@ -137,9 +153,10 @@ class _Trial:
 
     def choose(self, nodes: Sequence[PlannedNode]) -> dict[str, str]:
         """
-        Return the first server type that can be ordered for each node, by node name.
+        Return the first server type that is in stock for each node, keyed by node name.
 
-        If all other candidates are sold out, the last one is returned without a test.
+        The preferred type is tested first, then the fallback types in order. The last candidate is
+        not tested: it is returned if all earlier ones are sold out.
         """
         props = self._props
         left = {node: self._candidates(node.location) for node in nodes}
@@ -152,8 +169,8 @@ class _Trial:
                 except APIException as error:
                     if error.code != LIMIT_EXCEEDED:
                         raise
-                    # A project limit says nothing about the stock. The node's real order reports
-                    # it.
+                    # Reaching a project limit does not show whether the type is in stock, so keep
+                    # this type. The creation of the node's real server reports the limit.
             waiting = [
                 node
                 for node, created in orders.items()

@@ -10,13 +10,19 @@ from .api import explained
 from .project import Project
 
 IGNORE_STOCK: Final = "OXIDE_IGNORE_STOCK"
-"""Environment variable that disables the check. Hetzner's flag can be wrong."""
+"""
+Name of the environment variable that disables the check for sold-out server types. It exists
+because the availability that Hetzner's API reports can be wrong.
+"""
 
 
 def sold_out_reason(
     project: Project, location: str, server_type: str, fallback_types: Sequence[str] = ()
 ) -> str | None:
-    """Return a message if Hetzner lists all of these types as sold out, otherwise None."""
+    """
+    Return a message if Hetzner lists `server_type` and all `fallback_types` as sold out in
+    `location`, otherwise None.
+    """
     if os.environ.get(IGNORE_STOCK, "").lower() in ("1", "true"):
         return None
     names = [server_type, *fallback_types]

@@ -1,7 +1,8 @@
 """
-Manages a placeholder SSH key that has no private key.
+Manages a placeholder SSH public key, for which no private key exists.
 
-Talos has no SSH, but Hetzner emails a root password for each server that is created without a key.
+Talos has no SSH server, so the key is never used to log in. New servers get it only because Hetzner
+emails a root password for each server that is created without an SSH key.
 """
 
 import hashlib
@@ -29,13 +30,18 @@ from .project import Project
 
 _TYPE: Final = "ssh-ed25519"
 
-# The field and the constant of the curve edwards25519 (RFC 8032).
+# The field prime p and the constant d of the curve edwards25519 (RFC 8032).
 _P: Final = 2**255 - 19
 _D: Final = -121665 * pow(121666, -1, _P) % _P
 
 
 def public_key(cluster_name: str, uid: str | None) -> str:
-    """Return the cluster's key in OpenSSH's format. It is a hash, so no private key is known."""
+    """
+    Return the cluster's placeholder SSH public key, in OpenSSH format.
+
+    The key is derived from a hash of the cluster's name and unique ID, so no one knows a matching
+    private key.
+    """
     point = hashlib.sha256(f"oxide {cluster_name} {uid}".encode()).digest()
     while not _is_on_curve(point):
         point = hashlib.sha256(point).digest()
@@ -44,18 +50,28 @@ def public_key(cluster_name: str, uid: str | None) -> str:
 
 
 def _is_on_curve(point: bytes) -> bool:
-    """Return whether the bytes encode a point on the Ed25519 curve, as strict parsers require."""
+    """
+    Return whether the bytes encode a point on the Ed25519 curve. Strict parsers reject a public key
+    that is not such a point.
+    """
     y = int.from_bytes(point, "little") % 2**255
     return y < _P and pow((y * y - 1) * (_D * y * y + 1), (_P - 1) // 2, _P) == 1
 
 
 def _find(hetzner: Client, key: str) -> BoundSSHKey | None:
-    """Find a key by its content, which is unique in a project and cannot be edited."""
+    """
+    Return the Hetzner SSH key that has the public key `key`, or None.
+
+    Unlike the name and labels, the public key cannot be edited, and it is unique in a project.
+    """
     return next((one for one in hetzner.ssh_keys.get_all() if one.public_key.startswith(key)), None)
 
 
 def remove_ssh_key(account: Account, cluster_name: str, uid: str | None) -> None:
-    """Delete the cluster's key if it exists. Servers that were created with it are unaffected."""
+    """
+    Delete the cluster's placeholder SSH key at Hetzner, if it exists. Servers that were created
+    with the key are unaffected.
+    """
     with explained(f"SSH key of {cluster_name}"), unless_gone():
         if key := _find(client(account), public_key(cluster_name, uid)):
             key.delete()
@@ -76,7 +92,11 @@ class SshKeyProps(Properties):
 
 
 class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
-    """Recreates the SSH key if it is missing, because Hetzner rejects orders with a deleted key."""
+    """
+    Creates the cluster's placeholder SSH key, and recreates it if it has been deleted at Hetzner.
+
+    Hetzner rejects a request to create a server with an SSH key that no longer exists.
+    """
 
     def diff(self, olds: SshKeyProps, _news: SshKeyProps) -> bool:
         """
@@ -95,11 +115,18 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
             return False
 
     def previewed(self, olds: SshKeyProps, news: SshKeyProps) -> SshKeyProps:
-        """Keep the recorded key ID, which the preview of new servers needs."""
+        """
+        In a preview, assume that the key ID stays the same, because the preview of new servers
+        needs a known ID.
+        """
         return replace(news, key_id=olds.key_id)
 
     def create(self, props: SshKeyProps) -> SshKeyProps:
-        """Create the key, or adopt one from a killed run. A failure only logs a warning."""
+        """
+        Create the SSH key at Hetzner, or adopt the key if a killed run has already created it.
+
+        If that fails, log a warning and continue without a key.
+        """
         hetzner, text = client(props.run.account), public_key(props.cluster_name, props.uid)
         name = f"{props.cluster_name}-no-login-{props.uid or ''}".rstrip("-")
         labels = with_uid(naming.labels(props.cluster_name), props.uid)
@@ -120,7 +147,10 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
 
 
 class SshKey(Resource[SshKeyProps], life_cycle=SshKeyLifeCycle):
-    """The placeholder SSH key with which a cluster's new servers are ordered."""
+    """
+    A placeholder SSH key for a cluster's new servers. It has no private key, and only keeps Hetzner
+    from emailing a root password for each server.
+    """
 
     key_id: pulumi.Output[str]
     """ID of the key at Hetzner; empty if there is none."""

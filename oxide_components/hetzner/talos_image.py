@@ -15,10 +15,13 @@ from .image_builder import TalosSource, is_gone, remove_snapshots, talos_snapsho
 
 @record
 class TalosImageProps(TalosSource):
-    """The source and the ID of a Talos snapshot."""
+    """
+    The Talos version, schematic and architecture that a snapshot is built from, and the ID of the
+    resulting snapshot.
+    """
 
     location: str
-    """The preferred location of the builder server."""
+    """The preferred Hetzner location for the temporary server that builds the snapshot."""
     image_id: str | None = None
     """The ID of the snapshot, or None if it has been deleted."""
 
@@ -35,27 +38,38 @@ class TalosImageProps(TalosSource):
 
 
 class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
-    """Keeps one current snapshot. Existing servers do not need the one that they booted from."""
+    """
+    Builds the Talos snapshot for one architecture, and replaces it when the desired image changes.
+
+    Old snapshots are deleted, because a server no longer needs its snapshot once it has been
+    created.
+    """
 
     def diff(self, olds: TalosImageProps, news: TalosImageProps) -> bool:
-        """Return whether the Talos version, schematic or uid changed, or the snapshot is gone."""
+        """
+        Return whether the Talos version, the schematic or the cluster's unique ID changed, or the
+        snapshot no longer exists.
+        """
         before, after = ((one.talos_version, one.schematic_id, one.uid) for one in (olds, news))
         return before != after or olds.is_lost
 
     def previewed(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
-        """Keep the recorded snapshot ID, which the preview of new servers needs."""
+        """
+        In a preview, assume that the snapshot ID stays the same, because the preview of new servers
+        needs a known ID.
+        """
         return replace(news, image_id=olds.image_id)
 
     def create(self, props: TalosImageProps) -> TalosImageProps:
-        """Create the snapshot, or adopt one from a killed run."""
+        """Build the snapshot, or adopt it if a killed run has already built it."""
         return replace(props, image_id=talos_snapshot(props, props.location))
 
     def update(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
         """
-        Create the new snapshot, then delete the old one.
+        Build the new snapshot, then delete the old one.
 
-        If that fails and the old snapshot exists, only warn, so that existing nodes are still
-        updated.
+        If the build fails and the old snapshot still exists, log a warning and keep the old
+        snapshot, so that the run can go on to update the existing nodes.
         """
         try:
             return replace(news, image_id=talos_snapshot(news, news.location, olds.image_id))
@@ -81,7 +95,10 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
 
 class TalosImage(Resource[TalosImageProps], life_cycle=TalosImageLifeCycle):
-    """The snapshot that new servers of one architecture boot from. The cluster owns it."""
+    """
+    A Talos snapshot that Oxide builds for one cluster and one CPU architecture. New servers boot
+    from it, and it is deleted with the cluster.
+    """
 
     image_id: pulumi.Output[str]
     """ID of the snapshot."""

@@ -1,4 +1,8 @@
-"""Orders and deletes short-lived servers, which are not in the Pulumi state."""
+"""
+Creates and deletes temporary servers, which are not in the Pulumi state.
+
+Oxide uses them to build Talos images and to test whether a server type is in stock.
+"""
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -25,7 +29,10 @@ STEP_TIMEOUT = 120.0
 _NO_STOCK: Final = ("resource_unavailable", "placement_error")
 
 _BASE: Final = "debian-13"
-"""The image for temporary servers. An order requires one, but it is never booted."""
+"""
+The OS image of temporary servers. Hetzner requires an image to create a server, but this one is
+never booted.
+"""
 
 
 def order(
@@ -38,13 +45,16 @@ def order(
     *,
     public: bool = True,
 ) -> CreateServerResponse | None:
-    """Order a server that stays off. Return None if Hetzner has no stock."""
+    """
+    Ask Hetzner to create a server without starting it. Return Hetzner's response, or None if the
+    server type is sold out in that location.
+    """
     try:
         return hetzner.servers.create(
             name,
             ServerType(name=server_type),
             Image(name=_BASE),
-            # Without a key Hetzner mails a password.
+            # Without an SSH key, Hetzner emails a root password.
             ssh_keys=list(ssh_keys),
             location=Location(name=location),
             labels=dict(labels),
@@ -59,7 +69,9 @@ def order(
 
 def is_delivered(created: CreateServerResponse, urn: str | None) -> bool:
     """
-    Wait for an ordered server and return whether it was created. Delete it if the order fails.
+    Wait until Hetzner has finished creating a server, and return whether it succeeded.
+
+    If the creation fails, delete the failed server.
     """
     try:
         wait_for_action(created.action, f"the server {created.server.name}", urn)
@@ -72,7 +84,11 @@ def is_delivered(created: CreateServerResponse, urn: str | None) -> bool:
 def wait_for_action(
     action: BoundAction, what: str, urn: str | None, timeout: float = STEP_TIMEOUT
 ) -> None:
-    """Wait until an action has succeeded. The client's own wait ignores Ctrl-C."""
+    """
+    Wait until a Hetzner action has succeeded, and raise if it fails or times out.
+
+    This replaces the hcloud client's `wait_until_finished`, which cannot be stopped with Ctrl-C.
+    """
 
     def reason() -> str | None:
         action.reload()
@@ -84,7 +100,10 @@ def wait_for_action(
 
 
 def delete_all(objects: Iterable[BoundServer | BoundSSHKey], timeout: float) -> None:
-    """Delete as many of the objects as possible, then raise the first error, if any."""
+    """
+    Try to delete each of the servers and SSH keys, even if some deletions fail. Then raise the
+    first error, if there was one.
+    """
     end, errors = time.monotonic() + timeout, []
     for one in objects:
         try:
@@ -96,7 +115,12 @@ def delete_all(objects: Iterable[BoundServer | BoundSSHKey], timeout: float) -> 
 
 
 def _delete(one: BoundServer | BoundSSHKey, end: float) -> None:
-    """Delete an object, and try again if the deletion starts and fails."""
+    """
+    Delete a server or SSH key. After a transient error, retry until `end`, a `time.monotonic()`
+    value.
+
+    This also covers a deletion that Hetzner accepts but whose action then fails.
+    """
     while True:
         try:
             deletion = one.delete()

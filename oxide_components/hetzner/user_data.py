@@ -5,7 +5,11 @@ from oxide_components.facts.hetzner_limits import USER_DATA_LIMIT, packed
 
 
 def user_data(machine_configuration: str) -> str:
-    """Return the config, compressed if needed. Raise OxideError if it still does not fit."""
+    """
+    Return a machine config as Hetzner user data, compressed if it exceeds Hetzner's size limit.
+
+    Raise OxideError if even the compressed config exceeds the limit.
+    """
     if len(machine_configuration.encode()) <= USER_DATA_LIMIT:
         return machine_configuration
     text = packed(machine_configuration)
