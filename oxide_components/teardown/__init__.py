@@ -1,4 +1,6 @@
 """
-Resources that check whether `pulumi destroy` can succeed, and delete the Hetzner objects that the
-cluster's controllers have created.
+Two resources that act during `pulumi destroy`.
+
+`DestroyGuard` checks that the destroy can succeed. `CloudCleanup` deletes the Hetzner objects that
+the cluster's Kubernetes controllers have created.
 """

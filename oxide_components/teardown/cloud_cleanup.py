@@ -1,4 +1,10 @@
-"""On destroy, delete the Hetzner objects that controllers created and Pulumi does not track."""
+"""
+The `CloudCleanup` resource, which deletes the Hetzner objects that Pulumi does not track during
+`pulumi destroy`.
+
+These are the load balancers, routes, volumes and autoscaled servers that the cluster's Kubernetes
+controllers have created.
+"""
 
 import shlex
 from collections.abc import Collection, Iterator, Sequence
@@ -56,9 +62,10 @@ class ClusterNetwork(Properties):
         return self.cluster_name
 
     def has(self, thing: BoundServer | BoundLoadBalancer) -> bool:
-        """Return whether a server or load balancer has an IP in the cluster's subnets.
+        """
+        Return whether a server or load balancer has an IP address in one of the cluster's subnets.
 
-        Even in a shared network, these subnets belong only to this cluster.
+        The network may be shared with other clusters, but each subnet belongs to only one cluster.
         """
         return any(
             link.network.id == int(self.network_id) and self.has_address(link.ip)
@@ -71,11 +78,12 @@ class ClusterNetwork(Properties):
 
     def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
         """
-        Return whether this cluster's cloud controller created the load balancer for a Service.
+        Return whether this cluster's cloud controller manager created `balancer` for a Service.
 
-        Such a load balancer has no label with the cluster's name, so it is recognized by its IP in
-        the cluster's subnets. In a shared network, another cluster's load balancer can get an IP
-        there too, so it must also target none of the `other_servers`.
+        Such a load balancer has no label with the cluster's name, so it is recognized by having an
+        IP address in the cluster's subnets. In a shared network, another cluster's load balancer
+        can get an address there too. A load balancer is therefore excluded if it targets any of
+        `other_servers`, the IDs of the servers that do not belong to this cluster.
         """
         targets = {one.server.id for one in balancer.targets or () if one.server}
         is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
@@ -83,9 +91,11 @@ class ClusterNetwork(Properties):
 
     def in_the_way(self, things: Sequence[HetznerObject]) -> list[str]:
         """
-        Return error messages for foreign servers and load balancers in the cluster's network.
+        Return error messages for `things`: servers and load balancers that are attached to the
+        cluster's network, but that this stack does not manage.
 
-        They block the deletion of the network. Each message tells the user how to remove them.
+        Hetzner cannot delete the network while they are attached. Each message tells the user how
+        to detach or delete them.
         """
         joined = [
             one.name
@@ -115,20 +125,21 @@ class CloudCleanupProps(ClusterNetwork):
 
     pod_cidr: str
     """
-    The cluster's pod CIDR. Routes in the Hetzner network whose destination is inside it may belong
-    to this cluster.
+    The cluster's pod CIDR. It is used to recognize the cluster's routes in the Hetzner network:
+    only routes whose destination is inside this CIDR are considered for deletion.
     """
     route_prefix_length: int | None = None
     """
-    Prefix length of the network routes to the nodes' pod CIDRs. It is 0 if the cluster does not use
-    native routing, and None in states from older Oxide releases.
+    Prefix length of each node's pod CIDR. Only network routes whose destination has this prefix
+    length are deleted. The value is 0 if the cluster does not use native routing, and None if an
+    older Oxide release wrote the state.
     """
     delete_volumes: bool
     """Whether a destroy also deletes the cluster's volumes."""
     encrypted_volumes: bool = False
     """
-    Whether the cluster has an encrypted storage class. A destroy deletes the passphrase of those
-    volumes, so the user is warned if any volume is kept.
+    Whether the cluster has a storage class for encrypted volumes. A destroy deletes their
+    passphrase, so the user is warned if the destroy keeps any volume.
     """
 
 
@@ -164,9 +175,11 @@ class Leftovers:
 
     def clear(self) -> list[str]:
         """
-        Delete the load balancers, routes and volumes, except those that are to be kept.
+        Delete the cluster's load balancers, routes and volumes, and return an error message for
+        each deletion that failed.
 
-        Return an error message for each deletion that failed.
+        Objects with delete protection are kept. Volumes are deleted only if `delete_volumes` is
+        set.
         """
         failures: list[str] = []
         for balancer in self._balancers:
@@ -208,7 +221,7 @@ class Leftovers:
         ]
         if props.route_prefix_length is None and routes and not self._project.owns(self._network):
             self._tell_kept_routes(routes)
-        # A size of 0 or None matches no route.
+        # A prefix length of 0 or None matches no route, so nothing is deleted.
         size = props.route_prefix_length
         routes = [one for one in routes if IPv4Network(one.destination).prefixlen == size]
         for route in routes:
@@ -266,11 +279,13 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
     """
 
     def diff(self, olds: CloudCleanupProps, news: CloudCleanupProps) -> bool:
-        """Return whether the settings or the network changed, so that the state is updated."""
+        """
+        Return whether any input changed, so that Pulumi saves the new values for a later destroy.
+        """
         return olds != news
 
     def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
-        """Log what a destroy would delete or keep."""
+        """During a refresh, log which load balancers and volumes a destroy would delete or keep."""
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             Leftovers(Project.for_preview(props.run, props.cluster_name), props).announce()
@@ -293,8 +308,9 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
                 "destroy` again"
             ) from None
         if foreign:
-            # Fail, so that this resource stays in the state. These servers may still use the
-            # objects, and without this resource no later run could clean up.
+            # Fail, so that this resource stays in the state. The remaining servers may still use
+            # the load balancers and volumes, and without this resource no later run could delete
+            # those.
             reasons = "; ".join(props.in_the_way(foreign))
             raise OxideError(f"{reasons}. Then run `pulumi destroy` again")
         if failures := leftovers.clear():
@@ -311,9 +327,11 @@ class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle
 
 
 def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
-    """Delete the autoscaler's servers, repeating until none is listed.
+    """
+    Delete the servers that the cluster autoscaler created, and repeat until Hetzner lists no more.
 
-    A server that was just being created may be locked, or may only be listed later.
+    One pass may not be enough: a server that the autoscaler has only just requested may be locked,
+    or may appear in the list later.
     """
     network_id, removed = int(props.network_id), set[int]()
     # Skip deleted servers, which Hetzner still lists for a few seconds.

@@ -1,7 +1,8 @@
 """
 The `DestroyGuard` resource, which stops a `pulumi destroy` that would fail halfway.
 
-Pulumi deletes this resource first, and its deletion fails if anything would block the rest.
+Pulumi deletes this resource before the cluster's other resources. Its deletion fails if any of
+those could not be deleted, so the destroy stops while the cluster is still intact.
 """
 
 from collections.abc import Sequence
@@ -42,20 +43,26 @@ class DestroyGuardProps(ClusterNetwork):
     """Value of the Hetzner label that identifies this stack on its servers."""
     own_network: bool = False
     """
-    Whether the network is deleted with the cluster. States from older Oxide releases lack this
-    property, so the network's cluster label is checked too.
+    Whether Oxide created the network, so that a destroy deletes it. Older Oxide releases did not
+    record this property, so a network that is labelled with the cluster's name also counts as
+    created by Oxide.
     """
     delete_volumes: bool = False
     """Whether a destroy also deletes the cluster's volumes."""
     is_gone: bool | None = None
-    """Whether a refresh found none of the cluster's objects at Hetzner."""
+    """
+    Whether the last refresh found none of the cluster's objects at Hetzner. If so, a destroy
+    proceeds, instead of failing on the suspicion that the token belongs to another project.
+    """
 
     def is_own(self, server: BoundServer, *, is_marked: bool) -> bool:
         """
-        Return whether this stack or its cluster autoscaler created a server.
+        Return whether this stack or the cluster autoscaler created a server, as opposed to another
+        stack that adds workers to the same cluster.
 
-        Pass `is_marked=True` if any server in the network has the label that identifies this stack.
-        If none has, every server of the cluster counts as this stack's.
+        Servers carry a label that identifies their stack. Pass `is_marked=True` if any server in
+        the network has this stack's label. With `is_marked=False`, stacks are not distinguished,
+        and every server of the cluster counts as this stack's.
         """
         labels = server.labels
         return belongs(labels, self.cluster_name, self.run.cluster(self.cluster_name).uid) and (
@@ -68,11 +75,15 @@ class DestroyGuardProps(ClusterNetwork):
 
 def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     """
-    Return an error message for each Hetzner object that would block a destroy, or that the destroy
-    would delete although something outside the cluster uses it.
+    Return error messages for the Hetzner objects that make a destroy impossible or unsafe.
 
-    A label distinguishes this stack's nodes from those of other stacks. If no server has that
-    label, the cluster is already partly destroyed, and all its nodes count as this stack's.
+    These are objects with delete protection, servers and load balancers that this stack does not
+    manage but that are attached to the cluster's network, and objects of the cluster that other
+    servers still use.
+
+    Other stacks can add workers to the cluster, so each server has a label that identifies its
+    stack. If no server has this stack's label, the cluster is assumed to be partly destroyed
+    already, and all its servers count as this stack's.
     """
     cluster, network_id = props.cluster_name, int(props.network_id)
     network = project.network(network_id)
@@ -127,30 +138,34 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
 
 def _is_unseen(project: Project, props: DestroyGuardProps) -> bool:
     """
-    Return whether the token's Hetzner project has none of the cluster's objects.
+    Return whether the Hetzner project contains none of the cluster's objects.
 
-    The token may then belong to another project. A destroy with it would empty the Pulumi state
-    without deleting anything.
+    In that case, the API token may belong to the wrong project. A destroy with such a token would
+    remove all resources from the Pulumi state without deleting anything at Hetzner.
     """
     return project.network(int(props.network_id)) is None and not project.own("server", *_LABELLED)
 
 
 class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
-    """Checks whether a destroy can succeed.
+    """
+    Checks whether a destroy can succeed.
 
-    It only queries Hetzner, so it also allows destroying a cluster that is down, partly created or
-    partly destroyed.
+    The check queries only the Hetzner API, not the cluster. A cluster that is down, partly created
+    or partly destroyed can therefore still be destroyed.
     """
 
     def diff(self, olds: DestroyGuardProps, news: DestroyGuardProps) -> bool:
-        """Return whether any input changed, so that the state is updated."""
+        """
+        Return whether any input changed, so that Pulumi saves the new values for a later destroy.
+        """
         return replace(olds, is_gone=None) != news
 
     def read(self, props: DestroyGuardProps) -> DestroyGuardProps:
         """
-        In a refresh, log what would block a destroy.
+        During a refresh, log everything that would block a destroy.
 
-        The preview of a destroy cannot do that, because it never calls the provider.
+        This is done here because the preview of `pulumi destroy` never calls the resource provider,
+        and so cannot report these problems.
         """
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
@@ -189,4 +204,8 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
 
 
 class DestroyGuard(Resource[DestroyGuardProps], life_cycle=DestroyGuardLifeCycle):
-    """Stops a destroy that would fail halfway. It must depend on all other cluster resources."""
+    """
+    A resource that stops a destroy that would fail halfway.
+
+    It must depend on all other resources of the cluster, so that Pulumi deletes it first.
+    """
