@@ -1,4 +1,8 @@
-"""The `ApiGate` resource: anything that depends on it can rely on a ready Kubernetes API."""
+"""
+The `ApiGate` resource, which waits until the Kubernetes API is ready.
+
+Resources that need the API depend on it.
+"""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -24,7 +28,10 @@ from oxide_components.talos.talosctl import Talosctl
 from .waiting import wait_for
 
 API_TIMEOUT = 900.0
-"""Seconds to wait for the Kubernetes API after the bootstrap, including its image pulls."""
+"""
+Seconds to wait for the Kubernetes API after the etcd bootstrap. This includes the time to pull the
+images of the control plane components.
+"""
 
 ELECTION_TIMEOUT = 10.0
 """Seconds that an update waits for a ready control plane, in case etcd is electing a leader."""
@@ -38,7 +45,10 @@ _CANNOT_REFRESH = (
 )
 
 _CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
-"""DaemonSets that Cilium replaces. A snapshot of another cluster can contain them."""
+"""
+DaemonSets that Cilium replaces. They are deleted after a restore, because the etcd snapshot of
+another cluster can contain them.
+"""
 
 
 @record
@@ -48,11 +58,17 @@ class ApiGateProps(Properties):
     cluster_name: str
     kubeconfig: Secret = ""
     nodes: Sequence[str] = ()
-    """Names of all desired nodes. After a restore, all other Node objects are deleted."""
+    """
+    Names of all desired nodes. After an etcd snapshot is restored, Node objects with any other name
+    are deleted.
+    """
     restore_from: str | None = None
     """The etcd snapshot from which the cluster is restored, if any."""
     addons: Sequence[str] = ()
-    """The enabled add-ons that cannot be disabled while Kubernetes objects depend on them."""
+    """
+    Names of the enabled add-ons that other Kubernetes objects can depend on. Disabling one of these
+    add-ons is rejected while such objects exist.
+    """
     control_plane: Endpoint | None = None
     """
     The control plane that the kubeconfig's current context points to. If the Kubernetes API does
@@ -62,9 +78,12 @@ class ApiGateProps(Properties):
     can_fail_over: bool = False
     """Whether the cluster has several control planes."""
     serving: str | None = None
-    """URL of the control plane that the Kubernetes provider uses. Empty if none was ready."""
+    """
+    URL of the API server that Pulumi's Kubernetes provider connects to. Empty if no API server was
+    ready.
+    """
     was_down: bool = False
-    """Whether a refresh found the control plane in `serving` down."""
+    """Whether a refresh found that the API server at the `serving` URL was not ready."""
 
     @property
     def id(self) -> str:
@@ -76,10 +95,11 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
     Waits for the Kubernetes API of a new or restored cluster, and selects the control plane that
     Pulumi's Kubernetes provider connects to.
 
-    That provider has a single endpoint, and a refresh uses the endpoint in the state. The
-    provider's option `skipUpdateUnreachable` lets a refresh succeed while the endpoint is down. The
-    option would also skip updates silently, so Oxide sets it only in runs in which this resource
-    has found the endpoint ready.
+    The Kubernetes provider connects to a single endpoint, and a refresh uses the endpoint that is
+    saved in the state. The provider option `skipUpdateUnreachable` lets a refresh succeed while
+    that endpoint is down. But with this option, the provider also skips updates silently if the
+    endpoint is down. Oxide therefore sets the option only in runs in which this resource has
+    verified that the endpoint is ready.
     """
 
     def check(self, olds: ApiGateProps | None, news: ApiGateProps) -> Iterable[str]:
@@ -92,11 +112,16 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         return switch_off_refusals(olds.addons, news.addons, kubeconfig) if kubeconfig else []
 
     def diff(self, olds: ApiGateProps, news: ApiGateProps) -> bool:
-        """Return True if add-ons change, a restore is requested, or a new endpoint is needed."""
+        """
+        Return True if the enabled add-ons change, an etcd restore is requested, or Pulumi's
+        Kubernetes provider has to connect to a different control plane.
+        """
         return _needs_api(olds, news) or _needs_selection(olds, news)
 
     def create(self, props: ApiGateProps) -> ApiGateProps:
-        """Wait for the API. After a restore, delete the old cluster's leftover objects.
+        """
+        Wait for the Kubernetes API. If an etcd snapshot was restored, delete the objects in it that
+        do not apply to this cluster.
 
         A snapshot of another cluster contains Node objects that Cilium would wait for forever, and
         DaemonSets that conflict with Oxide's add-ons.
@@ -109,7 +134,8 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
                 if node.name not in props.nodes:
                     api.delete_node(node.name)
             for one in api.items(ATTACHMENTS):
-                # Otherwise Kubernetes waits minutes before it detaches a volume from a lost node.
+                # Delete the VolumeAttachments of nodes that no longer exist. Otherwise Kubernetes
+                # waits several minutes before it detaches their volumes.
                 if one["spec"]["nodeName"] not in props.nodes:
                     api.call("DELETE", f"{ATTACHMENTS}/{one['metadata']['name']}")
             # Delete Talos' manifest inventory. The old cluster's manifests are not in the new
@@ -181,7 +207,8 @@ def _selected(olds: ApiGateProps, news: ApiGateProps, timeout: float) -> ApiGate
     api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
     servers = sorted(api.servers, key=lambda one: one != olds.serving)
     if olds.was_down and olds.can_fail_over and olds.serving in servers:
-        # Select a different control plane even if this one is back. In `up --refresh`, the provider
+        # Select a different control plane even if the current one has recovered. In
+        # `pulumi up --refresh`, once the refresh has failed to connect, the Kubernetes provider
         # treats the cluster as unreachable until the provider's inputs change.
         servers.remove(olds.serving)
     serving = ""
@@ -210,10 +237,10 @@ def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProp
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
     """
-    Warn if this update renews credentials that are about to expire.
+    Log a warning if the kubeconfig or talosconfig is about to expire and this update renews it.
 
-    Only credentials that this update changes are checked. Renewal starts earlier than the expiry
-    warning, so unchanged credentials cannot be about to expire.
+    Credentials that this update leaves unchanged are not checked. Oxide renews credentials before
+    they are old enough for the expiry warning, so unchanged ones cannot be about to expire.
     """
     old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
     if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):
@@ -230,7 +257,7 @@ def _obstacle(props: ApiGateProps) -> str:
 
 
 class ApiGate(Resource[ApiGateProps], life_cycle=ApiGateLifeCycle):
-    """Completes once the Kubernetes API is ready."""
+    """A resource whose creation waits until the Kubernetes API is ready."""
 
     serving: pulumi.Output[str | None]
     """URL of a control plane that was ready in this run; empty if none was."""

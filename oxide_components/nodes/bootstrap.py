@@ -1,5 +1,6 @@
 """
-Bootstrap etcd on the first control plane, with checks that prevent a second cluster.
+Bootstrap etcd on the first control plane, with checks that avoid starting a second etcd cluster
+next to an existing one.
 
 Only a new cluster is bootstrapped with an empty etcd. Any later bootstrap restores a snapshot.
 """
@@ -37,7 +38,7 @@ POWER_CHECK_AFTER = 60.0
 """Seconds to wait for a control plane before checking at Hetzner that its server is running."""
 
 ETCD_TIMEOUT = 600.0
-"""Seconds to wait for etcd to start after the bootstrap, including its image pull."""
+"""Seconds to wait for etcd to start after the bootstrap, including the pull of the etcd image."""
 
 RESTORE_TIMEOUT = 600.0
 """Timeout in seconds for uploading a snapshot to a control plane."""
@@ -48,7 +49,10 @@ _MAYBE_LOCKED_OUT = (
     ". If they are running, the firewall may be blocking this machine: add its public IPv4 "
     "address to adminCidrs (docs/troubleshooting.md, 'Locked out')"
 )
-"""Hint for a timeout: a firewall that drops all traffic looks the same as servers that are down."""
+"""
+Text that is appended to the timeout error if no control plane responds. A firewall that drops all
+traffic cannot be distinguished from servers that are down.
+"""
 
 _MAYBE_NOT_BOOTED = (
     ". If a server's console at Hetzner shows that Talos has not booted, set a different "
@@ -74,9 +78,10 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
 
     def filled(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
         """
-        Choose the control plane that issues the kubeconfig (`contact`).
+        Set `contact`, the name of the control plane from which the kubeconfig is fetched.
 
-        The current choice is kept, unless its server is powered off or deleted.
+        The previous control plane is kept, unless its server is powered off or deleted. In that
+        case, the first control plane with a running server is chosen.
         """
         if olds is None or not olds.control_planes:
             return news
@@ -94,14 +99,14 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
 
     def diff(self, olds: BootstrapProps, news: BootstrapProps) -> bool:
         """
-        Return True if a restore is requested, a different control plane has to issue the
-        kubeconfig, or a server has to be attached to the private network.
+        Return True if an etcd restore is requested, the kubeconfig has to be fetched from a
+        different control plane, or a server has to be attached to the private network.
 
-        Only `restore_from` can trigger another bootstrap. This resource attaches control planes to
-        the network because the load balancer accepts only attached servers as targets.
+        Of these reasons, only a restore (`restore_from`) can cause another bootstrap. Attaching
+        servers is done here because the API load balancer accepts only attached servers as targets.
 
-        Pulumi also calls this method just before it replaces a server. The method then raises if
-        the replacement would lose etcd's data or quorum.
+        Pulumi also calls this method just before it replaces a control plane's server. The method
+        then raises OxideError if the replacement would lose etcd's data or quorum.
         """
         if refusal := refusals.replacement_refusal(olds, news):
             raise OxideError(refusal)
@@ -137,10 +142,13 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         return news
 
     def read(self, props: BootstrapProps) -> BootstrapProps:
-        """Warn if etcd has lost its quorum, and raise if the token belongs to another project.
+        """
+        During a refresh, warn if etcd has lost its quorum, and raise OxideError if the Hetzner
+        token belongs to a different project than the cluster.
 
-        The warning explains why refreshing Kubernetes objects fails. The error stops the refresh in
-        its preview, before it removes every Hetzner resource from the state.
+        The warning tells the user why the refresh of Kubernetes objects fails. With the wrong
+        token, the refresh would find no Hetzner resource and remove them all from the state. The
+        error prevents that by failing the refresh's preview.
         """
         if (seen := props.seen()) is None:
             return props
@@ -162,7 +170,10 @@ class Bootstrap(
     """The etcd bootstrap of a cluster, or its restore from a snapshot."""
 
     contact: pulumi.Output[str | None]
-    """Name of the control plane that issues the kubeconfig. None means the first one."""
+    """
+    Name of the control plane from which the kubeconfig is fetched. None means the first control
+    plane.
+    """
 
 
 def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
@@ -184,7 +195,8 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
                 ETCD_TIMEOUT,
                 lambda: _bootstrap_refusal(talosctl, first, snapshot),
             )
-        # Name the node with data: if that etcd has no quorum, it is what blocks the restore.
+        # If a restore was skipped, mention the node that has etcd data in the progress message. If
+        # its etcd has no quorum, this wait times out, and that data is what blocks the restore.
         where = f"etcd with its data on {holder}" if snapshot and holder else "etcd"
         machine = TalosNode(talosctl, first.name, first.private_address, [first])
         wait_for(
@@ -216,7 +228,11 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
 
 
 def _attach(props: BootstrapProps) -> None:
-    """Attach control planes to the private network if their creation failed before that step."""
+    """
+    Attach the control planes' servers to the private network, if they are not attached yet.
+
+    A server can be unattached if its creation failed partway.
+    """
     try:
         servers = {
             str(one.id): one for one in Project.of(props.run, props.cluster_name).all("server")
@@ -274,8 +290,9 @@ def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
     """
     Power on an unreachable control plane's server, or warn that the server does not exist.
 
-    In a new cluster (`is_new`), also change the server to the desired type. The `Repairs` resource
-    normally does that, but it needs a kubeconfig from a running control plane.
+    In a new cluster (`is_new`), also change the server's type if it is not a desired type. Normally
+    the `Repairs` resource changes the type of a broken node. It cannot do so here, because it needs
+    a kubeconfig, which only a running control plane can issue.
     """
     project = Project.of(props.run, props.cluster_name)
     # Servers without public IPs are created powered off, so a killed run can leave one off.
@@ -310,10 +327,12 @@ def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None)
 
 
 def _bootstrap_again(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:
-    """Repeat the bootstrap if Talos has stopped retrying etcd and no control plane has data.
+    """
+    Call `talosctl bootstrap` again if Talos has given up starting the etcd service and no control
+    plane has etcd data.
 
-    This cannot create a second cluster: it targets the same control plane, and Talos rejects a
-    bootstrap if data exists.
+    This cannot create a second etcd cluster: the call goes to the same control plane as the first
+    one, and Talos rejects a bootstrap if the node has etcd data.
     """
     nodes, snapshot = props.control_planes, props.restore_from
     service = machine.service("etcd")

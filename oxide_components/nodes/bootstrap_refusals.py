@@ -1,6 +1,7 @@
-"""Checks that stop a run before it loses etcd's data or quorum by recreating control planes.
+"""
+Checks that stop a run if recreating control planes would lose etcd's data or quorum.
 
-They run in the preview, and again just before Pulumi deletes a server.
+The checks run in the preview, and again just before Pulumi deletes a server.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -25,8 +26,8 @@ from .old_cluster import running_refusal
 
 ANSWER_TIMEOUT = 5.0
 """
-Timeout in seconds for requests to Hetzner, and for probing control planes that Hetzner does not
-list. A server is never assumed to be deleted because a request timed out.
+Timeout in seconds for a request to Hetzner, and for a Talos API request to a control plane whose
+server Hetzner does not list. A timeout is never taken as proof that a server was deleted.
 """
 
 QUORUM_TIMEOUT = 30.0
@@ -75,24 +76,35 @@ class BootstrapProps(ClusterAccess):
 
     control_planes: Sequence[BootstrapNode] = ()
     server_of: Mapping[str, str] = flattened()
-    """Server ID of each control plane. Each is a separate property, so that `diff` can tell which
-    server Pulumi is about to replace.
+    """
+    Server ID of each control plane, by node name. Each entry is sent to Pulumi as a separate
+    property. When Pulumi is about to replace a server, only that entry is unknown, which tells
+    `diff` which server it is.
     """
     way_to: Mapping[str, Way] = flattened()
     """
-    IP addresses of each control plane, by node name. Unlike `control_planes`, these stay known to
-    `diff` while Pulumi replaces a server.
+    IP addresses of each control plane, by node name. When Pulumi is about to replace a server,
+    `diff` receives all of `control_planes` as unknown, and reads the addresses from here instead.
     """
     subnet_id: str = ""
-    """Subnet of the control planes."""
+    """ID of the Hetzner subnet that the control planes are in."""
     outside: Sequence[str] = ()
-    """Control planes that are not attached to the subnet, because their creation failed midway."""
+    """
+    Names of the control planes whose servers are not attached to the subnet, for example because
+    the creation of the server failed partway.
+    """
     restore_from: str | None = None
     """The etcd snapshot to restore if no control plane has data."""
     moved_from: Sequence[str] | None = None
-    """Control plane addresses of the cluster from which the snapshot was taken."""
+    """
+    When migrating from another cluster: the addresses of that cluster's control planes. They are
+    used to check that the old cluster is no longer running before its etcd snapshot is restored.
+    """
     contact: str | None = None
-    """Name of the control plane that issues the kubeconfig. None means the first one."""
+    """
+    Name of the control plane from which the kubeconfig is fetched. None means the first control
+    plane.
+    """
 
     def seen(self) -> Seen | None:
         """Return the cluster's servers by node name, or None if Hetzner is unreachable."""
@@ -111,9 +123,11 @@ class BootstrapProps(ClusterAccess):
         return None
 
     def has_leftovers(self) -> bool:
-        """Return whether the project still has the cluster's primary IPs or placement groups.
+        """
+        Return whether the Hetzner project still has the cluster's primary IPs or placement groups.
 
-        Also return True if Hetzner is unreachable.
+        If it does, the token belongs to the right project even though the servers are gone. Also
+        return True if Hetzner is unreachable.
         """
         public = {node.public_address for node in self.control_planes if node.is_public}
         with suppress(OxideError):
@@ -140,11 +154,12 @@ def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
 
 def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
     """
-    Return an error message if the control planes in the state and at Hetzner differ in a way that
-    makes this run unsafe, else None.
+    Compare the control planes in the Pulumi state with the servers that Hetzner lists (`seen`).
+    Return an error message if they differ in a way that makes this run unsafe, else None.
 
-    Missing servers do not prove that the cluster is lost: the token may belong to another project.
-    A refresh with such a token may also have removed existing servers from the state.
+    If Hetzner lists none of the servers, the cluster is not necessarily lost: the token may belong
+    to another project. Conversely, servers may exist but be missing from the state, because an
+    earlier refresh ran with such a token.
     """
     existing = {node.name for node in olds.control_planes if node.is_among(seen)}
     unknown = {node.name for node in news.control_planes if not is_known(node.server_id)}
@@ -171,10 +186,10 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str
 
 def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
     """
-    Return an error message if a control plane's public IP was changed outside Oxide, and this run
-    would therefore create an unused primary IP.
+    Check whether a control plane's public IP was changed at Hetzner, outside Oxide.
 
-    If the IP was changed but the run would create no primary IP, only log a warning.
+    Return an error message if this run would then create a new primary IP that no server uses. If
+    the run would create none, only log a warning about the changed IP, and return None.
     """
     wanted = {node.name: node for node in news.control_planes}
     for old in olds.control_planes:
@@ -205,9 +220,12 @@ def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> 
 
 
 def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
-    """Return an error message if the token belongs to a different Hetzner project, else None.
+    """
+    Return an error message if the Hetzner token belongs to a different project than the cluster,
+    else None.
 
-    That is the case if Hetzner lists none of the control planes although one of them responds.
+    The token is considered wrong if Hetzner lists none of the control planes' servers, although a
+    control plane responds to Talos API requests.
     """
     nodes = recorded.control_planes
     for node in nodes:
@@ -233,7 +251,11 @@ def _set_token(props: BootstrapProps) -> str:
 
 
 def _all_new(olds: BootstrapProps, news: BootstrapProps) -> bool:
-    """Return whether all control plane servers are new. An unknown ID means a new server."""
+    """
+    Return whether none of the control plane servers in `olds` is still used in `news`.
+
+    A server ID that is unknown in the preview counts as a new server.
+    """
     before = {node.server_id for node in olds.control_planes} - {""}
     return bool(before) and before.isdisjoint(node.server_id for node in news.control_planes)
 
@@ -241,7 +263,7 @@ def _all_new(olds: BootstrapProps, news: BootstrapProps) -> bool:
 def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
     """
     Return an error message if so many control plane servers were deleted that etcd has lost its
-    quorum, so that their replacements cannot join. Otherwise return None.
+    quorum, else None. Without a quorum, the recreated control planes could not join etcd.
     """
     if _all_new(olds, news):
         return None
@@ -281,11 +303,12 @@ def lost_quorum(
 
 def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | None:
     """
-    Return an error message if Pulumi is about to replace a control plane that etcd needs.
+    Return an error message if Pulumi is about to replace a control plane's server, and etcd would
+    lose its data or quorum as a result. Otherwise return None.
 
-    Before Pulumi deletes a server in order to replace it, it calls `diff` on each dependent
-    resource, and passes every property that depends on the server as unknown. This function detects
-    that call by an unknown `control_planes`.
+    Before Pulumi deletes a server in order to replace it, it calls `diff` on each resource that
+    depends on the server, and passes the dependent properties as unknown. This function recognizes
+    such a call by `news.control_planes` being unknown, and returns None for any other call.
     """
     if is_known(news.control_planes):
         return None
@@ -342,7 +365,10 @@ def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | No
 
 
 def _missing_quorum(talosctl: Talosctl, nodes: Sequence[Endpoint]) -> list[str]:
-    """Return the reasons why these control planes are not an etcd quorum. Empty if they are."""
+    """
+    Return the reasons why the given control planes alone do not form an etcd quorum, or an empty
+    list if they do.
+    """
     unhealthy, healthy = [], []
     try:
         for node in nodes:

@@ -1,4 +1,7 @@
-"""Arguments shared by control planes and workers, and helpers to declare a node from them."""
+"""
+`ClusterArgs`, the cluster-wide arguments of control planes and workers, and the functions that
+generate a node's machine config and declare its server.
+"""
 
 from collections.abc import Sequence
 from functools import partial
@@ -30,7 +33,8 @@ class ClusterArgs(ClusterFacts):
     """
     The cluster-wide values that go into every node's machine config.
 
-    This is not the argument type of the `Cluster` component, which is `ClusterDict`.
+    Despite the name, these are not the arguments of the `Cluster` component. For those, see
+    `ClusterDict`.
     """
 
     kubernetes_version: pulumi.Input[str]
@@ -52,7 +56,10 @@ class ClusterArgs(ClusterFacts):
     placement_groups: NotRequired[pulumi.Input[bool | None]]
     """Whether new servers join their pool's placement group. Default: true."""
     config_patches: NotRequired[pulumi.Input[Sequence[str]]]
-    """YAML strategic merge patches, applied before those of the role or pool. Default: none."""
+    """
+    Strategic merge patches for the machine config of every node, as YAML. They are applied before
+    the patches that are specific to the control planes or to a worker pool. Default: none.
+    """
 
 
 def machine_configuration(
@@ -83,7 +90,8 @@ def _generated(
     patches: Sequence[pulumi.Input[str]],
 ) -> pulumi.Output[str]:
     documents = worker_documents if machine_type == "worker" else control_plane_documents
-    # Pass on only the fields that the documents use, to avoid copying the secrets.
+    # Pass on only the fields that Oxide's own config documents need, so that the secrets are not
+    # copied.
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
     own = dump(node)
 

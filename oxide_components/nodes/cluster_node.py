@@ -43,7 +43,10 @@ class ClusterNode:
     """
 
     went_down = False
-    """Whether the node has been shut down or rebooted."""
+    """
+    Whether the node has been shut down or rebooted, or that step has begun. If so, `out_of_service`
+    does not uncordon the node after an error.
+    """
 
     def __init__(self, api: KubernetesApi, cluster: DrainInputs, name: str) -> None:
         self.api, self.cluster, self.name, self.urn = api, cluster, name, cluster.urn
@@ -72,14 +75,18 @@ class ClusterNode:
             self.api.set_unschedulable(self.name, True)
 
     def drain(self, found: Placement | None = None, *, comes_back: bool = False) -> bool:
-        """Evict the pods of the cordoned node, and return whether all were evicted.
+        """
+        Evict the pods of the cordoned node, and return whether all were evicted.
 
-        The node is first excluded from Service load balancers: the cloud controller keeps a
-        cordoned node as a target, and health checks take seconds to notice a reboot.
+        Before the eviction, the node is labelled to exclude it from the load balancers of Services.
+        Cordoning does not do that: the cloud controller manager keeps a cordoned node as a target,
+        and the load balancer's health checks take seconds to notice a reboot.
 
         Args:
-            found: Which pods can be rescheduled. If None, all pods are evicted.
-            comes_back: Whether the node only restarts. See `kubernetes.drain`.
+            found: The prediction of which pods can run on other nodes. Pods that it lists as
+                `staying` are not evicted. If None, all pods are evicted.
+            comes_back: Whether the node only restarts instead of being removed. If so, pods without
+                a controller are not evicted.
         """
         api, name, urn = self.api, self.name, self.urn
         found = found or Placement()
@@ -109,9 +116,10 @@ class ClusterNode:
 
     def put_back(self) -> None:
         """
-        Uncordon the node and include it in Service load balancers again.
+        Uncordon the node and include it in the load balancers of Services again.
 
-        This undoes only Oxide's changes, including those that an interrupted run has left behind.
+        Only a cordon or exclusion that Oxide has set is undone, whether in this run or in an
+        earlier, interrupted one. Those set by a user stay.
         """
         node = self._include_in_services()
         if node and node.has_cordon_annotation:
@@ -127,7 +135,7 @@ class ClusterNode:
 
     @property
     def project(self) -> Project:
-        """The cluster's Hetzner project."""
+        """A `Project` for querying and changing the cluster's resources at Hetzner."""
         return Project.of(self.cluster.run, self.cluster.cluster_name)
 
     def server_id(self) -> int | None:

@@ -13,7 +13,10 @@ from oxide_components.kubernetes.conditions import ConditionCheck, NoMatchError,
 from .cluster_node import DrainInputs
 
 NO_MATCH_TIMEOUT = 120.0
-"""Seconds after which a condition that matches no object fails. It probably has a typo."""
+"""
+Seconds after which a `rollout.waitFor` condition fails if it matches no Kubernetes object. Such a
+condition probably has a typo.
+"""
 
 OF_REMOVED_POOL = (
     "A removed pool uses the rollout.waitFor of its last update. To change that, add the pool "
@@ -29,9 +32,11 @@ def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str
     """
     Wait until all `rollout.waitFor` conditions hold at once, each for its `stableFor` duration.
 
-    Call this before cordoning, because storage systems do not rebuild replicas on a cordoned node.
-    The wait is skipped if the node is down: the node may be the reason why a condition is unmet,
-    and draining it does no further harm.
+    Call this before cordoning the node `node_name`. A condition may wait for a storage system to
+    rebuild its replicas, which does not happen on a cordoned node.
+
+    The wait is skipped if that node is not Ready: its outage may be the reason why a condition is
+    unmet, and draining it does no further harm.
     """
     if not cluster.wait_for:
         return
@@ -54,7 +59,11 @@ def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str
 
 
 def warn_of_conditions(api: KubernetesApi, cluster: DrainInputs) -> None:
-    """In a preview, warn about the conditions that are currently unmet, once per cluster."""
+    """
+    In a preview, log a warning for each `rollout.waitFor` condition that is currently unmet.
+
+    Only the first call for a cluster in a run checks the conditions.
+    """
     run = cluster.run.cluster(cluster.cluster_name)
     if run.has_checked_conditions or not (cluster.wait_for and is_known(cluster.wait_for)):
         return
@@ -73,7 +82,10 @@ class _Watch:
         self._empty_since: float | None = None
 
     def reason(self) -> str | None:
-        """Check the condition again. Return why it is not met yet, or None."""
+        """
+        Evaluate the condition now. Return why the wait for it must continue, or None if it has been
+        met for its `stableFor` duration.
+        """
         now, condition = time.monotonic(), self._check.condition
         empty_since, self._empty_since = self._empty_since, None
         try:
@@ -92,7 +104,12 @@ class _Watch:
         return None
 
     def exceeded_limit(self) -> float | None:
-        """Return the timeout that has expired, or None. A condition that is met never times out."""
+        """
+        Return the length in seconds of the timeout that this condition has exceeded, or None.
+
+        That is `NO_MATCH_TIMEOUT` if the condition matches no object, or else the condition's own
+        timeout. A condition that is currently met never times out.
+        """
         now, timeout = time.monotonic(), self._check.condition.timeout
         if self._empty_since is not None and now - self._empty_since >= NO_MATCH_TIMEOUT:
             return NO_MATCH_TIMEOUT

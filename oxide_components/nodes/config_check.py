@@ -1,4 +1,7 @@
-"""Validate the machine configs of a component that is used without `Cluster`."""
+"""
+The `ConfigCheck` resource, which validates the machine configs of control planes or a worker pool
+that a program declares directly, without the `Cluster` component.
+"""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -40,9 +43,10 @@ class ConfigCheckProps(ValidatedProps):
 
 class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
     """
-    Validates machine configs in `check`.
+    Validates machine configs in `check`, which Pulumi calls in every preview and update.
 
-    The resource never needs an update, because Pulumi records changed inputs even without one.
+    The resource never reports a diff. It does not need to, because Pulumi saves changed inputs in
+    the state even if there is no update.
     """
 
     def filled(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> ConfigCheckProps:
@@ -50,8 +54,8 @@ class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
 
     def check(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> Iterable[str]:
         if olds is None and _may_have_server(news):
-            # The servers were created by an Oxide release without this resource, so validate their
-            # configs as those of existing nodes.
+            # This resource is new but the servers may already exist, because an older Oxide release
+            # created them. Validate their configs with the rules for existing nodes.
             olds = ConfigCheckProps()
         return config_refusals(olds, news, news.component, warn=True)
 
@@ -66,7 +70,7 @@ def _may_have_server(props: ConfigCheckProps) -> bool:
 
 
 class ConfigCheck(Resource[ConfigCheckProps], life_cycle=ConfigCheckLifeCycle):
-    """Completes once the machine config of a component's nodes has passed validation."""
+    """A resource that fails the run if the machine config of a component's nodes is invalid."""
 
 
 def after_config_check(
@@ -76,7 +80,12 @@ def after_config_check(
     node: NodeFacts,
     patches: Sequence[pulumi.Input[str]],
 ) -> pulumi.ResourceOptions:
-    """Declare a component's `ConfigCheck`, and return `opts` with a dependency on it."""
+    """
+    Declare a `ConfigCheck` resource, which validates the component's machine config.
+
+    Return `opts` with an added dependency on that resource, so that servers declared with the
+    returned options are created only after the validation.
+    """
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
     argument = "cluster" if node.pool == CONTROL_PLANE_POOL else "join"
 

@@ -1,7 +1,8 @@
 """
-Send the machine configs that a preview generates to the `oxide config` command.
+Send the generated machine configs to the `oxide config` command.
 
-This works even before the cluster exists.
+That command runs a Pulumi preview to obtain the configs, so it works even before the cluster
+exists.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -18,8 +19,8 @@ from oxide_components.talos.throwaway_secrets import throwaway_secrets
 
 Generate = Callable[[Any, NodeFacts, Sequence[pulumi.Input[str]]], pulumi.Output[str]]
 """
-A function that generates a machine config from the cluster's arguments, the node's own values and
-the node's patches.
+A function that generates a machine config. Its arguments are the cluster-wide values
+(`ClusterArgs`), the node-specific values (`NodeFacts`) and the node's config patches.
 """
 
 
@@ -77,7 +78,10 @@ def reported(
 
 
 class _Inputs:
-    """Resolves inputs, and collects the values of the secret ones."""
+    """
+    Resolves Pulumi inputs to plain values. The values of secret inputs are also collected in
+    `secrets`, so that `oxide config` can mask them.
+    """
 
     def __init__(self) -> None:
         self.secrets: list[Any] = []

@@ -2,9 +2,12 @@
 Prevent the deletion of a server until its node has been removed from the cluster.
 
 The `Roster` resource drains and removes nodes, and normally Pulumi deletes nothing if that fails.
-But with `--continue-on-error` Pulumi would delete the servers of undrained nodes, and with
-`--target` it may skip `Roster` altogether. In these cases the deletion of the `Node` resource
-fails, so Pulumi keeps the server that the `Node` depends on.
+But with `--continue-on-error` Pulumi would go on to delete the servers of undrained nodes, and with
+`--target` it may skip `Roster` altogether.
+
+This module therefore tracks which nodes still have to be removed. Each node has an Oxide resource
+of type `Node`, which depends on the server and so is deleted first. Its deletion calls
+`refuse_deletion` and fails for such a node, which makes Pulumi keep the server.
 """
 
 from collections.abc import Iterable
@@ -17,8 +20,11 @@ def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
     """
     Block the deletion of the named nodes' servers until `allow_deletion` is called for them.
 
-    The call also records that this run includes `Roster`, the resource that removes nodes. It does
-    nothing in `pulumi destroy`, which deletes all servers without draining them.
+    Any call, even without names, also records that this run includes `Roster`, the resource that
+    removes nodes. In a run without `Roster`, `refuse_deletion` rejects every deletion.
+
+    In `pulumi destroy` this function does nothing, because a destroy deletes all servers without
+    draining them.
     """
     if run.has_program:
         run.has_roster = True
@@ -26,7 +32,10 @@ def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
 
 
 def allow_deletion(run: Run, names: Iterable[str]) -> None:
-    """Allow the deletion of the named nodes, once they have been removed from the cluster."""
+    """
+    Allow Pulumi to delete the servers of the named nodes. Call this after the nodes have been
+    removed from the cluster.
+    """
     run.departing.difference_update(names)
 
 
@@ -36,7 +45,9 @@ def is_blocked(run: Run, names: Iterable[str]) -> bool:
 
 
 def refuse_deletion(run: Run, name: str) -> None:
-    """Raise OxideError if the node may still be part of the cluster."""
+    """
+    Raise OxideError to stop the deletion of a server whose node may still be part of the cluster.
+    """
     if name in run.departing or (run.has_program and not run.has_roster):
         raise OxideError(
             f"{name} has not been removed from the cluster, so its server was not deleted; run "

@@ -44,9 +44,12 @@ class Membership:
         return not etcd.unhealthy_reasons(self.talosctl, [me])
 
     def end(self, *, by_itself: bool) -> None:
-        """Remove the node's etcd member, if it has one.
+        """
+        Remove the node's etcd member, if it has one.
 
-        With `by_itself`, first run `etcd leave` on the node, which hands over the leadership.
+        If `by_itself` is true, first try `talosctl etcd leave` on the node itself, which lets the
+        member hand over etcd's leadership. Otherwise, or if that fails, remove the member through
+        one of the remaining control planes.
         """
         name = self.node.name
 

@@ -34,14 +34,18 @@ def foresee(
     ended_pools: Iterable[str] = (),
     after_repairs: bool = False,
 ) -> None:
-    """Warn about pods that a removal affects, or raise if they cannot be rescheduled.
+    """
+    In a preview, warn about the pods that are affected by removing the `leaving` nodes. Raise
+    LeftBehindError if pods cannot be rescheduled or would lose their data.
 
     Args:
-        wanted: The inputs of this run, which can have new `rollout.waitFor` conditions.
+        recorded: The cluster's endpoints and credentials from the state.
+        wanted: The inputs of this run. Their `rollout.waitFor` conditions are checked.
         coming: Nodes that are created or restarted before the removal.
         staying: Existing nodes that remain.
-        after_repairs: Whether the update first repairs the other nodes. If so, pods that cannot
-            move yet only cause a warning.
+        ended_pools: Names of the autoscaled pools that this run removes.
+        after_repairs: Whether the update repairs the other nodes before the removal. If so, pods
+            that cannot be rescheduled yet only cause a warning.
     """
     urn, cluster = recorded.urn, recorded.cluster_name
     change = Change(

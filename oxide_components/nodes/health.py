@@ -19,8 +19,9 @@ COMPONENTS = frozenset({"kube-apiserver", "kube-controller-manager", "kube-sched
 
 _LEASE_INTERVAL = timedelta(seconds=9.5), timedelta(seconds=11)
 """
-The shortest and longest time between two lease renewals of a kubelet that keeps running. A restart
-breaks this rhythm, because a kubelet renews its lease as soon as it starts.
+The lower and upper bound for the time between two lease renewals of a continuously running kubelet.
+An interval outside these bounds suggests a restart, because a kubelet renews its lease as soon as
+it starts.
 """
 
 _TALOS_MARKS = "talos.dev/"
@@ -28,13 +29,15 @@ _TALOS_MARKS = "talos.dev/"
 
 
 class Health:
-    """Health checks for the nodes of one cluster. Each returns a reason, or None if it passes.
+    """
+    Health checks for the nodes of one cluster. Each check returns a message that says why it
+    failed, or None if it passes.
 
     A node is *down* if it is not Ready, or if it is a control plane whose API server or etcd member
     is unhealthy. It is *healthy* if it is not down, its pod network is up, and its static pods run
     the current config.
 
-    A check raises ApiUnavailableError or TalosError if it cannot get the information.
+    A check raises ApiUnavailableError or TalosError if it cannot query Kubernetes or Talos.
     """
 
     def __init__(
@@ -68,7 +71,10 @@ class Health:
         return self._api.not_ready_reason(server_url(self._control_planes[name].public_address))
 
     def etcd_reason(self, *names: str) -> str | None:
-        """Return why these nodes are not all voting etcd members with one leader, or None."""
+        """
+        Return None if the named control planes are all voting etcd members that agree on one
+        leader. Otherwise return a message that describes the problem.
+        """
         nodes = [self._control_planes[name] for name in names]
         reasons = etcd.unhealthy_reasons(self._talosctl, nodes)
         return f"etcd: {'; '.join(reasons)}" if reasons else None
@@ -83,14 +89,16 @@ class Health:
 
     def sign_of_life(self, name: str, reported_at: str | None = None) -> Callable[[], str | None]:
         """
-        Return a check function that passes once the kubelet has renewed its lease.
+        Return a function for polling whether a node's kubelet is alive. The function returns None
+        once the kubelet has renewed its lease, and until then a reason to keep waiting.
 
-        Only renewals after the function's first call count. The Ready condition is not enough: it
-        stays true for most of a minute after a kubelet loses its connection.
+        Only renewals after the function's first call count. The lease is used because the Ready
+        condition stays true for most of a minute after a kubelet loses its connection.
 
-        If a config change can restart the kubelet, pass the time of the kubelet's last status
-        report as `reported_at`. A crash-looping kubelet renews its lease at each start, so the
-        check then requires a new status report, or three renewals at the regular interval.
+        After a config change that can restart the kubelet, pass the time of the kubelet's last node
+        status update as `reported_at`. One renewal is then not enough, because a crash-looping
+        kubelet also renews its lease at each start. The function instead requires a new status
+        update, or three renewals at the regular interval.
         """
         leases: list[str | None] = []
 
@@ -105,7 +113,10 @@ class Health:
         return reason
 
     def outdated_reason(self, name: str) -> str | None:
-        """Return why a static pod is not ready or runs an outdated config, or None."""
+        """
+        Check the static pods of a control plane. Return a message if one is missing, is not ready
+        or still runs an outdated config, else None.
+        """
         node = self._control_planes[name]
         listing = ask(self._talosctl, node, "get", "staticpods", "-o", "yaml", timeout=30)
         for document in go_yaml.load_all(listing):

@@ -15,17 +15,21 @@ _CREDENTIALS: Final = frozenset({"machine_secrets", "kubeconfig", "talosconfig",
 
 class JoinArgs(ClusterArgs):
     """
-    The data that `WorkerPool` needs to join a cluster, as returned by `Cluster.join`.
+    The settings and credentials that a `WorkerPool` needs to join a cluster, as returned by
+    `Cluster.join`.
 
-    A stack can export this data for other programs. If `control_planes`, `kubeconfig` and
-    `talosconfig` are missing, a pool only creates servers, and does not update or drain its nodes.
-    For the pools in its own settings, `Cluster` does the updates and drains itself.
+    A stack can export them, so that other Pulumi programs can add pools. If `control_planes`,
+    `kubeconfig` and `talosconfig` are omitted, the pool only creates servers, and does not update
+    or drain its nodes. Pools that are defined in a `Cluster`'s own settings are updated and drained
+    by that `Cluster`.
     """
 
     location: pulumi.Input[str]
     """Default Hetzner location for worker pools."""
     subnet_id: pulumi.Input[str]
-    """ID of the worker subnet. Hetzner assigns the IP addresses in it."""
+    """
+    ID of the Hetzner subnet for workers. Hetzner assigns each worker a private IP address from it.
+    """
     firewall_ids: pulumi.Input[Sequence[pulumi.Input[int]]]
     """IDs of the firewalls to attach to new servers."""
     images: pulumi.Input[Images]
@@ -36,8 +40,9 @@ class JoinArgs(ClusterArgs):
     """Whether new servers get a public IPv6 network in addition to IPv4. Default: true."""
     identity: NotRequired[pulumi.Input[str]]
     """
-    URN of the cluster's `ClusterIdentity` resource. If a run deletes that resource along with the
-    pool, the whole cluster is being deleted, so the workers are not drained.
+    URN of the cluster's `ClusterIdentity` resource, which exists as long as the cluster does. If a
+    run deletes both that resource and the pool, the whole cluster is being deleted, so the workers
+    are not drained.
     """
     control_planes: NotRequired[pulumi.Input[Sequence[Mapping[str, pulumi.Input[str]]]]]
     """The `name`, `private_address` and `public_address` of each control plane."""
@@ -48,21 +53,31 @@ class JoinArgs(ClusterArgs):
     drain_timeout: NotRequired[pulumi.Input[int]]
     """Timeout in seconds for draining one node."""
     wait_for: NotRequired[pulumi.Input[Sequence[Mapping[str, Any]]]]
-    """The entries of `rollout.waitFor`, with names in snake_case."""
+    """
+    Conditions that must hold before a node is drained: the entries of the `rollout.waitFor`
+    setting, with their keys in snake_case.
+    """
     node_timeout: NotRequired[pulumi.Input[int]]
     """Seconds to wait for a node to become healthy after it is created, changed or restarted."""
     pools: NotRequired[pulumi.Input[Sequence[str]]]
-    """Names of the pools that the stack manages."""
+    """
+    Names of the worker pools that are defined in the cluster's own settings. A pool that joins the
+    cluster must have a different name.
+    """
     held: NotRequired[pulumi.Input[str]]
-    """Name of the setting that pauses Talos upgrades. Empty if they are not paused."""
+    """
+    Name of the setting that currently pauses Talos and Kubernetes upgrades, such as
+    `rollout.pause`. Empty if upgrades are not paused.
+    """
 
 
 def separate_fields(join: pulumi.Input[JoinArgs]) -> JoinArgs:
     """
-    Split `join` into one output per field. Only the fields that hold credentials stay secret.
+    If `join` is a single output, split it into one output per field. Only the fields that can hold
+    credentials stay secret.
 
-    A `join` from another stack is a single secret output. Without the split, previews would hide
-    all details of the new servers.
+    A `join` that is read from another stack is one secret output. Without the split, every value
+    derived from it would be secret too, and previews would hide all details of the new servers.
     """
     if isinstance(join, Mapping):
         return join

@@ -16,7 +16,10 @@ class NodeInfo(TypedDict):
     """One node of a cluster. Role and pool are plain values, and the addresses are outputs."""
 
     resource_name: str
-    """Pulumi name of the node's resources, such as `cluster-worker-1`."""
+    """
+    The Pulumi resource name of the node's server, such as `cluster-worker-1`. The names of the
+    node's other resources are derived from it.
+    """
     name: pulumi.Input[str]
     """
     The server name, which is also the hostname and the Kubernetes node name. It is a plain string,
@@ -40,8 +43,8 @@ class NodeInfo(TypedDict):
     """The reverse DNS resources of the node's public IPs. Default: none."""
     lacks: NotRequired[pulumi.Output[ServerDrift]]
     """
-    The labels, firewalls and other properties that the server should have but lacks, according to
-    the Pulumi state. Default: none.
+    The server's drift according to the Pulumi state: the network attachment, firewalls, labels or
+    name that Oxide has to restore. Default: none.
     """
     server_type: pulumi.Input[str]
     """The desired Hetzner server type. An existing server may still have a different one."""

@@ -28,9 +28,10 @@ class Observed:
     """
     One node's state at one point in time.
 
-    A field that is None is unknown. It never means that the value is unchanged or was deleted. Each
-    `with_` method returns a copy with the data from one source, such as Talos or Kubernetes. If
-    that source is unreachable, the copy has the error in `silent`.
+    A field is None if its value is unknown. None never means that the value is unchanged or was
+    deleted. Each `with_*` method returns a copy with added data from one source, such as Talos or
+    Kubernetes. If Talos or Kubernetes is unreachable, the copy holds the error message in its
+    `silent` field instead.
     """
 
     name: str
@@ -43,7 +44,10 @@ class Observed:
     """The node's running machine config. It contains the cluster's secrets."""
     talos_version: str | None = None
     schematic: str | None = None
-    """The schematic ID. Empty for an image that is not from the Image Factory."""
+    """
+    The Image Factory schematic ID of the running Talos image. Empty if the image is not from the
+    Image Factory.
+    """
 
     is_voting: bool | None = None
     """Whether a control plane is a healthy, voting etcd member."""
@@ -57,11 +61,14 @@ class Observed:
     """When the kubelet last renewed its lease."""
 
     silent: Mapping[str, str] = field(default_factory=dict)
-    """The error from each unreachable source, keyed by "Talos" or "Kubernetes"."""
+    """The error message of each API that could not be reached, keyed by "Talos" or "Kubernetes"."""
 
     @property
     def down_reason(self) -> str | None:
-        """The reason why the node is known to be down. None does not mean that it is healthy."""
+        """
+        A message that says why the node is down, or None if nothing observed so far shows that it
+        is. None does not prove that the node is healthy.
+        """
         if self.power in (Power.OFF, Power.GONE):
             return f"its server is {self.power}"
         if self.is_voting is False:

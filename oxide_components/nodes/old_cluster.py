@@ -1,4 +1,6 @@
-"""Check that the cluster from which an etcd snapshot was taken is no longer running.
+"""
+Before an etcd snapshot is restored into a new cluster, check that the old cluster, from which the
+snapshot was taken, is no longer running.
 
 If both clusters ran, they would compete for the same volumes and load balancers.
 """
@@ -17,15 +19,22 @@ from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project, public_address
 
 ANSWER_TIMEOUT = 3.0
-"""Timeout in seconds for probing an old control plane. Short, because previews wait for it."""
+"""
+Timeout in seconds for connecting to a control plane of the cluster from which the etcd snapshot was
+taken. It is short, because the check also runs in previews.
+"""
 
 
 def running_refusal(
     run: Run, cluster_name: str, addresses: Sequence[str], own: Sequence[str]
 ) -> str | None:
-    """Return an error message if a control plane of the old cluster is still running, else None.
+    """
+    Return an error message if the cluster from which the etcd snapshot was taken still has a
+    running control plane, else None.
 
-    Addresses in `own` are skipped, because a new control plane can reuse an old IP address.
+    `addresses` are the addresses of that old cluster's control planes. Those that are also in
+    `own`, the new cluster's addresses, are skipped, because a new control plane can reuse an old
+    IP.
     """
     servers = {}
     with suppress(OxideError):
@@ -53,9 +62,11 @@ def running_refusal(
 
 
 def _answers(address: str) -> bool:
-    """Return whether the Talos port completes a TLS handshake.
+    """
+    Return whether a TLS handshake with the Talos API port at `address` succeeds.
 
-    A TCP connection is not enough, because a load balancer without targets accepts that too.
+    A TCP connection alone would prove nothing, because a load balancer accepts connections even if
+    it has no targets.
     """
     anybody = ssl.create_default_context()
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE

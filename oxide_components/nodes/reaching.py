@@ -20,7 +20,10 @@ NEVER_UP = (
 
 
 def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[list[Endpoint], str]:
-    """Return the control planes whose Talos API responds, and the errors of the others."""
+    """
+    Return the control planes whose Talos API responds, and one string with the error messages of
+    those that do not.
+    """
     found, reasons = [], []
     for node in control_planes:
         try:
@@ -44,9 +47,11 @@ def fresh_kubeconfig(
 def working_api(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], cluster_name: str, names: Sequence[str]
 ) -> KubernetesApi:
-    """Return a client for a Kubernetes API that responds, or raise UntouchedError.
+    """
+    Return a Kubernetes API client, after checking that the API responds.
 
-    `names` are the nodes to mention in the error.
+    Raise UntouchedError if it does not. `names` are the nodes that are being removed or added back,
+    and are used only in the error message.
     """
     try:
         api = KubernetesApi(fresh_kubeconfig(talosctl, control_planes, cluster_name, 30))

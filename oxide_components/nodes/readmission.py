@@ -26,10 +26,11 @@ RETURN_TIMEOUT = 900.0
 
 def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
     """
-    Return nodes to service after their removal was reverted.
+    Return the named nodes to service after the user has reverted the scale-down that removed them.
 
-    A node that the removal has already taken out of etcd or shut down is rebuilt. If it were only
-    powered on, it would boot with the config and Kubernetes version that it was created with.
+    If a node has already been removed from etcd, or wiped and powered off, its server is rebuilt
+    with the current machine config. Only powering it on is not enough: it would boot with the
+    config and Kubernetes version from the time when the server was created.
     """
     with cluster.locked() as talosctl:
         reachable, silence = answering(talosctl, cluster.control_planes)
@@ -61,7 +62,8 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
     if (has_left_etcd or _was_shut_down(node, machine)) and not placement(node.api, [name]).erased:
         _renew(node, talosctl, machine)
     elif node.project.power(name, on=True) or not node.api.node(name) or machine.silent_reason():
-        # The node's own update waits for it later, and fails if it stays down.
+        # Mark the node's update as unfinished, so that its `Node` resource waits for it later in
+        # this run, and fails if it stays down.
         _give_turn(node)
     node.put_back()
     if me:
@@ -70,9 +72,10 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
 
 def _was_shut_down(node: ClusterNode, machine: TalosNode) -> bool:
     """
-    Return whether a node removal has cordoned, reset and powered off this node.
+    Return whether an earlier removal has wiped and powered off this node.
 
-    It is not enough that the node is unreachable: it may have crashed with its data intact.
+    That is assumed if the server is off and the Node object is cordoned or deleted. Being
+    unreachable is not enough, because the node may have crashed with its data intact.
     """
     found = node.api.node(node.name)
     if found and not found.is_cordoned:
@@ -100,12 +103,13 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
         raise OxideError(f"{name} has to be rebuilt; run `pulumi up` without --target")
     log_info(node.urn, f"{name} was already removed from the cluster: rebuilding its server")
     rebuild(node, talosctl, image_id=wanted.image_id, config=wanted.config)
-    # Have its `Node` resource check it later in this run: the image may have an older Talos.
+    # Mark the node's update as unfinished, so that its `Node` resource checks it later in this run:
+    # the image may contain an older Talos version.
     _give_turn(node)
     server = node.project.by_node().get(name)
     if server and server.server_type.name not in (wanted.server_type, *wanted.fallback_types):
-        # The old server type may prevent it from joining, and only its `Node` update changes the
-        # type.
+        # Do not wait for the node. Its outdated server type may prevent it from joining, and the
+        # type is changed only later, by the update of its `Node` resource.
         return
     health = Health(talosctl, node.api, cluster.control_planes)
     wait_for(
@@ -118,7 +122,12 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
 
 
 def _worker_address(node: ClusterNode) -> str:
-    """Return a worker's IP in the control planes' network. A server can be in several networks."""
+    """
+    Return a worker's private IP address, or "" if it is not in the cluster's network.
+
+    A server can be attached to several networks. The cluster's network is recognized as the one
+    that the control planes are in.
+    """
     addresses = {one.private_address for one in node.cluster.control_planes}
     servers = node.project.by_node()
     links = [link for server in servers.values() for link in server.private_net]

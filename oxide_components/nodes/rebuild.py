@@ -45,19 +45,24 @@ class _Plan:
 
 def refuse_rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str) -> None:
     """
-    Check that the node can be rebuilt, without changing anything. Call this before the drain.
+    Run the preliminary checks of `rebuild` without changing anything, and raise UntouchedError if
+    the node cannot be rebuilt.
 
-    Raises UntouchedError if one of the checks of `rebuild` fails.
+    Call this before draining the node, to avoid a needless drain.
     """
     _plan(node, talosctl, image_id, config)
 
 
 def rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str) -> None:
-    """Erase the disk of an unreachable, wiped or drained node, and boot it from an image.
+    """
+    Erase the disk of an unreachable, wiped or drained node, and boot it from an image.
 
-    This does not need the Kubernetes API, and is safe to repeat after an interruption. The caller
-    must check for local volumes first, and afterwards wait for the node and uncordon it. The
-    Kubernetes versions in `config` are replaced with the running ones.
+    The node boots with `config`, in which the Kubernetes versions are replaced with those that the
+    cluster currently runs. The rebuild does not need the Kubernetes API, and is safe to repeat
+    after an interruption.
+
+    Before the call, the caller must check that the node has no local volumes. After the call, the
+    caller must wait for the node and uncordon it.
 
     Raises UntouchedError if a check fails before anything is changed.
     """
@@ -85,7 +90,13 @@ def take_down(node: ClusterNode, server: BoundServer, membership: Membership | N
 
 
 def erasable(node: ClusterNode, talosctl: Talosctl) -> tuple[BoundServer, Membership | None]:
-    """Return a node's server and etcd membership. Raise if its disk must not be erased."""
+    """
+    Check that a node's disk can be erased, and return its server and its etcd `Membership` (None
+    for a worker).
+
+    Raise OxideError if the server is missing or protected, or if etcd has no quorum without the
+    node.
+    """
     server, me = _server(node), _endpoint(node)
     staying = _healthy_majority(node, talosctl, me)
     return server, Membership(talosctl, me, staying, node.urn) if me else None
@@ -137,7 +148,10 @@ def _image(node: ClusterNode, server: BoundServer, image_id: str) -> BoundImage:
 def _healthy_majority(
     node: ClusterNode, talosctl: Talosctl, me: Endpoint | None
 ) -> Sequence[Endpoint]:
-    """Return the other healthy control planes. Raise if they are not an etcd quorum."""
+    """
+    Return the control planes, other than `node`, whose etcd members are healthy. Raise OxideError
+    if they do not form a quorum within `QUORUM_TIMEOUT`.
+    """
     others = [one for one in node.cluster.control_planes if one != me]
     if not others:
         raise OxideError(
@@ -173,8 +187,9 @@ def _matched(
     talosctl: Talosctl, config: str, healthy: Sequence[Endpoint], *, is_control_plane: bool
 ) -> str:
     """
-    Return `config` with its Kubernetes versions replaced by those that a healthy control plane
-    runs.
+    Return the machine config `config` with the Kubernetes versions that the cluster currently runs.
+
+    The versions are copied from the live machine config of the first control plane in `healthy`.
     """
     model = healthy[0]
     live = TalosNode(talosctl, model.name, model.private_address, healthy).config()

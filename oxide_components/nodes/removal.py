@@ -34,7 +34,12 @@ from .health import Health
 from .reaching import NEVER_UP, answering, working_api
 
 DEAD_AFTER = 20.0
-"""Seconds without a response after which a node counts as dead."""
+"""
+Seconds to wait for the Talos API of a node that is being removed. If it does not respond in that
+time, the node is treated as dead and is removed without a reset.
+
+The same timeout applies to the health check of the remaining control planes.
+"""
 
 RESET_TIMEOUT = 180.0
 """Seconds to wait for a node to wipe its disk and power off."""
@@ -42,10 +47,11 @@ RESET_TIMEOUT = 180.0
 
 class ProtectedError(UntouchedError):
     """
-    Deletion protection is enabled at Hetzner, or could not be checked.
+    Nodes cannot be removed, because their Hetzner resources have delete protection or are still in
+    use. Also raised if that check fails because Hetzner is unreachable.
 
-    This error always stops the deletion of a pool, whereas an unreachable cluster may only cause a
-    warning.
+    When a whole pool is deleted, this error always fails the run, whereas an unreachable cluster
+    may only cause a warning.
     """
 
 
@@ -61,10 +67,12 @@ def remove_nodes(
     recorded: Sequence[Endpoint],
     staying: Sequence[PlannedNode] = (),
 ) -> None:
-    """Remove nodes from the cluster. Raise an error that lists each node that failed, and why.
+    """
+    Remove nodes from the cluster. If any removal fails, raise an OxideError that lists each failed
+    node and the reason.
 
     Args:
-        recorded: The control planes of the last run.
+        recorded: The control planes in the Pulumi state, including those that are being removed.
         staying: Existing nodes that remain.
     """
     if not (names := [node.name for node in removed]):
@@ -103,9 +111,12 @@ def _ready_to_leave(
     recorded: Sequence[Endpoint],
     change: Change,
 ) -> list["RemovedNode"]:
-    """Run the checks for a removal, and return the nodes in removal order.
+    """
+    Check that the nodes can be removed safely, and return them in the order of their removal.
 
-    Raise unless the remaining control planes respond and keep quorum, and all pods can move.
+    Raise if no remaining control plane responds, if etcd would lose its quorum, or if pods cannot
+    be rescheduled. If etcd was never bootstrapped, only power the nodes off and return an empty
+    list.
     """
     removed, project = leaving_order(removed), Project.of(cluster.run, cluster.cluster_name)
     names = [node.name for node in removed]
@@ -129,7 +140,8 @@ def _ready_to_leave(
         )
     api = working_api(talosctl, reachable, cluster.cluster_name, names)
     if control_planes := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]:
-        # Check unreachable ones too: removing an etcd member needs all remaining ones healthy.
+        # Include the unreachable control planes in the health check: an etcd member can only be
+        # removed while all remaining members are healthy.
         reachable += [node for node in staying if node not in reachable]
         _refuse_unhealthy(talosctl, api, control_planes, reachable)
     refuse_left_behind(api, names, change, cluster.urn)
@@ -163,10 +175,12 @@ def _refuse_without_server(
     recorded: Sequence[Endpoint],
 ) -> None:
     """
-    Raise if control planes are being removed while one that remains has no server.
+    Raise UntouchedError if control planes are being removed while a remaining control plane has no
+    server.
 
-    etcd needs the remaining control plane for the removal, but Pulumi creates servers only after
-    removals. The user therefore has to recreate the server in a separate run first.
+    Removing an etcd member requires all remaining members to be healthy. But Oxide removes nodes
+    before Pulumi creates any server, so the user has to recreate the missing server in a separate
+    run first.
     """
     if not (names := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]):
         return
@@ -212,7 +226,12 @@ def _refuse_unhealthy(
 
 @contextmanager
 def _cordoned(nodes: Sequence["RemovedNode"], urn: str | None) -> Iterator[None]:
-    """Cordon all nodes at once, so that no pod is evicted twice. Uncordon them on an exception."""
+    """
+    Cordon all the nodes before the `with` block, and uncordon them if the block raises.
+
+    Cordoning them together keeps evicted pods from moving to another node that is about to be
+    drained.
+    """
 
     def put_back() -> None:
         for node in nodes:
@@ -226,9 +245,9 @@ def _cordoned(nodes: Sequence["RemovedNode"], urn: str | None) -> Iterator[None]
 
 def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
     """
-    Remove the nodes one at a time, and return an error message for each that failed.
+    Remove the nodes one at a time, and return an error message for each node that was not removed.
 
-    If the removal of one control plane fails, the remaining control plane removals are skipped.
+    If the removal of a control plane fails, no further control planes are removed.
     """
     failures: list[str] = []
     stop = ""
@@ -251,7 +270,8 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
     for node in nodes:
         if not node.is_control_plane:
             leave(node)
-    # Remove unhealthy members first: they increase the votes needed for quorum, but cast none.
+    # Remove unhealthy etcd members first: they count towards the size of the quorum, but do not
+    # vote.
     for node in sorted((one for one in nodes if one.is_control_plane), key=RemovedNode.votes):
         if not leave(node):
             stop = stop or f"{node.name} could not be removed"
@@ -280,7 +300,10 @@ class RemovedNode(ClusterNode):
             Membership(talosctl, planned, staying, self.urn) if self.is_control_plane else None
         )
         self._address = planned.private_address
-        """The private IP. Empty for a worker until it is read from the Node object."""
+        """
+        The node's private IP address. A worker has no static address, so for a worker this is empty
+        until `leave` reads it from the Node object.
+        """
 
     def leave(self, change: Change) -> None:
         """Drain the node, wipe its disk, power it off and delete its Node object.
@@ -326,10 +349,12 @@ class RemovedNode(ClusterNode):
 
     def _lives(self) -> bool:
         """
-        Return whether this node responds at its IP address.
+        Return whether the Talos API at the node's private IP address responds and belongs to this
+        node.
 
-        Hetzner reassigns the IP addresses of deleted servers. For a worker, the responding machine
-        must therefore have the boot ID that the Node object reports.
+        Hetzner reassigns the IP addresses of deleted servers, so a different machine may respond at
+        a worker's address. For a worker, the machine's boot ID must therefore match the one in the
+        Node object.
         """
         log_progress(self.urn, f"waiting for {self.name} to respond")
         if not comes_true(self.answers, DEAD_AFTER):
@@ -353,15 +378,18 @@ class RemovedNode(ClusterNode):
         return False
 
     def _reset(self, *, graceful: bool) -> bool:
-        """Run `talosctl reset` to wipe and power off the node. Return whether it was accepted."""
+        """
+        Run `talosctl reset` to wipe and power off the node. Return whether Talos accepted the
+        request.
+        """
         stop_if_interrupted("wiping its disk")
         log_progress(self.urn, f"wiping the disk of {self.name}")
         try:
             # Retrying through other control planes is safe, because a reset can be repeated.
             self._machine().ask(
                 "reset",
-                # A graceful reset drains again, and would wait for the pods that Oxide left
-                # running.
+                # A graceful reset makes Talos drain the node again. After a partial drain, Talos
+                # would wait for the pods that Oxide left running.
                 f"--graceful={str(graceful).lower()}",
                 "--reboot=false",
                 "--system-labels-to-wipe=STATE",

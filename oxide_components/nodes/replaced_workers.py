@@ -1,4 +1,9 @@
-"""Remove replaced workers from the cluster once their replacements are Ready."""
+"""
+The `ReplacedWorkers` resource, which removes old workers once the new workers are Ready.
+
+If one run both adds and removes workers, the removal of the old ones is deferred to this resource,
+so that their pods can move to the new ones.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -24,31 +29,42 @@ from .removal import ProtectedError, remove_nodes
 @record
 class ReplacedWorkersProps(DrainInputs):
     """
-    The workers to remove after their replacements are Ready.
+    The old workers to remove once the new workers are Ready, and the credentials to do so.
 
-    During a refresh, the `Node` resources also take the cluster's credentials from these
-    properties.
+    The credentials have a second use. Oxide's per-node `Node` resources do not store credentials in
+    their own state, so during a refresh they use the ones that are stored here.
     """
 
     nodes: Sequence[PlannedNode] = ()
-    """The replaced workers, from `Roster.superseded`."""
+    """
+    The old workers to remove. The list comes from the `superseded` output of the `Roster` resource.
+    """
     pool: Sequence[PlannedNode] = ()
     """
-    All workers of a pool that is declared separately from its cluster. Deleting this resource
-    removes them from the cluster.
+    All workers of the pool, if this resource belongs to a `WorkerPool` that can be deleted without
+    its cluster. Empty otherwise. Deleting this resource removes these workers from the cluster.
     """
 
 
 class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
-    """Removes replaced workers. Pulumi deletes their servers at the end of a successful run."""
+    """
+    Drains and removes old workers after new ones have replaced them. Pulumi deletes the old
+    workers' servers at the end of a successful run.
+    """
 
     tells_changes = True
 
     def diff(self, olds: ReplacedWorkersProps, news: ReplacedWorkersProps) -> bool:
-        """Return whether workers have to be removed, and preview the effect on their pods."""
+        """
+        Return True if there are old workers to remove, or if the list of the pool's workers
+        changed.
+
+        If workers will be removed, also report how that affects their pods.
+        """
         names = {node.name for node in news.nodes} if is_known(news.nodes) else set()
-        # Workers with the same names can be replaced a second time, which leaves the list
-        # unchanged. So also update if `Roster` has blocked their deletion in this run.
+        # An unchanged list does not prove that there is nothing to do: workers with the same names
+        # can be added back and replaced again. In that case, `Roster` has blocked the deletion of
+        # their servers in this run.
         if news.nodes == olds.nodes and not departures.is_blocked(news.run, names):
             departures.allow_deletion(news.run, names)
             return olds.pool != news.pool
@@ -58,18 +74,22 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:
         """
-        Remove the replaced workers. On creation there are usually none, unless the stack's first
-        run was interrupted.
+        Remove the old workers in `props.nodes` from the cluster.
+
+        When the resource is first created, the list is usually empty. It can have entries if the
+        stack's first run was interrupted.
         """
         remove_nodes(props.nodes, props, recorded=props.control_planes)
         return props
 
     def delete(self, props: ReplacedWorkersProps) -> None:
         """
-        Remove all workers of a separately declared pool from the cluster, before Pulumi deletes
-        their servers.
+        When a `WorkerPool` is deleted without its cluster, remove all its workers from the cluster
+        before Pulumi deletes their servers.
 
-        In `pulumi destroy`, an unreachable cluster only causes a warning.
+        If the cluster is unreachable, the deletion fails. In `pulumi destroy`, or if no control
+        plane's server is running, it only logs a warning, and the servers are deleted without a
+        drain.
         """
         if not props.pool:
             return
@@ -95,8 +115,10 @@ def _has_running_control_plane(props: ReplacedWorkersProps) -> bool:
 
 
 def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
-    """Return all workers of the pool, including any that a failed run created but did not
-    record.
+    """
+    Return the pool's workers in the state, plus any other Kubernetes nodes with the pool's label.
+
+    A failed run can have created workers without recording them in this resource.
     """
     found, pools = {node.name: node for node in props.pool}, {node.pool for node in props.pool}
     # If the API is unreachable, use only the workers in the state.
@@ -110,4 +132,4 @@ def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
 
 
 class ReplacedWorkers(Resource[ReplacedWorkersProps], life_cycle=ReplacedWorkersLifeCycle):
-    """Completes once the replaced workers have been removed from the cluster."""
+    """A resource that removes old workers from the cluster once their replacements are Ready."""

@@ -1,7 +1,8 @@
 """
-The `Roster` resource: the list of desired nodes. It removes nodes that are no longer listed.
+The `Roster` resource, which records the list of desired nodes. When a node is dropped from the
+list, the resource removes it from the cluster.
 
-The resource's update drains and resets those nodes (see the `removal` module), and runs before any
+The resource's update drains and resets such nodes (see the `removal` module), and runs before any
 server is changed. Pulumi deletes their servers at the end of a successful run, because the program
 no longer declares them. The `departures` module blocks the deletion of each server until its node
 has been removed.
@@ -39,18 +40,30 @@ _STEPS = "reset, removed from Kubernetes, then its server is deleted"
 
 @record
 class RosterProps(DrainInputs):
-    """The desired nodes of a cluster, or of a pool that is declared separately."""
+    """
+    The desired nodes of a cluster, or of one `WorkerPool` that is declared separately from its
+    cluster.
+    """
 
     nodes: Sequence[PlannedNode] = ()
     """All nodes of all pools."""
     taken_pools: Sequence[str] = ()
-    """Pool names that these nodes cannot use, because the cluster already has such pools."""
+    """
+    For a `WorkerPool` that is declared separately from its cluster: the names of the cluster's own
+    pools, which this pool must not reuse.
+    """
     subnet_id: str | None = None
-    """The workers' subnet, for a pool that is declared separately from its cluster."""
+    """
+    ID of the workers' subnet. Set only for a `WorkerPool` that is declared separately from its
+    cluster, to check that the pool's Hetzner token can access the cluster's network.
+    """
     autoscaled_pools: Sequence[str] = ()
     """Names of the cluster's autoscaled pools."""
     superseded: Sequence[PlannedNode] | None = None
-    """Replaced workers, which are removed once the new workers are Ready."""
+    """
+    Workers that are no longer desired, but whose removal is deferred because new workers replace
+    them. The `ReplacedWorkers` resource removes them once the new workers are Ready.
+    """
     leaving: Sequence[PlannedNode] | None = None
     """Nodes whose removal has started or finished. Their servers are deleted at the end of a
     successful run, and until then the user can add them back.
@@ -67,21 +80,29 @@ class RosterProps(DrainInputs):
 
     @property
     def departing(self) -> list[PlannedNode]:
-        """Nodes that an earlier run removed or replaced, and whose servers may still exist."""
+        """
+        The nodes in `superseded` and `leaving`: an earlier run has removed them or scheduled their
+        removal, but their servers may still exist.
+        """
         return [*(self.superseded or ()), *(self.leaving or ())]
 
     def project(self, timeout: float = LOOKUP_TIMEOUT) -> Project:
         return Project.of(self.run, self.cluster_name, timeout)
 
     def with_server(self, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
-        """Return the nodes that have a server, or all of them if Hetzner is unreachable."""
+        """
+        Return those of `nodes` that have a server at Hetzner. If Hetzner is unreachable, return all
+        of `nodes`.
+        """
         names = {node.name for node in nodes}
         with suppress(OxideError):
             names = self.project().with_server(names)
         return [node for node in nodes if node.name in names]
 
     def without_deleted(self, timeout: float) -> Self:
-        """Return a copy without the removed nodes whose servers have been deleted."""
+        """
+        Return a copy in which `superseded` and `leaving` list only nodes that still have a server.
+        """
         if not self.departing:
             return self
         there = self.project(timeout).with_server({node.name for node in self.departing})
@@ -93,16 +114,20 @@ class RosterProps(DrainInputs):
 
 
 class RosterLifeCycle(LifeCycle[RosterProps]):
-    """Records the desired nodes, and removes nodes that are no longer listed, one at a time.
+    """
+    Records the desired nodes, and removes nodes that are no longer desired, one at a time.
 
-    If the same update adds workers, the old workers stay for now. `ReplacedWorkers` removes them
-    once the new ones are Ready.
+    If the same update also adds workers, the removal of the old workers is deferred. The
+    `ReplacedWorkers` resource removes them once the new ones are Ready.
     """
 
     tells_changes = True
 
     def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
-        """Reject node changes that are unsafe or impossible, such as losing etcd's quorum."""
+        """
+        Reject changes to the list of nodes that are impossible or unsafe, for example because etcd
+        would lose its quorum.
+        """
         olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
         before, after = olds.planned, news.planned
         # Record that `Roster` is part of this run. If `--target` excludes it, this call never
@@ -120,7 +145,11 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return [refusal] if refusal else []
 
     def diff(self, olds: RosterProps, news: RosterProps) -> bool:
-        """Return whether nodes, endpoints or credentials changed, and preview any removals."""
+        """
+        Return whether the nodes, the control plane endpoints or the talosconfig changed.
+
+        Also log which nodes will be removed, and block the deletion of their servers until then.
+        """
         if not all(is_known(node.name) for node in news.planned):
             # Node names are unknown if the preview does not know the cluster's name. That does not
             # mean that any node is removed.
@@ -169,15 +198,16 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         try:
             if names := _readmitted(olds, news):
-                # Control planes that are removed next still count for etcd's quorum.
+                # Include the control planes that this update removes afterwards, because they still
+                # count towards etcd's quorum.
                 there = {node.name for node in olds.with_server(now)}
                 voting = [one for one in olds.control_planes if one.name in there]
                 readmit(names, replace(news, control_planes=[*news.control_planes, *voting]))
             remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             _make_room(olds, news, {node.name for node in began} - news.names)
         except UntouchedError:
-            # Record nothing: no removal has started, so restoring the previous node count must work
-            # even if the cluster is unreachable.
+            # Leave the state unchanged. No removal has started, so the user must be able to restore
+            # the previous node count even if the cluster is unreachable.
             raise
         except OxideError as error:
             # Record the started removals, so that restoring the previous node count adds these
@@ -195,17 +225,18 @@ class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
     """
 
     superseded: pulumi.Output[Sequence[Any]]
-    """Replaced workers that are still to be removed, once the new workers are Ready."""
+    """Old workers whose removal is deferred until the new workers that replace them are Ready."""
 
 
 def nodes_to_remove(
     olds: RosterProps, news: RosterProps
 ) -> tuple[list[PlannedNode], list[PlannedNode]]:
     """
-    Return the nodes to remove now, and the workers to remove once new workers are Ready.
+    Return two lists: the nodes to remove now, and the workers whose removal is deferred until the
+    new workers are Ready.
 
-    If this run adds workers, the removal of all old workers is deferred. Otherwise, only the
-    removal of workers that an earlier run has replaced is deferred.
+    If this run adds any worker, the removal of every worker that is no longer desired is deferred.
+    Removals that an earlier run deferred stay deferred in any case.
     """
     wanted = news.names
     # Keep deferring these: the run that should have created their replacements may have failed.
@@ -223,10 +254,12 @@ def nodes_to_remove(
 
 def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
     """
-    Return `olds` without the removed or replaced nodes whose servers have been deleted.
+    Return a copy of `olds` whose `superseded` and `leaving` lists omit the nodes that are
+    completely gone.
 
-    A replaced worker stays listed while it has a Node object. Even if a user has deleted its
-    server, `ReplacedWorkers` still has to remove it from Kubernetes.
+    A node is gone once its server is deleted. A worker in `superseded` must also have no Node
+    object: if a user has deleted only its server, `ReplacedWorkers` still has to remove it from
+    Kubernetes.
     """
     left = olds.without_deleted(REQUEST_TIMEOUT)
     known = news.names.union(node.name for node in left.departing)
@@ -241,10 +274,11 @@ def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
 
 def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> RosterProps:
     """
-    Return `olds`, with removed nodes listed again if their servers have been powered back on.
+    Return a copy of `olds` in which `nodes` also lists the already removed nodes whose servers are
+    running again.
 
-    Such a node rejoins Kubernetes and etcd, so it has to be removed again before its server is
-    deleted.
+    A node that is powered back on rejoins Kubernetes and etcd. Listing it makes the update remove
+    it again before its server is deleted.
     """
     listed = olds.names | news.names
     left = [node for node in olds.leaving or () if node.name not in listed]
@@ -303,8 +337,8 @@ def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
 
 def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
     """
-    Return the nodes that the settings move to another location, but that already have a server or
-    primary IP in the current one.
+    Return the nodes whose desired location has changed, but that cannot move because they already
+    have a server or a primary IP in the old location.
     """
     wanted = {node.name: node.location for node in news.planned}
     moved = [
@@ -320,10 +354,11 @@ def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode
 
 def _make_room(olds: RosterProps, news: RosterProps, left: Collection[str]) -> None:
     """
-    Delete the servers of removed nodes now, if a node that remains still needs a server.
+    Delete the servers of the removed nodes (`left`) immediately, if one of the remaining nodes has
+    no server.
 
-    Otherwise Pulumi would create the missing server before it deletes these, which fails if the
-    Hetzner project is at its server limit.
+    Pulumi would delete them only at the end of the run, after creating the missing server. That
+    creation fails if the Hetzner project is at its server limit.
     """
     if not left:
         return
@@ -354,8 +389,10 @@ def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
 
 def _project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     """
-    Return an error message if a separately declared pool uses a Hetzner token whose project does
-    not contain the cluster's network.
+    Return an error message if the cluster's network is not in the Hetzner project of this pool's
+    token, else None.
+
+    This applies only to a `WorkerPool` that is declared separately from its cluster.
     """
     if not (news.subnet_id and is_known(news.subnet_id) and _new(olds, news)):
         return None

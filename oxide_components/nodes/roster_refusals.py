@@ -16,8 +16,10 @@ _MOST_AT_ONCE = 2
 
 def taken_refusal(nodes: Iterable[PlannedNode], taken_pools: Sequence[str]) -> str | None:
     """
-    Return an error message if a separately declared pool has the same name as a pool that the
-    cluster already has.
+    Return an error message if a node's pool name is in `taken_pools`, else None.
+
+    This keeps a `WorkerPool` that is declared separately from its cluster from reusing the name of
+    one of the cluster's own pools.
     """
     taken = taken_pools if is_known(taken_pools) else ()
     both = sorted({node.pool for node in nodes}.intersection(taken))
@@ -48,7 +50,10 @@ def kind_refusal(
 
 
 def quorum_refusal(olds: Iterable[PlannedNode], news: Iterable[PlannedNode]) -> str | None:
-    """Return an error message if one run would remove too many control planes, else None."""
+    """
+    Return an error message if one run would remove all control planes, or more than two of them.
+    Otherwise return None.
+    """
     before, after = (
         {node.name for node in nodes if node.role == naming.ROLE_CONTROL_PLANE}
         for nodes in (olds, news)

@@ -1,11 +1,13 @@
 """
 Determine the Kubernetes version for new servers: the one that the API servers already run.
 
-Servers are created before the Kubernetes upgrade, so they cannot use an output of the
-`KubernetesVersion` resource. An output of a resource that runs earlier would be stale after the
-upgrade, and would show up as a change in the next run. The `RunningKubernetes` resource therefore
-never updates. It keeps the version in its inputs, which Pulumi records in every run, and the
-program reads the version with an invoke.
+The version cannot be an ordinary resource output. The `KubernetesVersion` resource, which upgrades
+Kubernetes, runs only after the servers are created. And if a resource that runs before the servers
+had the version as an output, that output would be stale after the upgrade, so the next run would
+show a change.
+
+The `RunningKubernetes` resource therefore never reports a diff. It stores the observed version in
+its inputs, which Pulumi saves in every run, and the program reads the version through an invoke.
 """
 
 from collections.abc import Iterable
@@ -39,21 +41,30 @@ class RunningKubernetesProps(ClusterAccess):
     version: str
     """The desired Kubernetes version, without the `v` prefix."""
     held: str = ""
-    """Name of the setting that pauses the upgrade. Empty if not paused."""
+    """
+    Name of the setting that pauses the Kubernetes upgrade, such as `rollout.pause`. Empty if the
+    upgrade is not paused.
+    """
     running: str = ""
-    """The version of the oldest API server. Empty until it is known."""
+    """
+    The lowest Kubernetes version that any API server was last seen to run. Empty until it is known.
+    """
 
 
 class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
     """
     Finds out which Kubernetes version the control planes run.
 
-    They are queried in every run, until they have been seen to run the desired version.
+    Every run queries the control planes, until one run finds them all at the desired version. Later
+    runs skip the query as long as the desired version stays the same.
     """
 
     def __init__(self) -> None:
         self._checked: dict[str | None, str] = {}
-        """The Kubernetes version for new servers, by the URN of each checked resource."""
+        """
+        The Kubernetes version for new servers that `filled` has determined, by resource URN. `call`
+        returns it to the program.
+        """
 
     def filled(
         self, olds: RunningKubernetesProps | None, news: RunningKubernetesProps
@@ -75,7 +86,10 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
 
 
 class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKubernetesLifeCycle):
-    """The Kubernetes version that the API servers of a cluster run before this update."""
+    """
+    A resource that finds the Kubernetes version that a cluster's API servers run before this
+    update, and provides it as the output `for_new_servers`.
+    """
 
     def __init__(
         self, name: str, props: RunningKubernetesProps, opts: pulumi.ResourceOptions
@@ -124,7 +138,8 @@ def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
     with suppress(OxideError):
         servers = _servers(news)
         if not (servers or olds.held or news.held):
-            # A restore must not start older API servers on the data of newer ones.
+            # No control plane has a server, so etcd may be restored from a snapshot. Use the last
+            # desired version, so that the API servers are not older than those that wrote the data.
             return olds.version
         # Prefer the servers' labels: the last run may have upgraded the cluster after it had
         # recorded `running`.

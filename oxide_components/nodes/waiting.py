@@ -10,7 +10,10 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import TalosError
 
 REVIVAL_INTERVAL = 60.0
-"""Seconds between checks for failed services. Talos retries a service for at least two minutes."""
+"""
+Seconds between checks for services that Talos has given up starting. Talos itself retries a failing
+service for at least two minutes.
+"""
 
 API_DOWN_AFTER = 20.0
 """Seconds without a response after which the Kubernetes API counts as down. A node may then be
@@ -27,12 +30,14 @@ def wait_for(
     cause: Callable[[], str] = lambda: "",
 ) -> None:
     """
-    Like `wait_until`, but poll every second and keep waiting while an API is unreachable.
+    Call `reason` every second until it returns None, and raise OxideError after `timeout` seconds.
+
+    This wraps `wait_until`, and keeps waiting if the Kubernetes or Talos API is unreachable.
 
     Args:
-        revive: Restarts services that Talos has stopped retrying. Called once a minute.
-        cause: Returns a deeper explanation of the delay, such as a crashing service, to add to the
-            messages. Called once a minute and on timeout.
+        revive: Restarts services that Talos has given up starting. Called once a minute.
+        cause: Returns the underlying cause of the delay, such as a crashing service, which is added
+            to the progress and timeout messages. Called once a minute and on timeout.
     """
     next_revival = time.monotonic() + REVIVAL_INTERVAL
     last = ""
@@ -60,7 +65,10 @@ def wait_for(
 
 
 def is_api_down(api: KubernetesApi, node: str) -> bool:
-    """Return whether requests for a Node object keep failing for `API_DOWN_AFTER` seconds."""
+    """
+    Return whether the Kubernetes API is down, that is, whether every request for the given Node
+    object fails for `API_DOWN_AFTER` seconds.
+    """
 
     def answers() -> bool:
         with suppress(ApiUnavailableError):

@@ -33,7 +33,10 @@ class TaintArgs(TypedDict):
 
 
 class WorkerPoolArgs(TypedDict):
-    """The cluster to join, and the fields of a `workerPools` entry with names in snake_case."""
+    """
+    The arguments of `WorkerPool`: the cluster to join, and the same fields as an entry of the
+    `workerPools` setting, with their names in snake_case.
+    """
 
     join: pulumi.Input[JoinArgs]
     """The cluster that the workers join, as returned by `Cluster.join`."""
@@ -41,8 +44,8 @@ class WorkerPoolArgs(TypedDict):
     """Number of workers; 0 keeps an empty pool."""
     without: NotRequired[Sequence[int]]
     """
-    Worker numbers to leave out of the pool. For example, `count` 3 without [2] gives workers 1 and
-    3. Default: none.
+    Worker numbers to leave out of the pool. For example, `count=3` with `without=[2]` creates
+    workers 1 and 3. Default: none.
     """
     server_type: NotRequired[str]
     """Hetzner server type of new workers. Default: cx33."""
@@ -71,7 +74,10 @@ class WorkerPoolArgs(TypedDict):
 def worker_facts(
     pool: WorkerPoolConfig, server_name: pulumi.Input[str], public: pulumi.Input[bool]
 ) -> NodeFacts:
-    """Return the pool's values for one worker's machine config. They may contain outputs."""
+    """
+    Return the node-specific values for one worker's machine config, such as its name, labels and
+    taints. The values may be Pulumi outputs.
+    """
     return NodeFacts(
         name=as_resolved(server_name),
         pool=pool.name,
@@ -99,20 +105,29 @@ class PlannedPool:
     """A validated worker pool, and the cluster that it joins."""
 
     join: JoinArgs
-    """The cluster's join data. Its fields may be outputs."""
+    """
+    The settings and credentials that the workers need to join the cluster. The fields may be Pulumi
+    outputs.
+    """
     pool: WorkerPoolConfig
     rdns: str | None = None
-    """Reverse DNS name of public IPs, where {name} is the server name. None keeps Hetzner's."""
+    """
+    Reverse DNS name for the servers' public IPs, in which {name} stands for the server name. None
+    keeps Hetzner's default.
+    """
     roster: pulumi.Resource | None = None
     """
-    The `Roster` resource, which removes old nodes. Each of the pool's servers depends on it.
+    The `Roster` resource, which removes nodes that are no longer desired. Each of the pool's
+    servers depends on it.
 
-    The servers depend on it directly, not through the pool component. The longer dependency chain
-    would make a destroy delete workers before control planes, instead of in parallel.
+    The dependency is set on the servers, not on the pool component. On the component, it would
+    lengthen the dependency chain, and a destroy would then delete the workers before the control
+    planes instead of in parallel with them.
     """
     ordered_after: Sequence[pulumi.Resource] = ()
     """
-    Servers to create before those of this pool, so that they get capacity and project quota first.
+    Servers that must be created before this pool's servers. They then take priority if Hetzner's
+    capacity or the project's quota is not enough for all.
     """
     is_composed: bool = False
     """
