@@ -60,9 +60,9 @@ def _value_problems(path: str, chart: Chart) -> Iterator[Problem]:
 @check
 def _source_problems(path: str, chart: Chart) -> Iterator[Problem]:
     """
-    Yield errors if a chart's `chart` and `repository` are invalid or conflict.
+    Yield errors if the `chart` and `repository` settings of a Helm chart are invalid or conflict.
 
-    `path` is the setting that contains both, such as `addons.csi`.
+    `path` is the setting that contains these two keys, such as `addons.csi`.
     """
     name, repository = chart.chart, chart.repository
     if "://" in name and not name.startswith("oci://"):
@@ -148,7 +148,12 @@ def cloud_controller_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def _are_open(settings: Settings, *, default: bool) -> bool:
-    """Return whether control planes run ordinary pods. The last patch that sets this wins."""
+    """
+    Return whether control planes accept ordinary pods.
+
+    The last patch that sets `cluster.allowSchedulingOnControlPlanes` decides. If no patch sets it,
+    return `default`.
+    """
     patches = (*settings.talos.patches.all, *settings.talos.patches.control_planes)
     said = [value_at(one, _SCHEDULING) for patch in patches for one in documents(patch)]
     return next((value for value in reversed(said) if isinstance(value, bool)), default)
@@ -156,9 +161,10 @@ def _are_open(settings: Settings, *, default: bool) -> bool:
 
 def scheduling_problems(settings: Settings) -> Iterator[Problem]:
     """
-    Yield problems if no node accepts pods without tolerations.
+    Yield a warning if no node accepts pods without tolerations.
 
-    That is a warning, but an error for add-ons whose pods Helm would wait for in vain.
+    In that case, also yield an error for Hubble Relay, Hubble UI and metrics-server if they are
+    enabled without tolerations, because Helm would wait for their pods until it times out.
     """
     pools = [pool for pool in settings.pools if pool.size]
     if any(pool.takes_any_pod for pool in pools) or _are_open(settings, default=not pools):
@@ -180,7 +186,8 @@ def scheduling_problems(settings: Settings) -> Iterator[Problem]:
     )
     hubble, server = settings.cilium.hubble, settings.addons.metrics_server
     parts = [f"hubble.{part}.tolerations" for part in ("relay", "ui") if hubble in (part, "ui")]
-    # Only warn for an existing cluster: another program may have added workers.
+    # If the settings have no workers, an existing cluster only gets a warning, because another
+    # Pulumi program may have added workers to it.
     level: Level = "refused" if pools else ONLY_NEW
     if bare := [path for path in parts if not value_at(settings.cilium.values, path)]:
         fix = f"{_ADD_NODES}, or set it to metrics, or set {' and '.join(bare)} in cilium.values"

@@ -96,7 +96,10 @@ def _endpoint_problems(bucket: SnapshotBucket) -> Iterator[Problem]:
 
 
 def schedule_problems(settings: Settings) -> Iterator[Problem]:
-    """Yield errors if `backup.schedule` is set without a bucket, its keys or an age key."""
+    """
+    Yield errors if `backup.schedule` is set, but `backup.bucket`, its S3 credentials or its public
+    age key are missing.
+    """
     if not settings.backup.schedule:
         return
     if (bucket := settings.backup.bucket) is None:
@@ -149,7 +152,9 @@ def _address_problems(url: str, backup: BackupSettings) -> Iterator[Problem]:
 
 
 def file_problems(settings: Settings) -> Iterator[Problem]:
-    """Yield errors if `backup.secretsFile` or `backup.ageKeyFile` is missing or invalid."""
+    """
+    Yield errors if `backup.secretsFile` or `backup.ageKeyFile` names a missing or invalid file.
+    """
     for key, name, command, problem in (
         ("backup.secretsFile", "secrets_file", "oxide secrets", secrets_problem),
         ("backup.ageKeyFile", "age_key_file", "age-keygen", key_file_problem),

@@ -1,4 +1,7 @@
-"""Validates the settings against Hetzner's offers and the project's existing resources."""
+"""
+Validates the settings against the server types and locations that Hetzner offers, and against the
+existing resources of the Hetzner project.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -23,8 +26,8 @@ from .talos import needs_newer_talos
 _ELSEWHERE = "choose an unused CIDR in the network"
 _NAMED = 6
 """
-The maximum number of server types of one family that a message suggests. The whole list can be
-twice as long.
+The maximum number of suggested server types that are listed first because they are in the same
+family (such as `cx`) as the requested type. A message suggests at most twice as many in total.
 """
 
 
@@ -48,7 +51,9 @@ def _new_groups(settings: Settings, catalogue: Catalogue) -> Iterator[Group]:
 @check
 def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     """
-    Yield the problems of new servers' types. Settings with the same problem share one message.
+    Yield problems if the server types of new servers are too small or not available at Hetzner.
+
+    If several settings name the same unavailable type in the same location, they share one message.
     """
     alike: dict[object, dict[str, Group]] = {}
     for group in _new_groups(settings, catalogue):
@@ -66,7 +71,11 @@ def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
 
 
 def _type_path(group: Group, settings: Settings) -> str:
-    """Return the setting that defines a group's server type, which a pool can inherit."""
+    """
+    Return the path of the setting that defines a group's server type.
+
+    For a pool without its own `serverType`, that is `workerServerType`.
+    """
     entries = (one for one in settings.worker_pools if one.name == group.pool.name)
     is_inherited = any(not one.server_type for one in entries)
     return "workerServerType" if is_inherited else group.type_path
@@ -112,9 +121,10 @@ def _ipv6_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem
 
 def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     """
-    Return a fix that suggests other server types, and a suffix that suggests other locations.
+    Return advice for a group whose server type cannot be used, as two strings.
 
-    Either string can be empty.
+    The first is the fix for the message, and usually suggests other server types. The second can be
+    appended to it, and suggests other locations that have the type. Either string can be empty.
     """
     server_type, location, now = group.pool.server_type, group.pool.location, datetime.now(UTC)
     free = {
@@ -134,7 +144,8 @@ def _instead(group: Group, catalogue: Catalogue) -> tuple[str, str]:
     places = f"{' or '.join(sorted(near))}, where it is available" if near else ""
     if not named:
         return f"use {places}" if places and not group.names & catalogue.servers else "", ""
-    # Warn that changing the type restarts existing nodes.
+    # The group has existing nodes, which a change of its type would restart. Say so for control
+    # planes, and suggest a new pool for workers.
     if group.names & catalogue.servers or (group.pool.autoscale and catalogue.servers):
         use = "put new nodes into a pool with another type"
         if is_control_plane:
@@ -167,7 +178,11 @@ def _problems_of_offer(group: Group, catalogue: Catalogue) -> Iterator[Problem]:
 
 
 def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Problem:
-    """Build the warning for a sold-out type. It is not an error: Hetzner's flag can be wrong."""
+    """
+    Build the warning for a server type that Hetzner lists as sold out.
+
+    It is not an error, because creating the server may succeed nevertheless.
+    """
     server_type, location = group.pool.server_type, group.pool.location
     reason = f"is listed as sold out in {location}"
     usable = catalogue.orderable(server_type, group.pool.fallback_types, location)
@@ -194,7 +209,12 @@ def _sold_out_warning(group: Group, catalogue: Catalogue, other_fix: str) -> Pro
 
 
 def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalogue) -> list[str]:
-    """Return server types to suggest instead of `wanted`: its family first, then by price."""
+    """
+    Choose from `names` the server types to suggest instead of the type `wanted`.
+
+    Types of the same family (such as `cx`) come first, followed by the others. Within each of these
+    two sets, cheaper types come first.
+    """
     cheap = sorted(names, key=lambda one: (catalogue.prices.get((one, location), inf), one))
     alike = [name for name in cheap if name.rstrip(digits) == wanted.rstrip(digits)][:_NAMED]
     return [*alike, *(name for name in cheap if name not in alike)][: 2 * _NAMED]
@@ -262,9 +282,10 @@ def _subnet_problems(
     settings: Settings, network: ExistingNetwork, *, has_servers: bool
 ) -> Iterator[Problem]:
     """
-    Yield problems for subnets that conflict with those of the existing network.
+    Yield problems if the cluster's subnets conflict with those of the existing Hetzner network.
 
-    Hetzner would reject them too, but only after the state has recorded their immutable CIDRs.
+    Hetzner would reject such a subnet too, but by then the Pulumi state would have recorded its
+    CIDR, and Oxide does not allow a recorded CIDR to change.
     """
     name = f"network {settings.network.id}"
     for key, cidr in settings.address_plan.subnets.items():
@@ -287,11 +308,14 @@ def _subnet_problems(
 
 
 def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Problem]:
-    """Yield subnets and routes that overlap the pod or service CIDR under native routing."""
+    """
+    Yield problems if the existing network has a subnet that overlaps the pod or service CIDR, or a
+    route to a part of the pod CIDR. This matters only with native routing.
+    """
     name = f"network {settings.network.id}"
     others = [one for one in network.subnets if one not in settings.address_plan.subnets.values()]
-    # Ignore routes once the cluster has had nodes: the cloud controller's pod routes outlive the
-    # servers.
+    # Check routes only for a new cluster. Once it has had nodes, the network has the cluster's own
+    # pod routes, and these remain even after the servers are deleted.
     routes = {} if network.begun else network.routes
     for key, cidr in settings.address_plan.cluster_ranges.items():
         taken = [f"overlaps subnet {one} of {name}" for one in others if one.overlaps(cidr)]

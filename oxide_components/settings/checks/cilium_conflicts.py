@@ -1,7 +1,8 @@
 """
 Detects combinations of Helm values that make Cilium's agent exit at startup.
 
-The chart renders all of them, and Helm does not wait for every agent. Sources in cilium/cilium:
+Helm would not reliably report them: the chart accepts these combinations, and Helm does not wait
+until every agent is ready. The rules come from these directories of cilium/cilium:
 pkg/kpr/initializer, daemon/cmd, pkg/egressgateway and pkg/datapath/linux/bandwidth.
 """
 
@@ -33,7 +34,9 @@ _OPTIONS: Final = {
     "ipv4-native-routing-cidr": ("ipv4NativeRoutingCIDR", ""),
     "devices": ("devices", ""),
 }
-"""Options of the agent, each with the Helm value that sets it and its default."""
+"""
+Maps options of Cilium's agent to the Helm value that sets the option and the option's default.
+"""
 
 VXLAN_PORT: Final = 8472
 _TUNNEL_PORTS: Final = {"vxlan": VXLAN_PORT, "geneve": 6081}
@@ -42,7 +45,10 @@ _STOPS: Final = "stops Cilium's agents from starting"
 
 
 def agent_options(values: Mapping[str, Any]) -> Iterator[tuple[str, str, object]]:
-    """Yield the Helm path, name and value of each agent option in the chart's `extra*` values."""
+    """
+    Yield the options of Cilium's agent that the Helm values `extraConfig`, `extraEnv` and
+    `extraArgs` set. Each item is the path of the Helm value, the option's name and its value.
+    """
     config, arguments, variables = map(values.get, ("extraConfig", "extraArgs", "extraEnv"))
     for option, value in config.items() if isinstance(config, Mapping) else ():
         yield f"extraConfig.{option}", str(option), value
@@ -153,9 +159,10 @@ def _masquerading_conflicts(agent: Agent) -> Iterator[Problem]:
 
 def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterator[Problem]:
     """
-    Yield problems for values that were probably copied from a cluster with another network.
+    Yield problems for Cilium Helm values that do not fit this cluster's network, and were probably
+    copied from another cluster: `ipv4NativeRoutingCIDR` and `devices`.
 
-    `own` are Oxide's default values.
+    `values` are the user's values merged into Oxide's, and `own` are Oxide's values alone.
     """
     agent = Agent(values)
     cidr, expected = agent["ipv4-native-routing-cidr"], own["ipv4NativeRoutingCIDR"]

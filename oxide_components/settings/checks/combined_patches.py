@@ -1,8 +1,10 @@
 """
-Machine configs that pass `talosctl validate`, but with which a node or a component does not start.
+Detects patches that pass `talosctl validate`, but keep a node or one of its components from
+starting.
 
-The checks read the documents of all patches of a node in order. Sources in siderolabs/talos:
-pkg/machinery/config/merge, and the controllers and services in internal/app/machined.
+The checks read the YAML documents of all patches of a node, in the order in which Talos applies
+them. The rules come from siderolabs/talos: pkg/machinery/config/merge, and the controllers and
+services in internal/app/machined.
 """
 
 import re
@@ -23,27 +25,32 @@ from .node_profiles import Patch
 
 @dataclass(frozen=True)
 class Document:
-    """One document of a patch."""
+    """One YAML document of a machine config patch."""
 
     patch: Patch
     content: Mapping[str, Any]
 
     @property
     def kind(self) -> object:
-        """The document's kind. None for the main document."""
+        """The document's `kind`. None for the main document, which has `machine` and `cluster`."""
         return self.content.get("kind")
 
     def at(self, path: str) -> Any:
         return value_at(self.content, path)
 
     def entries(self, path: str) -> list[Any]:
-        """Return the entries of a list. Empty if the path holds something else."""
+        """Return the items of the list at `path`. Empty if that value is not a list."""
         return found if isinstance(found := self.at(path), list) else []
 
     def problem(
         self, path: str, value: object, reason: str, fix: str, level: Level = ONLY_NEW
     ) -> Problem:
-        """Return a problem with this document. Only `value` may come from the patch."""
+        """
+        Return a `Problem` for the key at `path` in this document.
+
+        Pass content from the patch only as `value`, because no other argument is hidden if the
+        patch is a secret.
+        """
         shown = SECRET_TEXT if self.patch.is_secret else show(value)
         return Problem(f"{self.patch.setting} {path}".strip(), shown, reason, fix, level=level)
 
@@ -60,7 +67,13 @@ _UNIQUE: Final = {
     "machine.kubelet.extraConfig.registerWithTaints": (("key", "effect"), "no node registers"),
     "machine.kubelet.credentialProviderConfig.providers": (("name",), "kubelets do not start"),
 }
-"""Lists that Talos appends to: the keys that identify an entry, and the effect of a duplicate."""
+"""
+The lists in a machine config that must not have duplicates, and to which Talos appends the items of
+each patch.
+
+Maps the path of each list to the keys that identify an item, and to the failure that a duplicate
+causes.
+"""
 
 _DENIED_ARGUMENTS: Final = {
     "cluster.etcd": """
@@ -85,23 +98,37 @@ _DENIED_ARGUMENTS: Final = {
         bootstrap-kubeconfig kubeconfig container-runtime container-runtime-endpoint config cert-dir
     """,
 }
-"""Flags with which Talos 1.14 accepts a config and then does not start the component."""
+"""
+The flags that Talos 1.14 reserves, by the config section of each component.
+
+Talos accepts a machine config that has one of them in `extraArgs`, but then does not start the
+component.
+"""
 
 DIRECTORY_VOLUMES: Final = ("ETCD", "CRI", "KUBELET", "LOG")
-"""Directories on EPHEMERAL that a `VolumeConfig` with `provisioning` turns into partitions."""
+"""
+The names of the Talos volumes that are directories on the EPHEMERAL partition by default. A
+`VolumeConfig` document with `provisioning` turns such a volume into a partition of its own.
+"""
 
 _HETZNER_VOLUME: Final = "/dev/disk/by-id/scsi-0HC_Volume_"
 _USER_VOLUME: Final = "use a UserVolumeConfig document (docs/talos.md)"
 
 _CLAIMS_DISKS: Final = ("LVMVolumeGroupConfig", "RAIDArrayConfig")
-"""Kinds that add every matching disk to a group, also one that is attached later."""
+"""
+The document kinds that add every disk which matches their selector to an LVM volume group or a RAID
+array, including disks that are attached later.
+"""
 _SAFE_SELECTOR: Final = re.compile(rf"{_HETZNER_VOLUME}[0-9]|partition_label")
 
 _SETTING_OF: Final = {
     "SecurityProfileConfig": "talos.workloadIsolation",
     "FilesystemTrimConfig": "talos.filesystemTrim",
 }
-"""The setting behind each of Oxide's own documents that need Talos 1.14."""
+"""
+Maps each document kind that Oxide generates and that needs Talos 1.14 to the setting that enables
+it.
+"""
 
 
 def documents_of(patches: Iterable[Patch]) -> list[Document]:
@@ -111,7 +138,13 @@ def documents_of(patches: Iterable[Patch]) -> list[Document]:
 def startup_problems(
     config: Sequence[Document], *, is_worker: bool, talos: Minor | None
 ) -> Iterator[Problem]:
-    """Yield the problems of all documents of a node. `talos` is None if it is unknown."""
+    """
+    Yield problems for patch documents that would keep a node or one of its components from
+    starting, or that would endanger its data.
+
+    `config` has the documents of all patches of the node, in order. `talos` is the Talos minor
+    version, or None if it is unknown.
+    """
     main = [document for document in config if document.kind is None]
     for path in _UNIQUE:
         if not (is_worker and path.startswith("cluster.")):
@@ -160,7 +193,8 @@ def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
     seen: set[str] = set()
     for document in main:
         entries = [entry for entry in document.entries(path) if isinstance(entry, Mapping)]
-        # The deletion of an entry may select it by a key that is not in `keys`.
+        # After a deletion, forget all items seen so far. A patch may select the item to delete by a
+        # key that is not in `keys`, so it is unknown which item is gone.
         if _deletes(document, path) or any("$patch" in entry for entry in entries):
             seen.clear()
         for entry in (entry for entry in entries if "$patch" not in entry):

@@ -1,4 +1,10 @@
-"""Translates documents of Talos 1.14 that conflict with Oxide's configs into the main document."""
+"""
+Translates patches in Talos 1.14's new document kinds into patches of the main document.
+
+The main document is the part of a machine config that has `machine` and `cluster`. Oxide generates
+its configs in that format, and some of the new kinds conflict with it. Error messages offer the
+translation as the fix.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -11,7 +17,7 @@ _CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"
 _HOST_DNS: Final = "machine.features.hostDNS"
 _DISCOVERY: Final = "cluster.discovery.enabled"
 _LISTS: Final = ("KubeAdmissionControlConfig", "KubeAuthorizerConfig")
-"""Kinds whose documents are entries of a list in the main document."""
+"""The document kinds that translate into one item of a list under `cluster.apiServer`."""
 
 
 def is_conflicting(document: Mapping[str, Any]) -> bool:
@@ -21,9 +27,10 @@ def is_conflicting(document: Mapping[str, Any]) -> bool:
 
 def translations(document: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any] | None]]:
     """
-    Yield each key of a conflicting document with a patch that has the same effect.
+    Translate a document whose kind conflicts with Oxide's machine configs into equivalent patches.
 
-    The key is empty for the whole document. The patch is None if the main document has no such key.
+    Yield pairs of a key of `document` and the patch that has the same effect as that key. The key
+    is "" if the patch replaces the whole document. The patch is None if there is no equivalent.
     """
     kind = str(document["kind"])
     fields = {key: one for key, one in document.items() if key not in ("apiVersion", "kind")}
@@ -47,14 +54,23 @@ def translations(document: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, A
 
 
 def main_path(kind: str, key: str) -> str:
-    """Return the path in the main document for a key that `translations` has a patch for."""
+    """
+    Return the path under `machine` or `cluster` that is equivalent to `key` in a document of
+    `kind`.
+
+    `key` must be one for which `translations` yields a patch.
+    """
     paths = CONFLICTING_KINDS.get(kind, _HOST_DNS)
-    # The deletion of a DiscoveryServiceConfig has no key.
+    # The key is "" if a patch deletes the DiscoveryServiceConfig, which disables discovery.
     return paths if isinstance(paths, str) else paths.get(key, _DISCOVERY)
 
 
 def combined(first: Any, second: Any) -> Any:
-    """Return one patch with the effect of two. Unlike a merge into a config, it keeps deletions."""
+    """
+    Merge two patches into one that has the effect of applying `first` and then `second`.
+
+    Unlike applying a patch to a config, this keeps `$patch: delete` directives in the result.
+    """
     if isinstance(first, Mapping) and isinstance(second, Mapping):
         return {**first, **{key: combined(first.get(key), one) for key, one in second.items()}}
     return first + second if isinstance(first, list) and isinstance(second, list) else second
@@ -67,11 +83,12 @@ def _whole(kind: str, fields: dict[str, Any]) -> Any:
         return fields
     exempt = value_at(fields, "configuration.exemptions.namespaces")
     if fields.get("name") == "PodSecurity" and isinstance(exempt, list):
-        # Talos appends to a list that has kube-system, and a duplicate stops the API server.
+        # Leave out kube-system. Talos appends these namespaces to a default list that already has
+        # it, and the API server does not start if the list has a duplicate.
         namespaces = [name for name in exempt if name != "kube-system"]
         exemptions = {**fields["configuration"]["exemptions"], "namespaces": namespaces}
         fields["configuration"] = {**fields["configuration"], "exemptions": exemptions}
-    # A deletion selects its entry by the first key.
+    # Put `name` first: Talos identifies the list item to delete by the first key in the patch.
     return [{"name": fields.get("name"), **fields}]
 
 
@@ -79,7 +96,8 @@ def _of_key(path: str, value: Any) -> Iterator[dict[str, Any]]:
     if path.endswith(".disabled") and isinstance(value, bool):
         value = not value
     if path in ("machine.nodeLabels", "machine.nodeTaints") and isinstance(value, Mapping):
-        # With a main document, Talos sets the label and the taint of control planes itself.
+        # In a config with `machine` and `cluster`, Talos sets the control plane label and taint
+        # itself. So drop both, and translate the taint to allowSchedulingOnControlPlanes.
         if path == "machine.nodeTaints" and _CONTROL_PLANE in value:
             is_allowed = value[_CONTROL_PLANE] == _DELETE
             yield _nested("cluster.allowSchedulingOnControlPlanes", is_allowed)

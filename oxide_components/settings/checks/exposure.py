@@ -17,7 +17,10 @@ PUBLIC: Final = "public"
 NO_LOAD_BALANCER: Final = "none"
 
 MAX_METADATA_RULES: Final = 32
-"""The most policy rules that `firewall.metadataAccess` may expand into."""
+"""
+The maximum number of Cilium policy rules that Oxide generates for `firewall.metadataAccess`. The
+number of rules multiplies with each entry that has labels.
+"""
 
 
 def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
@@ -33,7 +36,8 @@ def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
 def needless_setting_problems(settings: Settings) -> Iterator[Problem]:
     """Yield errors for settings that have no effect because nodes have no public IP addresses."""
     firewall, network = settings.firewall, settings.network
-    # Compare with the default: Pulumi passes the defaults in Pulumi.yaml as if they were set.
+    # Detect the user's own ports by comparing with the default. Pulumi passes the defaults in
+    # Pulumi.yaml as if the user had set them.
     own_ports = firewall.worker_ports != DEFAULT_WORKER_INGRESS_PORTS
     needless: dict[str, str] = {}
     if not network.public_control_planes:
@@ -64,7 +68,7 @@ def nat_problems(settings: Settings) -> Iterator[Problem]:
     network = settings.network
     if network.nat_gateway is not None:
         yield from _gateway_problems(network.nat_gateway, settings)
-    # An existing network may have its own default route. The catalogue checks verify that.
+    # An existing network may have its own default route. catalogue_checks.py checks for that route.
     elif settings.private_nodes and network.id is None:
         reason = "leaves nodes without internet access, which they need to pull images"
         fix = (
@@ -91,8 +95,8 @@ def _gateway_problems(address: IPv4Address, settings: Settings) -> Iterator[Prob
         yield problem(f"is not in network.cidr {plan.network}", fix)
     elif address in taken:
         yield problem(f"is {taken[address]}", "give the NAT gateway an address of its own")
-    # Only warn: the CIDRs are immutable, and a running cluster needs its gateway until it has
-    # moved.
+    # These are only warnings. The CIDRs cannot be changed, and a running cluster must keep using
+    # the NAT gateway at this address until the user has moved the gateway.
     for key, cidr, danger in (
         ("network.workerSubnet", plan.worker_subnet, "Hetzner may assign it to a worker"),
         ("podCidr", plan.pods, "it may be assigned to a pod"),

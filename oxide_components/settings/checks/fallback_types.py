@@ -24,7 +24,10 @@ def fallback_problems(settings: Settings, catalogue: Catalogue | None) -> Iterat
 
 
 def architecture_problem(setting: str, fallback: str, types: Sequence[str]) -> Problem | None:
-    """Return a problem if a fallback type's architecture matches none of `types`, else None."""
+    """
+    Return a problem if none of the server types in `types` has the same CPU architecture as the
+    type `fallback`. Otherwise return None.
+    """
     own = server_type_architecture(fallback)
     if own in map(server_type_architecture, types):
         return None

@@ -124,9 +124,11 @@ def rule_problems(rules: Sequence[ExtraRule]) -> Iterator[Problem]:
 
 def valid_rules(rules: Sequence[ExtraRule], role: Role) -> tuple[Rule, ...]:
     """
-    Return the user's rules for a role, each with its setting's path as the description.
+    Return the user's firewall rules for control planes or for workers.
 
-    The result is empty if any rule is invalid, to avoid follow-up errors about missing rules.
+    The description of each rule is replaced with the path of its setting, such as
+    `firewall.rules[0]`. The result is empty if any rule is invalid, to avoid follow-up errors about
+    missing rules.
     """
     if any(rule_problems(rules)):
         return ()
@@ -171,10 +173,13 @@ def firewall_problems(
     allow_public: bool,
 ) -> Iterator[Problem]:
     """
-    Yield exposed cluster ports, duplicate rules and exceeded limits of one role's firewall.
+    Yield the problems of the Hetzner firewall for control planes or for workers.
+
+    These are cluster ports that are exposed to the internet, duplicate rules, and more rules than
+    Hetzner allows.
 
     Args:
-        admin_cidrs: Empty if they have not been detected yet.
+        admin_cidrs: The CIDRs that may reach the APIs. Empty if they have not been detected yet.
         ports: The ports that are open to the internet, by the path of their setting.
         extra: The user's rules. Invalid ones are skipped.
     """

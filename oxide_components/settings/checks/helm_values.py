@@ -1,8 +1,10 @@
 """
-Detects user Helm values that conflict with Oxide's or silently disable a protection.
+Detects user Helm values that conflict with Oxide's values, or that silently disable a safeguard
+such as network policies or certificate verification.
 
-An existing cluster may already have values that disable a protection, so it only gets a warning
-here. The Helm release itself rejects such values if they are new.
+An existing cluster may already run with values that disable a safeguard, so the validation of its
+settings only warns about them. `helm_release` later compares them with the installed release, and
+rejects those that are new.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -53,7 +55,10 @@ _WIRED: Final = {
     "cgroup.autoMount.enabled": "fails on Talos, which mounts cgroups itself",
     "rollOutCiliumPods": "would leave running agents with their old configuration",
 }
-"""The Cilium values that must keep Oxide's value, each with the effect of a change."""
+"""
+The paths of the Cilium Helm values that users must not override, each with the harm that an
+override would do.
+"""
 
 _DECIDED: Final = {
     "routingMode": ("routingMode",),
@@ -64,7 +69,10 @@ _DECIDED: Final = {
     "bandwidthManager": ("bandwidthManager.enabled",),
     "nodeIpam": ("nodeIPAM.enabled",),
 }
-"""The Cilium values that Oxide derives from a setting, by the key of that setting."""
+"""
+Maps each key under the `cilium` setting to the paths of the Helm values that Oxide derives from it.
+Users must change the setting instead of these Helm values.
+"""
 
 _UNFIT: Final = {
     "ipam.mode": _Harm(
@@ -82,7 +90,10 @@ _UNFIT: Final = {
         "leave SYS_MODULE out",
     ),
 }
-"""The Cilium values that are incompatible with the cluster's CIDRs or with Talos."""
+"""
+Tests for Cilium Helm values that are incompatible with the cluster's CIDRs or with Talos, by Helm
+path.
+"""
 
 _AGENT_OPTIONS: Final = {
     "policy-audit-mode": _Harm(_is("true", ""), _UNENFORCED),
@@ -94,7 +105,10 @@ _AGENT_OPTIONS: Final = {
     ),
     "agent-not-ready-taint-key": _Harm(_is_not("node.cilium.io/agent-not-ready"), _BLIND),
 }
-"""The harmful options of Cilium's agent, as set by `extraConfig`, `extraArgs` or `extraEnv`."""
+"""
+Tests for harmful values of the options of Cilium's agent, by option name. Users can set these
+options with the Helm values `extraConfig`, `extraArgs` and `extraEnv`.
+"""
 
 _PROTECTIONS: Final = {
     "cilium": {
@@ -140,7 +154,10 @@ _PROTECTIONS: Final = {
         ),
     ),
 }
-"""The harmful values of each release by Helm path. A release is named after its official chart."""
+"""
+Tests for Helm values that disable a safeguard or break a feature, by release name and Helm path.
+Each release has the name of its official chart.
+"""
 
 _OWNED: Final = {
     "hcloud-cloud-controller-manager": (
@@ -152,11 +169,16 @@ _OWNED: Final = {
         "is set by Oxide from clusterName, so that a destroy can find the volumes",
     ),
 }
-"""The Helm path that only Oxide may set in each release, and the reason."""
+"""
+Maps the name of a Helm release to the path of a value that only Oxide may set, and to the reason.
+"""
 
 
 def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Problem]:
-    """Yield errors for user values that override Cilium values that Oxide must control."""
+    """
+    Yield an error for each of the user's Cilium Helm values that overrides a value which Oxide must
+    control, or whose key has a dot instead of being nested.
+    """
     told = set()
     for key in values:
         if isinstance(key, str) and "." in key:
@@ -166,7 +188,8 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
             yield Problem(key, show(values[key]), reason, f"nest {rest} under {first}:")
     for path, harm in (*_locked(modes), *_UNFIT.items()):
         found = find(values, path)
-        # Report a value once, even if it replaces a mapping with several locked paths.
+        # Report each value once, even if it replaces a mapping that contains several of these
+        # paths.
         if found is None or found[0] in told:
             continue
         at, value = found
@@ -182,7 +205,11 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
 
 
 def own_cilium_values(settings: Settings) -> dict[str, Any]:
-    """Return Oxide's Cilium values for validation, assuming one node and the default version."""
+    """
+    Return Oxide's own Helm values for Cilium, without the user's values.
+
+    The result assumes one node and the default Cilium version, so use it only for validation.
+    """
     return cilium_values(
         control_plane_count=1,
         worker_count=0,
@@ -196,7 +223,7 @@ def cilium_agent_problems(settings: Settings) -> Iterator[Problem]:
     """Yield problems for values that stop Cilium's agents or do not fit the nodes' network."""
     cilium = settings.cilium
     if any(contradictions(cilium.values, cilium)):
-        # These are reported already, and would cause follow-up errors here.
+        # `addon_problems` already reports these values, and they would cause follow-up errors here.
         return
     own = own_cilium_values(settings)
     values = merge(own, cilium.values)
@@ -208,16 +235,19 @@ def cilium_agent_problems(settings: Settings) -> Iterator[Problem]:
 
 def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
     """
-    Yield the Helm paths that must keep Oxide's value, each with its test.
+    Yield the path of each Cilium Helm value that users must not override, with a test that detects
+    an override.
 
-    None of them depends on the size or the CIDRs of the cluster.
+    Oxide's values at these paths do not depend on the cluster's size or CIDRs, so placeholders are
+    used for those.
     """
     own = cilium_values(
         control_plane_count=1, worker_count=0, network_cidr="", pod_cidr="", modes=modes
     )
     for path, reason in _WIRED.items():
         value = value_at(own, path)
-        # Helm treats several values as false, such as 0.
+        # Where Oxide's value is false, reject only true. Helm also treats other values, such as 0,
+        # as false.
         differs = _is(True) if value is False else _is_not(value)
         yield path, _Harm(differs, reason.format(value))
     for key, paths in _DECIDED.items():
@@ -227,7 +257,10 @@ def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
 
 
 def user_weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
-    """Yield problems for user values of a release that disable a protection or belong to Oxide."""
+    """
+    Yield problems for the user's values of a Helm release that disable a safeguard, such as network
+    policies, or that only Oxide may set.
+    """
     path, reason = _OWNED.get(release, ("", ""))
     if path and (found := find(values, path)) and found[0] == path:
         yield Problem(path, show(found[1]), reason)
@@ -235,7 +268,12 @@ def user_weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem
 
 
 def weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
-    """Yield problems for a release's merged values that disable a protection or stop Cilium."""
+    """
+    Yield problems for values of a Helm release that disable a safeguard, such as network policies,
+    or that keep Cilium's agents from starting.
+
+    `values` are the user's values merged into Oxide's.
+    """
     yield from _undone_protections(release, values)
     if release == "cilium":
         yield from startup_conflicts(values)

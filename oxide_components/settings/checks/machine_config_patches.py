@@ -1,9 +1,11 @@
 """
 Checks each of the user's machine config patches on its own.
 
-A patch must be a strategic merge patch, and must not change what Oxide manages. An existing cluster
-may have a patch that Talos accepts and ignores. The settings only warn about it there, and
-`NodeConfig` rejects it if it is new.
+A patch must be a strategic merge patch, and must not change what Oxide manages.
+
+Talos also accepts some values that have no effect or that harm a node. An existing cluster may
+already have such a value, so the validation of its settings only warns about it. The `NodeConfig`
+resource later rejects such a value if it is newly added to a node's config.
 """
 
 import difflib
@@ -72,7 +74,10 @@ OWNED_PATHS: Final = {
     "cluster.controllerManager.image": _FROM_VERSION,
     "cluster.scheduler.image": _FROM_VERSION,
 }
-"""Paths of the main document that patches must not change, each with the reason and the fix."""
+"""
+The machine config paths that Oxide manages and that patches must not change, each with the reason
+and the fix for the error message.
+"""
 
 SECRET_PATHS: Final = (
     "machine.token",
@@ -87,7 +92,7 @@ SECRET_PATHS: Final = (
     "cluster.serviceAccount",
     "cluster.etcd.ca",
 )
-"""Paths that hold the cluster's secrets."""
+"""The machine config paths that hold the cluster's secrets. Patches must not change them."""
 
 _MAX_PODS: Final = ("machine.kubelet.extraArgs.max-pods", "machine.kubelet.extraConfig.maxPods")
 
@@ -118,7 +123,12 @@ _INEFFECTIVE: Final = {
     "machine.kubelet.skipNodeRegistration": (False, _KEEPS_OUT, "remove it"),
     "machine.kubelet.extraArgs.register-node": ("true", _KEEPS_OUT, "remove it"),
 }
-"""Paths of the main document, each with its only allowed value, the reason and the fix."""
+"""
+The machine config paths at which a change has no effect or harms a node.
+
+Maps each path to its only allowed value (None if it must not be set), and to the reason and the fix
+for the error message.
+"""
 
 _UNTRANSLATABLE: Final = {
     "KubeAuthenticationConfig": (
@@ -136,7 +146,11 @@ _NO_EQUIVALENT: Final = ("has no equivalent in the config format that Oxide gene
 def user_patch_problems(
     path: str, patches: Sequence[str], cluster_name: str, *, worker: bool = True
 ) -> Iterator[Problem]:
-    """Yield the problems of a list of patches. `worker` is whether workers get them."""
+    """
+    Yield the problems of the patches in the list setting at `path`.
+
+    `worker` is whether the patches are applied to workers.
+    """
     for index, patch in enumerate(patches):
         entry = f"{path}[{index}]"
         if patch.startswith("@"):
@@ -175,7 +189,7 @@ def patch_problems(patch: str, cluster_name: str, *, worker: bool = True) -> lis
 
 
 def max_pods(patch: str) -> Iterator[tuple[str, int]]:
-    """Yield path and value of each limit that a patch sets on the number of a kubelet's pods."""
+    """Yield the path and value of each key with which a patch sets the kubelet's `maxPods`."""
     for document in documents(patch):
         for path, value in _touched(document, _MAX_PODS):
             if re.fullmatch("[0-9]{1,9}", str(value)):
@@ -226,7 +240,11 @@ def _main_document_problems(document: Mapping[str, Any]) -> Iterator[Problem]:
 
 
 def _conflict_problems(patch: Sequence[Mapping[str, Any]], *, worker: bool) -> Iterator[Problem]:
-    """Reject the documents that conflict with the main document, and offer their translation."""
+    """
+    Yield errors for Talos 1.14 document kinds that conflict with the config that Oxide generates.
+
+    Where possible, the error shows an equivalent patch that uses `machine` and `cluster` instead.
+    """
     main = [document for document in patch if "kind" not in document]
     translated: list[Mapping[str, Any]] = []
     paths: dict[str, str] = {}
@@ -248,7 +266,8 @@ def _conflict_problems(patch: Sequence[Mapping[str, Any]], *, worker: bool) -> I
     kinds = " and ".join(dict.fromkeys(paths.values()))
     new_main = reduce(combined, [*main, *(part for part in translated if "kind" not in part)])
     rest = [part for part in translated if "kind" in part]
-    # A patch can have only one document without a kind.
+    # A patch can have only one document without a kind. If it has one already, the translation must
+    # go into that document.
     target = "the document without a kind" if main else "a document without a kind"
     yield Problem(
         "kind",
@@ -271,7 +290,10 @@ def _translation_problems(
 
 
 def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:
-    """Yield the problems of a patch that Talos accepts, but that has no effect or harms a node."""
+    """
+    Yield problems for the parts of a patch that Talos accepts, but that have no effect or harm a
+    node.
+    """
     yield from (Problem("", *doubt) for doubt in doubts(patch))
     for document in documents(patch):
         yield from _ineffective_in_patch(document, worker=worker)
@@ -286,8 +308,10 @@ def _ineffective_in_patch(document: Mapping[str, Any], *, worker: bool) -> Itera
 
 def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Problem]:
     """
-    Yield a problem for each value that has no effect or harms a node, in one document of a complete
-    machine config.
+    Yield a problem for each value in a machine config document that has no effect or harms a node.
+
+    The document can come from a patch or from a complete config. Documents with a `kind` are
+    skipped.
     """
     if document.get("kind") is not None:
         return
@@ -297,8 +321,9 @@ def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Proble
         if value not in (None, _DELETE) and as_text(value) != as_text(allowed):
             yield Problem(path, show(value), reason, fix)
     if worker:
-        # Talos writes a worker's labels, annotations and taints in one request, as the kubelet.
-        # NodeRestriction rejects the whole request for one entry that kubelets may not set.
+        # Talos updates a worker's labels, annotations and taints in one request, with the kubelet's
+        # credentials. If the request has one entry that kubelets may not set, the NodeRestriction
+        # admission plugin rejects all of it.
         for key, value in _entries(document, "machine.nodeLabels"):
             yield from _label_problem("machine.nodeLabels", key, value)
         for key, value in _entries(document, "machine.nodeTaints"):
@@ -325,7 +350,11 @@ def _label_problem(section: str, key: str, value: object) -> Iterator[Problem]:
 
 
 def _touched(document: Mapping[str, Any], paths: Iterable[str]) -> Iterator[tuple[str, Any]]:
-    """Yield each path that a patch sets, with its value. Deleting a parent sets a path too."""
+    """
+    Yield each of `paths` that a patch document sets or deletes, with its value.
+
+    If the document deletes a parent of the path, the value is `{"$patch": "delete"}`.
+    """
     for path in paths:
         value: Any = document
         for part in path.split("."):

@@ -1,8 +1,9 @@
 """
-Builds node profiles: the patches and firewall rules that the nodes of a pool share.
+Builds node profiles. A profile has the patches and firewall rules that a pool's nodes share.
 
-Some mistakes only show when these are combined. The state records the profiles, so that a check can
-reject a new mistake in a running cluster and tolerate one that the cluster already has.
+Some mistakes can only be detected by looking at all of a node's patches and rules together. The
+profiles are stored in the Pulumi state, so that a later run can reject a new mistake, but tolerate
+one that the running cluster already has.
 """
 
 from collections.abc import Sequence
@@ -31,7 +32,8 @@ class Patch:
     is_secret: bool = False
     has_lines: bool = False
     """
-    Whether the patch is a secret given as a string, so that messages can cite its line numbers.
+    Whether messages about a secret patch can cite line numbers. True only if the patch is a secret
+    and the user wrote it as a string, not as a mapping.
     """
 
 
@@ -41,15 +43,24 @@ class NodeProfile:
 
     pool: str
     has_servers: bool = False
-    """Whether at least one node is known to use this profile. An autoscaled pool may be empty."""
+    """
+    Whether at least one node is known to use this profile. False for an autoscaled pool, because it
+    may have no nodes.
+    """
     patches: Sequence[Patch] = ()
     """The patches, in the order in which Talos applies them."""
     control_subnet: str
     worker_subnet: str
     admin_cidrs: Sequence[str] = ()
-    """The admin CIDRs. Empty if they are autodetected or the nodes have no public IP addresses."""
+    """
+    The CIDRs of the `adminCidrs` setting. Empty if Oxide detects the user's IP address instead, or
+    if the nodes have no public IP addresses.
+    """
     rules: Sequence[Rule] = ()
-    """The user's firewall rules for these nodes, each with its setting as the description."""
+    """
+    The user's Hetzner firewall rules for these nodes. The description of each rule is the path of
+    its setting, such as `firewall.rules[0]`.
+    """
     tunnel_port: int = 0
     """UDP port of Cilium's tunnel; 0 if there is none, or if it is unknown."""
     has_wireguard: bool = False
@@ -60,7 +71,11 @@ class NodeProfile:
 
 
 def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -> list[Patch]:
-    """Wrap each patch of a list setting with its path. `secret` marks all of them as secrets."""
+    """
+    Convert the patches of the list setting `setting` to `Patch` objects that know their own path.
+
+    If `secret` is true, all of them are marked as secrets.
+    """
     return [
         Patch(
             setting=f"{setting}[{index}]",
@@ -78,7 +93,7 @@ def node_profiles(settings: Settings) -> list[NodeProfile]:
     common = named_patches("talos.patches.all", lists.all)
     tunnel_port = Agent(merge(own_cilium_values(settings), settings.cilium.values)).tunnel_port
 
-    # `current` can be any IPv4 address.
+    # The entry `current` in adminCidrs can resolve to any IPv4 address.
     admins = settings.fixed_admin_cidrs + (("0.0.0.0/0",) if settings.allows_current else ())
 
     def profile(pool: str, patches: Sequence[Patch], *, has_servers: bool) -> NodeProfile:

@@ -28,7 +28,10 @@ def hetzner_firewall_problems(
     rules: Sequence[Rule], tunnel_port: int, config: Sequence[Document], talos: Minor | None
 ) -> Iterator[Problem]:
     """
-    Yield the problems of the user's Hetzner firewall rules for nodes with this machine config.
+    Yield problems for Hetzner firewall rules that expose Cilium's tunnel, or that block outbound
+    traffic which nodes need.
+
+    `config` has the documents of the nodes' patches, which may change the time server.
     """
     for rule in rules:
         is_udp = (rule.direction, rule.protocol) == ("in", "udp")
@@ -90,7 +93,10 @@ def _uses_default_time_server(config: Sequence[Document]) -> bool:
 
 @dataclass(frozen=True)
 class _IngressFirewall:
-    """The Talos ingress firewall of a node. Unlike Hetzner's, it filters private traffic too."""
+    """
+    The Talos ingress firewall of a node. Unlike a Hetzner firewall, it also filters the traffic of
+    the private network.
+    """
 
     blocks_by_default: bool
     rules: Sequence[Mapping[str, Any]]
@@ -117,7 +123,8 @@ class _IngressFirewall:
             if (value_at(rule, "portSelector.protocol") or "tcp") == protocol
             and any(covers_port(str(one), port) for one in _list(rule, "portSelector.ports"))
         ]
-        # With the default action accept, each rule drops what it does not list.
+        # If the default action is `block`, one rule that lists the source is enough. If it is
+        # `accept`, each rule for the port drops the sources that it does not list.
         return any(verdicts) if self.blocks_by_default else all(verdicts)
 
 

@@ -13,11 +13,20 @@ from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
 
 _WITHOUT_DEFAULTS: Final = "cluster: {apiServer: {admissionControl: {$patch: delete}}}"
-"""A patch that removes the defaults that the checks assume, because a full config includes them."""
+"""
+A patch that deletes Talos' default admission control config.
+
+The checks are written for patches, and assume that these defaults are already present. A complete
+machine config contains the defaults itself, so without this patch they would be reported as
+duplicates.
+"""
 
 
 def profile_problems(profile: NodeProfile, talos_version: str) -> Iterator[Problem]:
-    """Yield the problems of one node profile. `talos_version` is empty if it is not set."""
+    """
+    Yield the problems of the combined patches and firewall rules of one pool, or of the control
+    planes. `talos_version` is empty if it is not set.
+    """
     config, version = documents_of(profile.patches), parse_talos(talos_version)
     talos = version.series if version else None
     yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
@@ -26,7 +35,11 @@ def profile_problems(profile: NodeProfile, talos_version: str) -> Iterator[Probl
 
 
 def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Problem]:
-    """Yield the errors, but not the warnings, of a node's complete machine config."""
+    """
+    Check a node's complete machine config for startup failures and blocked cluster traffic.
+
+    Yield only the errors, not the warnings.
+    """
     documents = documents_of([Patch(text=_WITHOUT_DEFAULTS), Patch(text=config)])
     problems = list(startup_problems(documents, is_worker=is_worker, talos=None))
     for document in documents:
@@ -38,6 +51,9 @@ def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Proble
 
 
 def node_problems(settings: Settings) -> Iterator[Problem]:
-    """Yield the problems of all node profiles of a stack."""
+    """
+    Yield the problems of the combined patches and firewall rules of the control planes and of each
+    pool.
+    """
     for profile in node_profiles(settings):
         yield from profile_problems(profile, settings.talos_version)

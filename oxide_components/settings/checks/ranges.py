@@ -11,7 +11,10 @@ from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
 
 MAX_NODE_MASK_DIFFERENCE: Final = 16
-"""The most bits by which kube-controller-manager lets a node mask exceed the pod CIDR's prefix."""
+"""
+The largest difference that kube-controller-manager allows between the prefix length of a node's pod
+CIDR and that of the cluster's pod CIDR.
+"""
 
 LONGEST_NODE_MASK: Final = 28
 
@@ -41,7 +44,13 @@ def range_problems(plan: AddressPlan, *, control_planes: int, workers: int) -> l
 
 
 def range_warnings(plan: AddressPlan, *, nodes: int) -> Iterator[Problem]:
-    """Yield warnings for CIDRs that work now but may cause trouble, and cannot change later."""
+    """
+    Yield warnings for CIDRs that work now, but may cause trouble after it is too late to change
+    them.
+
+    These are a pod CIDR with little room for more nodes, and a worker subnet that comes before the
+    control plane subnet.
+    """
     if nodes <= plan.pod_node_capacity <= 2 * nodes:
         reason = (
             f"has room for {plan.pod_node_capacity} nodes at /{plan.node_cidr_mask_size} each and "

@@ -37,8 +37,10 @@ def problems(
     A check stops silently if it needs a value that could not be parsed.
 
     Args:
-        catalogue: Hetzner's offers, or None if Hetzner could not be queried.
-        is_secret: False only if the stack file stores `backup` in plain text.
+        catalogue: The server types, locations and existing resources at Hetzner, or None if Hetzner
+            could not be queried.
+        is_secret: Whether the `backup` setting is protected as a secret. False only if the stack
+            file stores it in plain text.
     """
     checks: list[Callable[[Settings], Iterator[Problem]]] = [
         lambda settings: parity_problems("controlPlanes", settings.control_planes),
@@ -95,7 +97,12 @@ def parity_problems(path: str, count: int) -> Iterator[Problem]:
 
 
 def with_defaults(settings: Settings) -> Settings:
-    """Return the settings with the defaults filled in that depend on other settings."""
+    """
+    Return a copy of the settings in which derived values are filled in.
+
+    These are the defaults of `controlPlaneLocations` and `talos.schematicId`, and the normalized
+    form of `backup.restoreFrom`.
+    """
 
     def with_schematic() -> TalosSettings:
         own = settings.talos

@@ -18,7 +18,10 @@ from .machine_config_patches import documents, max_pods, user_patch_problems
 
 _CONTROL_PLANE: Final = 14 * 1024, 10 * 1024
 _WORKER: Final = 6 * 1024, 4 * 1024
-"""Upper estimates of the size in bytes of an unpatched machine config: plain and compressed."""
+"""
+Upper estimates of the size in bytes of a worker's machine config without user patches: first
+uncompressed, then compressed. `_CONTROL_PLANE` has the estimates for a control plane.
+"""
 
 
 def extension_problems(settings: Settings) -> Iterator[Problem]:
@@ -75,7 +78,13 @@ def patch_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def encryption_problems(settings: Settings) -> Iterator[Problem]:
-    """Reject patches that add keys to `talos.diskEncryption`, whose own key would still work."""
+    """
+    Yield an error for each patch that encrypts the system disk while `talos.diskEncryption` is
+    enabled.
+
+    Talos would add the patch's keys to the key that the setting configures, so that key would still
+    unlock the disk.
+    """
     if not settings.talos.disk_encryption:
         return
     key = "talos.diskEncryption"
@@ -94,7 +103,7 @@ def _encrypts_system_disk(document: Mapping[str, Any]) -> bool:
 
 
 def needs_newer_talos(settings: Settings) -> bool:
-    """Return whether a machine config has documents that Talos 1.13 cannot read."""
+    """Return whether the settings or patches add machine config documents that need Talos 1.14."""
     has_own = settings.talos.workload_isolation or settings.talos.filesystem_trim
     texts = (text for texts in _patches(settings).values() for text in texts)
     return has_own or any(map(newer_parts, texts))
@@ -128,7 +137,10 @@ def pod_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def user_data_problems(settings: Settings) -> Iterator[Problem]:
-    """Yield errors for machine configs that exceed Hetzner's user data limit even compressed."""
+    """
+    Yield errors for machine configs that exceed Hetzner's size limit for user data even when they
+    are compressed.
+    """
     own, limit = settings.talos.patches, hetzner_limits.USER_DATA_LIMIT
     nodes = {
         "talos.patches.controlPlanes": ("a control plane", _CONTROL_PLANE, own.control_planes),

@@ -17,10 +17,11 @@ _TALOSCTL: Final = re.compile(r"v(\d{1,9})\.(\d{1,9})\.\d")
 
 _READY_FOR_ETCD: Final[dict[Minor, Version]] = {Minor(3, 7): Version(1, 13, 1)}
 """
-The oldest Talos version from which control planes can upgrade to each etcd minor version.
+Maps an etcd minor version to the oldest Talos version that control planes must run before they can
+be upgraded to that etcd version.
 
-etcd 3.7 requires members of 3.6.11 or newer (upgrade_3_7.md in etcd-io/website). Talos 1.13.0 has
-3.6.9, and 1.13.1 has 3.6.11.
+An upgrade to etcd 3.7 requires all members to run 3.6.11 or newer (upgrade_3_7.md in
+etcd-io/website). Talos 1.13.0 has etcd 3.6.9, and Talos 1.13.1 has etcd 3.6.11.
 """
 
 _Versions = tuple[str, ...]
@@ -39,15 +40,17 @@ _DEFAULTS: Final = (
 )
 
 DEADLINE_NOTICE: Final = timedelta(days=90)
-"""How long before a version's end of life Oxide starts to warn."""
+"""The period before a version's end of life during which Oxide warns about it."""
 
 _VOLUMES_CHANGE: Final = date(2027, 10, 27)
-"""The date from which Hetzner's API calls a volume's server `assignee` instead of `server`."""
+"""The date on which Hetzner's API renames the field `server` of a volume to `assignee`."""
 
 _CSI_BEFORE_CHANGE: Final = Version(2, 22, 1)
 """
-The newest known hcloud-csi chart that still uses `server`. Source: go.mod of
-hetznercloud/csi-driver, whose hcloud-go version has no `assignee` for volumes.
+The newest hcloud-csi chart that is known to use the field `server` of a volume, which Hetzner's API
+renames to `assignee`.
+
+Source: go.mod of hetznercloud/csi-driver, whose hcloud-go version has no `assignee` for volumes.
 """
 
 MINIMUM_TALOSCTL: Final = Minor(1, 14)
@@ -85,9 +88,10 @@ def kubernetes_step_problem(current: str, wanted: str) -> str | None:
 
 def talos_with_etcd(minor: Minor) -> str | None:
     """
-    Return the newest release of the first Talos minor version with at least this etcd version.
+    Find the oldest Talos minor version that ships etcd `minor` or newer, and return its newest
+    release.
 
-    Return None if no known Talos version has it.
+    Return None if no known Talos version ships such an etcd version.
     """
     found = [talos for talos, etcd in versions.TALOS_ETCD.items() if etcd >= minor]
     return f"v{TALOS_RELEASES[min(found)]}" if found else None
@@ -95,11 +99,12 @@ def talos_with_etcd(minor: Minor) -> str | None:
 
 def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> str | None:
     """
-    Return an error message if Talos cannot go from `current` to `wanted`, else None.
+    Return an error message if Talos cannot go from version `current` to `wanted`, else None.
 
-    Talos can be upgraded or downgraded by one minor version. Its installer would accept two
-    (pkg/machinery/compatibility), but Sidero Labs tests and supports only one. On a control plane
-    (`runs_etcd`), etcd must support the step too.
+    Talos can be upgraded or downgraded by one minor version. Its installer would accept a
+    difference of two (pkg/machinery/compatibility), but Sidero Labs tests and supports only one. On
+    a control plane (`runs_etcd`), the running etcd must also be new enough for an upgrade to the
+    etcd of `wanted`.
     """
     here, there = version_of(current, "v"), version_of(wanted, "v")
     if here.major == there.major and abs(here.minor - there.minor) <= 1:
@@ -121,21 +126,23 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
 
 def order_problem(running: str, talos: str, cilium: str) -> str | None:
     """
-    Return an error message if Talos or Cilium does not support the running Kubernetes version.
+    Return an error message if the new Talos or Cilium version does not support the running
+    Kubernetes version, else None.
 
-    Both are upgraded before Kubernetes, so they must support its old version as well as its new
-    one.
+    Talos and Cilium are upgraded before Kubernetes, so they must support the old Kubernetes version
+    as well as the new one.
     """
     here = version_of(running)
     for name, setting, version, prefix, table in (
         ("Talos", "talosVersion", talos, "v", versions.TALOS_KUBERNETES),
         ("Cilium", "cilium.version", cilium, "", versions.CILIUM_KUBERNETES),
     ):
-        # A standalone control plane does not know its Cilium version.
+        # Skip the check if the version is empty, which means that it is unknown.
         takes = table.get(version_of(version, prefix).series) if version else None
         if takes is None or here.series in takes:
             continue
-        # A cluster on an untested Kubernetes version was allowed to upgrade to it earlier.
+        # Accept Kubernetes one minor version newer than Cilium is tested with. An earlier run may
+        # have upgraded the cluster to it with rollout.untestedVersions.
         if name == "Cilium" and here.series == takes[-1].successor:
             continue
         reason = (
@@ -208,9 +215,10 @@ def deadline(
     kubernetes: str, cilium: str, talos: str, today: date, *, untested: bool = False
 ) -> str | None:
     """
-    Return a warning with upgrade commands if Kubernetes is near or past its end of life.
+    Return a warning with upgrade commands if the Kubernetes version is near or past its end of
+    life.
 
-    Return None if that date is far away or unknown.
+    Return None if the end of life is far away or unknown.
     """
     here = version_of(kubernetes).series
     end = versions.KUBERNETES_ENDS.get(here)
@@ -257,9 +265,10 @@ def newer_versions(
     talos: str, cilium: str, kubernetes: str, *, untested: bool = False
 ) -> str | None:
     """
-    Return a message with the newest versions that one `pulumi up` can reach, or None.
+    Return a message that names the newest Talos, Cilium and Kubernetes versions to which one
+    `pulumi up` can upgrade the cluster. Return None if there are no newer versions.
 
-    It suggests no version newer than the defaults for new clusters.
+    The message suggests no version newer than the defaults for new clusters.
     """
     here = talos, cilium, kubernetes
     if not (versions.parse_talos(talos) and parse(cilium) and parse(kubernetes)):

@@ -9,18 +9,25 @@ from oxide_components.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES,
 from oxide_components.settings.schema.settings import Settings
 
 UNTESTED: Final = "rollout.untestedVersions"
-"""The setting that allows versions one minor version newer than the compatibility tables."""
+"""
+The key of the setting that allows Talos, Kubernetes and Cilium versions one minor version newer
+than those tested with this release of Oxide.
+"""
 
 _OR_UNTESTED: Final = f", or set {UNTESTED} to true"
 _UPDATE: Final = "update Oxide, or "
-"""The start of the fix for a version that is newer than the compatibility tables."""
+"""
+The first words of the advice in an error about a version that is newer than this release of Oxide
+knows.
+"""
 
 
 def version_problems(settings: Settings) -> Iterator[Problem]:
     """
-    Yield errors for incompatible versions among those that are set.
+    Yield errors if the Talos, Kubernetes and Cilium versions in the settings are incompatible.
 
-    `ClusterIdentity` later fills in the other versions and checks all three.
+    Versions that are not set are skipped. The `ClusterIdentity` resource fills them in later, and
+    then checks all three versions again.
     """
     yield from skew_problems(
         versions.parse_talos(settings.talos_version),
@@ -94,7 +101,11 @@ def _cilium_problems(
 def _unknown(
     key: str, value: str, series: Minor, known: Collection[Minor], *, untested: bool
 ) -> Iterator[Problem]:
-    """Yield an error for an unknown minor version, unless it is the next one and `untested`."""
+    """
+    Yield an error for the minor version `series`, which is not among the `known` ones.
+
+    If `untested` is true, the minor version right after the newest known one is allowed.
+    """
     is_next = series == max(known).successor
     if not (untested and is_next):
         reason = "is a minor version that this release of Oxide does not know"

@@ -21,14 +21,17 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
     """
     Parse and validate the arguments of a `WorkerPool`, with snake_case or camelCase keys.
 
-    `join` describes the cluster to join. Its unresolved outputs are not checked. Raises one
-    ConfigError that lists all problems.
+    `join` has the `JoinArgs` of the cluster that the pool joins. Values in it that are Pulumi
+    outputs are not checked.
+
+    Raises one ConfigError that lists all problems.
     """
     reader = Reader(["configPatches"], from_stack=False)
     given = from_program(f"WorkerPool {name}", args)
     pool = reader.record("", {"name": name, **given}, WorkerPoolConfig)
     reader.add_all(_joining_problems(pool, join))
-    # The state is not available here, so assume that the pool may exist.
+    # The Pulumi state is not available here, so assume that the pool exists already. Problems of
+    # level `ONLY_NEW` are then not errors.
     refuse(f"WorkerPool {name}", reader.problems(may_exist=True)[0])
     return pool.but(server_type=pool.server_type or Settings.worker_server_type)
 
@@ -92,7 +95,8 @@ def _pool_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) ->
     """
     Yield the errors of one pool.
 
-    `path` is the prefix of its settings, and `taken` are the names of the other pools.
+    `path` is the prefix for the pool's keys in messages, such as `workerPools[0].`. `taken` has the
+    names of the other pools.
     """
     yield from _name_problems(f"{path}name", pool, taken)
     yield from _size_problems(path, pool)
