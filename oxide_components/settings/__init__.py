@@ -1,1 +1,1 @@
-"""Parses and validates the stack's settings. Other packages implement their effects."""
+"""Parses and validates the stack's settings. Other packages create the resources from them."""

@@ -21,7 +21,7 @@ from .schema.invalid_values import known
 from .schema.settings import Settings
 
 TIMEOUT = 10.0
-"""The timeout in seconds for all requests of one lookup together."""
+"""The total timeout in seconds for all Hetzner API requests of one `Hetzner.look` call."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,14 +32,16 @@ class ExistingNetwork:
     subnets: Mapping[IPv4Network, str]
     """The network zone of each subnet, by CIDR."""
     routes: Mapping[IPv4Network, IPv4Address] = field(default_factory=dict)
-    """Gateway of each route by its destination."""
+    """The gateway of each route, by the route's destination CIDR."""
     occupants: Mapping[IPv4Address, str] = field(default_factory=dict)
     """
-    The names of servers and load balancers in the network that do not belong to the cluster, by IP
-    address. Looked up only if `begun` is false.
+    The names of other servers and load balancers in the network, by IP address. Those of this
+    cluster are excluded.
+
+    This is only looked up for a new cluster, that is, if `begun` is false.
     """
     begun: bool = False
-    """Whether the cluster already has servers or placement groups."""
+    """Whether creation of the cluster has begun: it already has servers or placement groups."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,9 +60,15 @@ class Catalogue:
     locations: Mapping[str, str]
     """Network zone of each location."""
     server_types: Mapping[str, Mapping[str, datetime | None]]
-    """For each server type, its locations and when it can no longer be ordered there, if ever."""
+    """
+    Maps each server type to the locations that offer it, and each location to the time from which
+    Hetzner no longer sells the type there. The time is None if the type is not deprecated there.
+    """
     sold_out: Set[tuple[str, str]] = frozenset()
-    """Server types and locations that Hetzner lists as unavailable. An order may still succeed."""
+    """
+    The (server type, location) pairs that Hetzner lists as unavailable. Creating such a server may
+    succeed nevertheless.
+    """
     cores: Mapping[str, int] = field(default_factory=dict)
     """Cores of each server type."""
     memory: Mapping[str, float] = field(default_factory=dict)
@@ -70,15 +78,21 @@ class Catalogue:
     has_orders: bool = False
     """Whether the settings require new servers or a change of server type."""
     billing: Billing | None = None
-    """Prices and current costs. Looked up only if `has_orders` is true, or for `oxide plan`."""
+    """
+    Hetzner's prices and the cluster's current costs. They are only looked up if `has_orders` is
+    true, or for `oxide plan`.
+    """
     load_balancer_types: Set[str] = frozenset()
-    """The names of all load balancer types. Empty if the API has no load balancer."""
+    """The names of all Hetzner load balancer types. Empty if `api.loadBalancer` is `none`."""
     servers: frozenset[str] = frozenset()
-    """Names of the nodes that have a server."""
+    """The names of the cluster's nodes whose servers already exist at Hetzner."""
     types_in_use: Mapping[str, str] = field(default_factory=dict)
     """The current server type of each node, by node name."""
     unused_addresses: Mapping[str, str] = field(default_factory=dict)
-    """The location of each unassigned primary IP, by the name of its control plane."""
+    """
+    The location of each primary IP that is left over from a control plane without a server, by the
+    name of that control plane.
+    """
     without_ipv6: Set[str] = frozenset()
     """The names of the nodes whose servers have no public IPv6 network."""
     network: ExistingNetwork | None = None
@@ -98,7 +112,10 @@ class Catalogue:
 
     def is_large_enough(self, server_type: str, *, is_control_plane: bool) -> bool:
         """
-        Return whether a server type has enough cores and memory. True if its size is unknown.
+        Return whether a server type has the minimum cores and memory for a control plane or a
+        worker.
+
+        Return True if the size of the type is unknown.
         """
         cores, memory = MIN_CONTROL_PLANE if is_control_plane else MIN_WORKER
         has_cores = self.cores.get(server_type, cores) >= cores
@@ -111,7 +128,12 @@ class Catalogue:
     def orderable(
         self, server_type: str, fallback_types: Sequence[str], location: str
     ) -> list[str]:
-        """Return the types that a new server may get. Those listed as sold out come last."""
+        """
+        Return the server types that a new server in `location` can get, in order of preference.
+
+        These are `server_type` and the fallback types with at least as much memory, if Hetzner
+        offers them there. Types that are listed as sold out come last.
+        """
         found = [
             one
             for one in dict.fromkeys((server_type, *fallback_types))
@@ -126,9 +148,10 @@ class Hetzner(Account):
 
     def look(self, settings: Settings) -> Catalogue | None:
         """
-        Query the catalogue for these settings. Return None if the token is not known yet.
+        Query Hetzner for the server types, locations and resources needed to validate `settings`.
 
-        Errors of the hcloud client are not caught.
+        Return None if the API token is still unknown, as it can be in a preview. Errors of the
+        hcloud client are not caught.
         """
         if not self.is_known:
             return None
@@ -181,7 +204,12 @@ def _look(client: Client, settings: Settings) -> Catalogue:
 
 
 def catalogue_of(server_types: Sequence[Any]) -> Catalogue:
-    """Build a catalogue that contains only these server types from the hcloud client."""
+    """
+    Build a `Catalogue` from the server type objects of the hcloud client.
+
+    The result has their availability, sizes and prices, but no network zones and none of the
+    cluster's resources.
+    """
     offers = [(one.name, offer) for one in server_types for offer in one.locations or ()]
     return Catalogue(
         locations={},
@@ -215,13 +243,18 @@ def _has_orders(settings: Settings, nodes: Mapping[str, Any]) -> bool:
 
 
 def _network(client: Client, network: Any, cluster: str, *, begun: bool) -> ExistingNetwork:
-    """Describe an existing network. `begun` is whether the cluster already has servers."""
+    """
+    Convert a network of the hcloud client to an `ExistingNetwork`.
+
+    `begun` is whether the cluster already has servers.
+    """
     routes = {
         IPv4Network(route.destination, strict=False): IPv4Address(route.gateway)
         for route in network.routes or ()
     }
     own = f"{LABEL_CLUSTER}={cluster}"
-    # A cluster that has lost all servers still has its placement groups, subnets and routes.
+    # A cluster that has lost all its servers still has its subnets and routes in the network. Its
+    # placement groups show that it is not a new cluster.
     begun = begun or bool(client.placement_groups.get_all(label_selector=own))
     occupants: dict[IPv4Address, str] = {}
     if not begun:

@@ -32,15 +32,23 @@ class MonthlyCost:
     currency: str
     now: float
     parts: Mapping[str, Span]
-    """The cost after the next update, by kind of object."""
+    """
+    The cost after the next update, by category: servers, IPv4 addresses, load balancers, volumes.
+    """
     nodes: Sequence[str]
     """
-    The names of the nodes included in the cost. Nodes of a separate `WorkerPool` are excluded.
+    The names of the nodes included in the cost. Nodes of a `WorkerPool` component that is declared
+    outside the cluster's settings are excluded.
     """
 
     @property
     def total(self) -> Span:
-        """The total cost, from the cheapest types at `autoscale.min` to the costliest at `max`."""
+        """
+        The range of the total cost after the next update.
+
+        The lower bound assumes the cheapest server types, with autoscaled pools at `autoscale.min`.
+        The upper bound assumes the most expensive types and `autoscale.max`.
+        """
         return _sum(self.parts.values())
 
     @property
@@ -51,7 +59,11 @@ class MonthlyCost:
 
 
 def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None:
-    """Return the cost; None if the catalogue has no billing, or if a price is unknown."""
+    """
+    Return the cluster's monthly cost, now and after the next update.
+
+    Return None if `catalogue.billing` was not looked up, or if a price is unknown.
+    """
     if (billing := catalogue.billing) is None:
         return None
     pools = {group.pool.name for group in groups(settings)}
@@ -78,7 +90,10 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
 def current_cost(
     servers: Sequence[BilledServer], catalogue: Catalogue, billing: Billing
 ) -> dict[str, float]:
-    """Return the current monthly cost of these servers and the other resources, by category."""
+    """
+    Return the current monthly cost by category: `servers`, their IPv4 addresses, and the cluster's
+    load balancers and volumes.
+    """
     public = (one for one in servers if one.has_ipv4)
     return {
         "servers": sum(
@@ -91,7 +106,11 @@ def current_cost(
 
 
 def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | None) -> str:
-    """Return the preview's message about new servers and the cost. Empty without a cost."""
+    """
+    Return the message that a preview shows about new servers, the cost and the required quota.
+
+    Return "" if `cost` is None, or if the update creates no server and changes no server type.
+    """
     if cost is None or not catalogue.has_orders:
         return ""
     new = Counter[str]()
@@ -111,7 +130,10 @@ def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | N
 
 
 def _needs(settings: Settings, catalogue: Catalogue) -> str:
-    """Describe the project quota (servers, cores, primary IPs) that the cluster needs at most."""
+    """
+    Return the Hetzner quota that the cluster needs at its maximum size, as a phrase such as "6
+    servers, 24 cores and 12 primary IPs".
+    """
     servers = cores = addresses = 0
     for group in groups(settings):
         most = group.pool.most
@@ -160,7 +182,11 @@ def _sum(spans: Iterable[Span]) -> Span:
 
 
 def worker_prices(settings: Settings, catalogue: Catalogue) -> dict[str, float]:
-    """Return the monthly price of one worker with its IPv4 address, by keys like `cx33 fsn1`."""
+    """
+    Return the monthly price of one worker, including its public IPv4 address if it has one.
+
+    Each key is a server type and a location, such as `cx33 fsn1`.
+    """
     is_billed = catalogue.billing and settings.network.public_workers
     addresses = catalogue.billing.address_prices if catalogue.billing and is_billed else {}
     return {

@@ -28,8 +28,8 @@ https://docs.hetzner.com/storage/object-storage/overview
 _MAGIC = b"\xed\xda\x0c\xed"
 _HEAD = Struct("<16x4s4xI28xQ")
 """
-The header of bbolt's two meta pages: magic number, page size and page count. See `meta` in
-https://github.com/etcd-io/bbolt
+The layout of a meta page in bbolt, etcd's database format: magic number, page size and page count.
+A database file starts with two such pages. See `meta` in https://github.com/etcd-io/bbolt
 """
 
 
@@ -43,7 +43,10 @@ https://etcd.io/docs/v3.6/op-guide/recovery/
 """
 
 _SECTOR = 512
-"""A database file's size is a multiple of this. etcdutl uses that to detect a checksum."""
+"""
+The size of an etcd database file is a multiple of this number of bytes. A remainder shows that a
+checksum is appended. etcdutl uses the same test.
+"""
 
 
 class Bucket(TypedDict):
@@ -64,9 +67,9 @@ class Bucket(TypedDict):
 
 def bucket_of(settings: SnapshotBucket | None, cluster_name: str = "") -> Bucket | None:
     """
-    Convert the bucket settings to a resource property, or return None if there are none.
+    Convert the `backup.bucket` settings to a `Bucket`, which can be passed to a resource.
 
-    The prefix defaults to the cluster's name.
+    Return None if no bucket is configured. The key prefix defaults to the cluster's name.
     """
     if settings is None:
         return None
@@ -95,7 +98,7 @@ def snapshot_source(text: str, bucket: SnapshotBucket | None) -> str:
         return IN_STORAGE + (address.rstrip("/") if address.endswith(f"/{LATEST}/") else address)
     if bucket is None or not path.startswith(("https:", "http:")):
         return path
-    # Either URL may be invalid.
+    # `urlsplit` raises ValueError if the snapshot's URL or the bucket's endpoint is invalid.
     with suppress(ValueError):
         url, storage = urlsplit(path), urlsplit(bucket.endpoint)
         if url.netloc == storage.netloc:
@@ -109,7 +112,7 @@ def is_copied(path: str) -> bool:
     """
     Return whether a snapshot is a plain copy of etcd's database file, without a checksum.
 
-    Such a copy is all that can be taken from a member without quorum.
+    If etcd has lost quorum, copying this file is the only way to back up its data.
     """
     return os.path.getsize(path) % _SECTOR == 0
 

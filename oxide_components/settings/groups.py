@@ -32,7 +32,10 @@ class Group(NamedTuple):
 
 
 def groups(settings: Settings) -> Iterator[Group]:
-    """Yield the control planes by location, then each worker pool, including empty ones."""
+    """
+    Yield one `Group` for the control planes of each location, then one for each worker pool,
+    including empty pools.
+    """
     cluster, locations = settings.cluster_name, settings.control_plane_locations
     for location in dict.fromkeys(locations):
         names = {
@@ -76,7 +79,9 @@ def size_problems(settings: Settings) -> Iterator[Problem]:
 def generation_problems(settings: Settings) -> Iterator[Problem]:
     names = {pool.name for pool in settings.pools}
     for entry, pool, *_ in groups(settings):
-        # Ignore the other pool's generation: its first-generation servers may still exist.
+        # Generation 2 of pool `a` gets the same server names as generation 1 of a pool `a-g2`.
+        # Report this whatever the current generation of `a-g2` is, because its first-generation
+        # servers may still exist.
         taken = naming.generation_name(pool.name, pool.generation)
         if pool.generation > 1 and taken in names:
             key = f"{entry}.generation" if entry else "rollout.workersGeneration"
@@ -152,7 +157,10 @@ def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> 
 
 
 def quorum_warning(settings: Settings) -> Iterator[Problem]:
-    """Yield a warning if the control planes span locations but one location has the majority."""
+    """
+    Yield a warning if the control planes are spread over several locations, but one location has
+    the majority of them. etcd would lose quorum if that location failed.
+    """
     own, count = settings.control_plane_locations, settings.control_planes
     (heaviest, most), *others = Counter(in_turn(own, n + 1) for n in range(count)).most_common()
     if others and most > count // 2:

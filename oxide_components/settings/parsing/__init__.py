@@ -1,1 +1,1 @@
-"""Conversion of raw stack values to settings. It sends no request."""
+"""Converts the raw values of a stack's config to typed settings, without any network access."""

@@ -12,16 +12,23 @@ from .raw_values import date_error
 from .stack_file import StackFile
 
 _FILE_MODE: Final = re.compile(r"(?:permissions|mode) 0o?[0-7]+", re.IGNORECASE)
-"""Matches the key and value of a file mode, where octal is intended."""
+"""
+Matches a key and value that set a file mode, such as `mode 0644`. There, the user intends YAML to
+read the number as octal.
+"""
 
 
 def changed_number(path: str, value: Any, setting: Setting, file: StackFile) -> Problem | None:
-    """Return a problem if YAML has changed the number typed for a setting, otherwise None."""
+    """
+    Return a problem if YAML has read a setting's unquoted value as a different number than the user
+    typed, such as 1.2 for `1.20`. Otherwise return None.
+    """
     typed = _typed(path, value, file)
     if typed is None or NEVER_SHOWN in setting.notes:
         return None
     if setting.type is str and NUMBER not in setting.notes:
-        # Reject a float for a string setting in existing clusters too: no release has accepted it.
+        # A float in a string setting is an error even for an existing cluster. No release of Oxide
+        # has accepted one, so no cluster relies on it.
         return _problem(path, typed, "refused" if isinstance(value, float) else ONLY_NEW)
     if re.fullmatch("0+[1-7][0-7]+", typed):
         reason = f"is read as the octal number {value}"
@@ -33,9 +40,10 @@ def changed_number(path: str, value: Any, setting: Setting, file: StackFile) -> 
 
 def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]:
     """
-    Yield warnings for unquoted numbers and dates that YAML changed in Helm values or a patch.
+    Yield warnings for unquoted numbers and dates in Helm values or a patch whose text is changed by
+    YAML parsing, such as `1.20`, which becomes 1.2.
 
-    They are not errors, because a number may be intended.
+    They are not errors, because the user may have meant a number and not a string.
     """
     if isinstance(value, dict):
         for key, entry in value.items():
@@ -52,7 +60,8 @@ def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]
 def _typed(path: str, value: Any, file: StackFile) -> str | None:
     """Return a number as typed in the stack file if parsing changed its digits, otherwise None."""
     typed = file.numbers.get(path)
-    # Check that the value came from this file. Top-level values arrive as strings.
+    # Check that `value` really came from this stack file. Compare with both the number and its
+    # string form, because Pulumi passes top-level values as strings.
     if typed is None or value not in (go_yaml.load(typed), _as_read(typed)):
         return None
     return typed if typed != _as_read(typed) else None

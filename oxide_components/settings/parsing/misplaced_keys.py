@@ -13,7 +13,10 @@ from .stack_file import StackFile
 
 
 class Misplaced(NamedTuple):
-    """An ignored setting, with its intended key and value."""
+    """
+    A setting that is ignored because it is misplaced in the stack file, with the key and value that
+    the user intended.
+    """
 
     key: str
     value: Any
@@ -63,8 +66,8 @@ def _outside(project: str, file: StackFile) -> Iterator[Misplaced]:
     for top, entry in file.outside.items():
         entries = {top: entry}
         if isinstance(entry, dict) and top.rpartition(":")[2] not in SETTINGS_BY_KEY:
-            # Look inside a misspelled `config:` only. Other mappings may exist for their YAML
-            # anchors.
+            # Search a top-level mapping only if its name resembles `config` or the project's name.
+            # Other mappings may be there on purpose, to define YAML anchors.
             is_config = difflib.get_close_matches(top.lower(), ["config", project], cutoff=0.75)
             entries = entry if is_config else {}
         for name, value in entries.items():

@@ -1,4 +1,8 @@
-"""Converts raw config values to the structure (`shaped`) and type (`single`) of their setting."""
+"""
+Converts raw config values to the types of their settings.
+
+`shaped` converts a value to the expected list, mapping or scalar, and `single` parses a scalar.
+"""
 
 import json
 import re
@@ -99,7 +103,8 @@ def _as_list(value: Any, entry: Setting) -> Any:
         return value
     if not isinstance(value, dict):
         return [value]
-    # A mapping is either a single entry, or several entries keyed by name.
+    # The user wrote a mapping instead of a list. It is either one list item, or several items keyed
+    # by their names.
     keys = {setting.key for setting in entry.members}
     by_name = "name" in keys and not keys & value.keys()
     if by_name and all(isinstance(inner, dict) for inner in value.values()):
@@ -110,7 +115,7 @@ def _as_list(value: Any, entry: Setting) -> Any:
 def _split(text: str, entry: Setting) -> Any:
     """Parse a string as a list: JSON, YAML, or items separated by commas or whitespace."""
     if ANY_TYPE in entry.notes:
-        # Never split a patch.
+        # The items are machine config patches. Never split one at its commas or whitespace.
         return value if isinstance(value := structure(text), list) else [text]
     has_no_text_form = entry.members and not hasattr(entry.type, "typed")
     if has_no_text_form or re.match(r"\s*(\[|\{|- )", text):
@@ -161,7 +166,11 @@ def single(value: Any, setting: Setting, *, is_secret: bool) -> Any:
 
 
 def _text(value: Any, setting: Setting) -> str:
-    """Convert a scalar to the string that the user most likely typed, without stray characters."""
+    """
+    Convert a scalar to the string that the user most likely typed.
+
+    Depending on the setting, whitespace, invisible characters and quotes around it are removed.
+    """
     notes, has_form = setting.notes, setting.type is not str or setting.form is not None
     if isinstance(value, dict | list) or value is None:
         raise ParseError("is not a single value", "use one value")

@@ -32,11 +32,17 @@ from .report import Report
 _Record = TypeVar("_Record")
 
 _PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
-"""Matches the setting and value of a chart URL that contains credentials."""
+"""
+Matches "SETTING URL" if the setting is under `addons` or `cilium` and the URL has credentials.
+"""
 
 
 class Reader(Report):
-    """Parses raw values into settings. An invalid value is reported and becomes `INVALID`."""
+    """
+    Parses raw config values into settings, and collects their problems.
+
+    A value that cannot be parsed is reported, and replaced with the placeholder `INVALID`.
+    """
 
     def settings(self, values: Mapping[str, Any], texts: Collection[str], stack: str) -> Settings:
         """
@@ -72,10 +78,11 @@ class Reader(Report):
         """Parse a mapping into the dataclass `kind`, and report unknown keys."""
         declared = {setting.key: setting for setting in settings_of(cast(type, kind))}
         if not self.from_stack:
-            # Programs write keys in snake_case.
+            # Component arguments may have snake_case keys. Convert them to camelCase.
             values = {key_of(name): value for name, value in values.items()}
         for key in [key for key in values if key not in declared]:
-            # Import late: few stacks have unknown keys, and each run starts the program twice.
+            # Import this module only when needed, to save startup time. Few stacks have unknown
+            # keys, and `pulumi up` starts the program twice.
             from .unknown_keys import report_unknown
 
             if meant := report_unknown(self, path, key, values[key], kind):
@@ -83,7 +90,12 @@ class Reader(Report):
         return kind(**{one.name: self._setting(path, values, one) for one in declared.values()})
 
     def _setting(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
-        """Parse one key of a mapping, which may be missing, empty, or a boolean for an add-on."""
+        """
+        Parse one setting from the mapping `values`, whose own path is `above`.
+
+        This handles a missing or empty value, and `true` or `false` in place of an add-on's
+        mapping.
+        """
         path, value = inside(above, setting.key), values.get(setting.key)
         is_switch = note.BOOL_OR_MAPPING in setting.notes
         if value is INVALID:
@@ -105,7 +117,11 @@ class Reader(Report):
         return self._read(path, value, setting)
 
     def _default(self, path: str, value: str | None, setting: Setting) -> Any:
-        """Return the default for a missing key or an empty string, or report it as an error."""
+        """
+        Return the default of a setting that is missing or set to an empty string.
+
+        Report an error and return `INVALID` if the setting is required, or if it must not be empty.
+        """
         if setting.default is MISSING:
             reason = "is missing" if value is None else "is empty"
             return self._invalid(path, value, ParseError(reason, setting.choices))
@@ -144,10 +160,10 @@ class Reader(Report):
 
     def _patch(self, path: str, value: Any, setting: Setting) -> Any:
         patch = single(value, setting, is_secret=self.is_secret(path))
-        # Only values can be encrypted in a mapping that the stack file shows, and messages omit
-        # values.
+        # If the stack file has the patch as a mapping, its keys are not encrypted. Such a patch
+        # needs no extra redaction, because messages already hide the values of a secret setting.
         if self.is_secret(path) and path not in self.file.mappings:
-            # A single patch is accepted instead of a list.
+            # The path has no index if the user gave a single patch instead of a list.
             entry = path if path.endswith("]") else f"{path}[0]"
             patch = SecretPatch.at(entry, patch, has_lines=isinstance(value, str))
             self.secret_patches.append(patch)
@@ -171,7 +187,8 @@ class Reader(Report):
         else:
             found = [self._read(path, value, entry)]
         if any(one is INVALID for one in found):
-            # Drop the whole list: later messages would cite wrong indexes for the other entries.
+            # Mark the whole list as invalid. If only the invalid items were dropped, later messages
+            # would cite wrong indexes for the remaining ones.
             return INVALID
         return tuple(dict.fromkeys(found) if note.UNIQUE in entry.notes else found)
 
@@ -197,7 +214,8 @@ class Reader(Report):
             if isinstance(inner, dict) and inner:
                 self.add(split_key(path, name, inner))
             elif inner is None and self.is_secret(path):
-                # Hide the key: it may be the rest of a secret that has an unquoted comma.
+                # Hide the key's name. YAML splits an unquoted secret at a comma, so the "key" may
+                # be the second half of a secret.
                 fix = "add the value, or put values that contain a comma in quotes"
                 self.add(Problem(path, SECRET_TEXT, "has a key without a value", fix))
             elif (read := self._read(inside(path, name), inner, setting.entry)) is not INVALID:
@@ -214,7 +232,12 @@ class Reader(Report):
 
     @staticmethod
     def accepts(setting: Setting, value: Any) -> bool:
-        """Return whether a value is valid for a setting. Always false for a free-form string."""
+        """
+        Return whether a scalar is a valid value for a setting.
+
+        Always return False for a string setting without a format, because any value would pass,
+        including a secret that must not be shown.
+        """
         is_free = setting.type is str and not (setting.form and setting.form.reason)
         if is_free or value is None or isinstance(value, dict | list):
             return False

@@ -13,14 +13,19 @@ from .stack_file import StackFile
 _PART: Final = re.compile(r'\["(?P<quoted>.*?)"\]|\[(?P<index>[0-9]{1,9})\]|\.?(?P<name>[^.\[]+)')
 
 _NOTHING: Final = frozenset({"", '""', "null"})
-"""The ways in which messages show a missing value. They need not be hidden as secrets."""
+"""
+The strings that messages show for a missing or empty value. They are not redacted, even if the
+setting is a secret.
+"""
 
 
 class Report:
     """A list of problems without duplicates, in the order in which they were found."""
 
     written: Mapping[str, Any] = {}
-    """Values of the stack by their keys."""
+    """
+    The stack's config values by top-level key, decoded from JSON or YAML but not yet validated.
+    """
     texts: Collection[str] = ()
     """The settings whose list or mapping the stack file stores as one string."""
 
@@ -36,17 +41,25 @@ class Report:
         self.file = file or StackFile()
         self.unexpanded: dict[str, str] = {}
         """
-        URLs as typed, by setting, before their environment variables (maybe secrets) were expanded.
+        The URLs that contain environment variables, as the user typed them, by the path of their
+        setting. Messages show these instead of the expanded URLs, because a variable may hold a
+        secret.
         """
         self.secret_patches: list[SecretPatch] = []
-        # An ordered set: the same problem can be found for control planes and for workers.
+        # A dict serves as an ordered set. Duplicates occur because the same problem can be found
+        # for control planes and for workers.
         self._found: dict[Problem, None] = {}
 
     def is_secret(self, path: str) -> bool:
         return re.split(r"[.\[ ]", path, maxsplit=1)[0] in self.secret_keys
 
     def add(self, problem: Problem) -> None:
-        """Add a problem, hiding secret values and dropping a fix command that would not work."""
+        """
+        Add a problem to the report.
+
+        The problem's value is hidden if the setting is a secret. Its suggested `pulumi config set`
+        command is dropped if the command would not work or would overwrite other values.
+        """
         for patch in self.secret_patches:
             if problem.setting.startswith(patch.entry):
                 self._found[patch.without_text(problem)] = None
@@ -77,15 +90,18 @@ class Report:
         allowed = {WARNING, ONLY_NEW} if may_exist else {WARNING}
         refused = [one for one in self._found if one.level not in allowed]
         if refused:
-            # Add the warnings whose evidence is lost when fixing an error rewrites the stack file.
+            # Report some warnings as errors too. Fixing an error with `pulumi config set` rewrites
+            # the stack file, and these problems could then no longer be detected.
             refused += [one for one in self._found if one.level in allowed and one.is_erasable]
         return refused, [one for one in self._found if one.level in allowed]
 
     def obstacle(self, path: str) -> str | None:
         """
-        Return the setting to remove before `pulumi config set --path` can set `path`.
+        Return the setting that the user must remove before `pulumi config set --path` can set
+        `path`.
 
-        Return "" if nothing is in the way, or None if setting it would lose other values.
+        Return "" if nothing has to be removed. Return None if the command must not be suggested,
+        because it would overwrite other values.
         """
         parts = list(_PART.finditer(path))
         key = parts.pop(0)[0] if parts else ""

@@ -18,23 +18,38 @@ _SUFFIXES: Final = ("yaml", "yml", "json")
 
 @dataclass(frozen=True, kw_only=True)
 class StackFile:
-    """Details of `Pulumi.<stack>.yaml`. With `--config-file`, a run uses a different file."""
+    """
+    Details of the file `Pulumi.<stack>.yaml` that Pulumi does not pass to the program.
+
+    They may not match the config of the current run, because `--config-file` makes Pulumi read a
+    different file.
+    """
 
     name: str = "the stack file"
     texts: Collection[str] = tuple(SETTINGS_BY_KEY)
-    """The keys whose value is one string or one secret, so that no command can set a part of it."""
+    """
+    The top-level settings that the file does not store as a YAML list or mapping, but for example
+    as one string or one secret. `pulumi config set --path` cannot set a part of them.
+    """
     mappings: set[str] = field(default_factory=set)
-    """Paths of the mappings whose keys are not encrypted."""
+    """
+    The paths of the settings that the file stores as YAML mappings. The keys of such a mapping are
+    never encrypted, even if some of its values are.
+    """
     numbers: dict[str, str] = field(default_factory=dict)
     """The original text of each number in the file, such as `1.20`, by the path of its setting."""
     outside: Mapping[str, Any] = field(default_factory=dict)
-    """Entries that are not under `config:`."""
+    """The file's top-level entries other than `config:`."""
     stacks: Collection[str] = ()
     """Names of the stacks that have a file in the same directory."""
 
     @classmethod
     def read(cls, root: Path, stack: str, namespace: str) -> Self:
-        """Read a stack's file in a project directory. Return the defaults if it is invalid."""
+        """
+        Read the file of a stack in the project directory `root`.
+
+        If the file is missing or invalid, return a `StackFile` with the default values.
+        """
         directory = root / str(value_at(_load(root, "Pulumi")[1], "stackConfigDir") or "")
         file, content = _load(directory, f"Pulumi.{stack}")
         if not isinstance(content, dict):

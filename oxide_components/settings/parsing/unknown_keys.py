@@ -49,7 +49,12 @@ _OTHER_NAMES: Final[dict[str, dict[str, str]]] = {
         "secretKey": "secretaccesskey",
     },
 }
-"""The lowercase names that other tools use for Oxide's settings, by settings class."""
+"""
+The names that other tools use for Oxide's settings, to suggest the right key for an unknown one.
+
+Maps the name of each settings class to its keys, and each key to lowercase names that are separated
+by spaces.
+"""
 
 TOKEN: Final = "hcloud:token"
 
@@ -58,9 +63,9 @@ _SECRET: Final = re.compile("token|secret|passw|credential|privatekey|apikey|acc
 
 def report_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any) -> str | None:
     """
-    Report an unknown key in the mapping at `above`.
+    Report the unknown `key` of a mapping. `above` is the mapping's path, or "" at the top level.
 
-    Return the key that was probably meant, or None if there is none in the same mapping.
+    Return the key of the same mapping that the user probably meant, or None if there is none.
     """
     name, path = (key, inside(above, key)) if above else (key.partition("[")[0], key)
     reason, hidden = "is set for a key that does not exist", "a value"
@@ -74,7 +79,8 @@ def report_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
                 again = set_command(TOKEN, secret=True)
                 fix += f": {remove_command(key, whole=True)}, then {again}"
         if above and reader.is_secret(above):
-            # Hide the key: it may be the rest of a secret that has an unquoted comma.
+            # Hide the key's name. YAML splits an unquoted secret at a comma, so the "key" may be
+            # the second half of a secret.
             path, reason = above, "has a key that does not exist"
         reader.add(Problem(path, hidden, reason, fix))
         return None
@@ -86,7 +92,8 @@ def report_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
     is_valid = reader.accepts(setting, value) and key not in reader.secret_keys
     is_single = not isinstance(value, dict | list)
     top = re.split(r"[.\[]", where)[0]
-    # Pulumi would replace the string with a new mapping, and drop its other values.
+    # If the stack file stores the top-level setting as one string, suggest no command: Pulumi would
+    # replace the string with a new mapping, and the other values in it would be lost.
     is_lost = top != where and top in reader.texts and reader.written.get(top)
     if reader.from_stack and is_single and not is_lost and reader.obstacle(path) is not None:
         may_be_secret = SECRET in SETTINGS_BY_KEY[top].notes
@@ -99,10 +106,11 @@ def report_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
 
 def _meant(name: str, settings: dict[str, Setting], other_names: dict[str, str]) -> str | None:
     """
-    Return the path of the setting that `name` probably means, or None.
+    Return the path of the setting that the unknown key `name` probably means, or None.
 
-    The order of precedence is: a full path, another tool's name, a path's last part, a similar
-    path.
+    In this order, `name` is compared with the full paths of the settings, with the names that other
+    tools use, and with the last segment of each path. If none is equal, the most similar full path
+    is used, unless `name` looks like the name of a credential.
     """
     keys = [setting.key for setting in settings.values()]
     paths = {bare(one.key): path for path, one in settings.items() if keys.count(one.key) == 1}
