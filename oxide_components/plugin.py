@@ -1,15 +1,15 @@
 """
 The Pulumi provider plugin `oxide`, which implements Oxide's custom resources.
 
-The engine starts it in every run.
+The Pulumi engine starts this plugin in every run.
 """
 
 # ruff: noqa: E402  the imports have to follow the setting of the garbage collector
 
 import gc
 
-# Collect garbage less often. The plugin spends most of its time importing modules, and by default a
-# tenth of that goes to garbage collection.
+# Collect garbage less often. The plugin spends most of its time importing modules, and with the
+# default threshold, garbage collection takes a tenth of that time.
 gc.set_threshold(200_000)
 
 import argparse
@@ -70,7 +70,10 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
 LIFE_CYCLES: Final[Mapping[str, LifeCycle[Any]]] = {
     resource.type_token: resource.life_cycle() for resource in RESOURCES
 }
-"""The lifecycle handler of each resource type, by type token."""
+"""
+The handler that implements create, update, delete and the other provider operations of each
+resource type, by Pulumi type token.
+"""
 
 VERSION: Final = "0.4.0"
 
@@ -78,24 +81,30 @@ _GRPC_OPTIONS: Final = (
     ("grpc.max_receive_message_length", 400 * 1024 * 1024),
     ("grpc.server_max_unrequested_time_in_server", 30 * 60),
 )
-"""The limits of Pulumi's own servers: bytes per message, and seconds that a call may be queued."""
+"""
+The same limits that Pulumi's own gRPC servers use: the maximum size of a message in bytes, and the
+maximum time in seconds that a call may wait in the queue.
+"""
 
 
 class Components(Provider):
     """
-    Serves Oxide's components to Pulumi programs in other languages.
+    The provider of Oxide's components for Pulumi programs in languages other than Python.
 
-    Their modules are imported on first use, so that they do not slow down Python programs.
+    The components' modules are imported on first use. Python programs never use this provider, so
+    the plugin starts faster for them.
     """
 
     version = VERSION
 
     def __init__(self) -> None:
-        """Skip the base constructor, which would need the schema."""
+        """
+        Skip the base constructor. It takes the package schema, which is built only on request.
+        """
 
     @property
     def schema(self) -> str:  # type: ignore[override]
-        """The package's schema as JSON."""
+        """The Pulumi package schema as JSON."""
         from .programs.languages import package_schema
 
         return json.dumps(package_schema(VERSION))
@@ -108,7 +117,11 @@ class Components(Provider):
 
 
 def main(life_cycles: Mapping[str, LifeCycle[Any]] = LIFE_CYCLES) -> None:
-    """Run the gRPC server for the engine at the address in the first argument, until it exits."""
+    """
+    Run the plugin's gRPC server until the Pulumi engine exits.
+
+    The first command-line argument is the address of the engine.
+    """
     parser = argparse.ArgumentParser(prog="pulumi-resource-oxide")
     parser.add_argument("engine", help="address of Pulumi's engine")
     engine = parser.parse_known_args()[0].engine

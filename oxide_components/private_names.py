@@ -1,4 +1,4 @@
-"""Verifies that the private APIs that Oxide uses in other packages still exist."""
+"""Verifies that other Python packages still have the private APIs on which Oxide relies."""
 
 from pulumi import RunError
 
@@ -6,7 +6,11 @@ from .errors import OxideError
 
 
 class UnsupportedVersionError(OxideError, RunError):
-    """An installed package lacks a private API that Oxide uses. Pulumi shows no traceback."""
+    """
+    An installed package lacks a private API that Oxide uses.
+
+    This is a `RunError`, so Pulumi shows it without a traceback.
+    """
 
     def __init__(self, package: str, name: str) -> None:
         from importlib.metadata import version
@@ -18,7 +22,11 @@ class UnsupportedVersionError(OxideError, RunError):
 
 
 def require(package: str, owner: object, *names: str) -> None:
-    """Raise UnsupportedVersionError unless `owner`, from `package`, has these attributes."""
+    """
+    Raise UnsupportedVersionError unless the object `owner` has all the attributes in `names`.
+
+    `package` is the Python package that defines `owner`. The error names it and its version.
+    """
     for name in names:
         if not hasattr(owner, name):
             raise UnsupportedVersionError(package, name)

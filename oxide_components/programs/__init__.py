@@ -1,1 +1,4 @@
-"""Entry points that declare components: from stack settings, and from other languages."""
+"""
+Entry points that declare Oxide's components, either from the settings of a stack or for a Pulumi
+program in a language other than Python.
+"""

@@ -1,4 +1,8 @@
-"""`Cluster` and `WorkerPool` for other languages: their schema, and their construction."""
+"""
+Makes `Cluster` and `WorkerPool` available to Pulumi programs in languages other than Python.
+
+This module generates the Pulumi package schema, and creates the components on request.
+"""
 
 import re
 from collections.abc import Mapping
@@ -33,13 +37,13 @@ _TEXT: Final = {"type": "string"}
 _SECRET: Final = {"type": "string", "secret": True}
 
 _NUMBERS_TOO: Final = [get_args(kind)[1:] for kind in (ImageReference, PortRange)]
-"""The annotations of string settings that also accept numbers."""
+"""The `Annotated` metadata that identifies string settings which also accept an integer."""
 
 _CLUSTER_OUTPUTS: Final[Mapping[str, Any]] = {
     "endpoint": _TEXT,
     "kubeconfig": _SECRET,
     "talosconfig": _SECRET,
-    "join": {**_ANY, "secret": True, "description": "What a WorkerPool needs to join."},
+    "join": {**_ANY, "secret": True, "description": "Data for adding a WorkerPool to the cluster."},
     "nodes": {"type": "array", "items": {"type": "object", "additionalProperties": _TEXT}},
     "adminCidrs": {"type": "array", "items": _TEXT},
     "versions": {"type": "object", "additionalProperties": _TEXT},
@@ -51,17 +55,19 @@ def construct(
     name: str, type_token: str, given: ComponentInputs, opts: pulumi.ResourceOptions | None
 ) -> ConstructResult:
     """
-    Create a `Cluster` or `WorkerPool` for a program in another language.
+    Create a `Cluster` or `WorkerPool` for a Pulumi program in a language other than Python.
 
     The resources have the same types and names as in a Python program.
     """
     plain_args = _whole(given.plain)
     if dry_run.is_requested():
-        # Tell `oxide config` which values to mask: the components get them as plain values.
+        # Send the secret arguments to `oxide config`, so that it can mask them in its output. The
+        # components receive plain values, and so cannot tell which ones are secret.
         dry_run.send(secrets=[plain_args[key] for key in given.secret_keys - {"join"}])
     if type_token == naming.TYPE_WORKER_POOL:
         args = {re.sub("([A-Z])", r"_\1", key).lower(): one for key, one in plain_args.items()}
-        # Keep the dependency, so that the pool is deleted before the cluster.
+        # Derive the value from the `join` output. The pool then depends on the cluster, and is
+        # deleted before it.
         join = pulumi.Output.from_input(given["join"]).apply(lambda _: given.plain["join"])
         args["join"] = pulumi.Output.secret(join)
         pool = WorkerPool(name, cast(WorkerPoolArgs, args), opts)
@@ -107,7 +113,11 @@ def _component(
 
 
 def _properties(kind: Any, types: dict[str, Any]) -> dict[str, Any]:
-    """Return the settings as schema properties, and add their object types to `types`."""
+    """
+    Return the settings of the dataclass `kind` as properties of the Pulumi package schema.
+
+    The object and enum types that these properties refer to are added to `types`.
+    """
     texts = descriptions(kind)
     return {
         setting.key: {
@@ -120,9 +130,10 @@ def _properties(kind: Any, types: dict[str, Any]) -> dict[str, Any]:
 
 def _default(setting: Setting) -> str:
     """
-    Return a sentence about a setting's default, for its description.
+    Return a sentence that states a setting's default, to append to the setting's description.
 
-    The schema declares no defaults, because SDKs would send them as if the user had set them.
+    The package schema itself declares no defaults, because SDKs would send them as if the user had
+    set them.
     """
     value = setting.default
     if value in (MISSING, None, "", ()) or isinstance(value, Mapping) or is_dataclass(value):
@@ -144,7 +155,7 @@ def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> d
     if setting and setting.notes in _NUMBERS_TOO:
         return {"oneOf": [_TEXT, {"type": "integer"}]}
     if get_origin(kind) is Literal and setting:
-        # A relaxed enum: programs can still pass any string.
+        # Declare an enum or a string, so that SDKs list the values but accept any string.
         name = f"{setting.key[0].upper()}{setting.key[1:]}"
         types[f"oxide:index:{name}"] = {**_TEXT, "enum": [{"value": one} for one in inner]}
         return {"oneOf": [_TEXT, {"$ref": f"#/types/oxide:index:{name}"}]}
