@@ -5,7 +5,10 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final, TypedDict
 
 FIRST_CONTROL_PLANE_OFFSET: Final = 11
-"""The offset of the first control plane's IP address in its subnet. .1 to .10 stay free."""
+"""
+The offset of the first control plane's IP address from the start of the control plane subnet. The
+addresses at offsets 1 to 10 are not assigned to nodes.
+"""
 
 KUBELET_MAX_PODS: Final = 110
 """The kubelet's default `maxPods`."""
@@ -14,7 +17,7 @@ RFC1918: Final = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168
 
 
 class Ranges(TypedDict):
-    """The immutable CIDRs of a cluster, as strings."""
+    """The CIDRs of a cluster, as strings. They cannot be changed after the cluster is created."""
 
     control_subnet_cidr: str
     """The CIDR of the control plane subnet."""
@@ -46,11 +49,17 @@ class AddressPlan:
     node_cidr_mask_size: int
     """The prefix length of each node's block of the pod CIDR."""
     native_routing: bool = False
-    """Whether the Hetzner network routes pod traffic. If so, it must contain the pod CIDR."""
+    """
+    Whether the Hetzner network routes pod traffic. If so, the network's CIDR must contain the pod
+    CIDR.
+    """
 
     @property
     def texts(self) -> Ranges:
-        """The subnet, pod and service CIDRs as strings, for the arguments of components."""
+        """
+        The subnet, pod and service CIDRs as strings, in the form that Oxide's Pulumi components
+        accept as arguments.
+        """
         return Ranges(
             control_subnet_cidr=str(self.control_subnet),
             worker_subnet_cidr=str(self.worker_subnet),
@@ -61,7 +70,10 @@ class AddressPlan:
 
     @property
     def subnets(self) -> dict[str, IPv4Network]:
-        """The control plane and worker subnets, by the key of their setting."""
+        """
+        The control plane subnet and the worker subnet, keyed by the name of the setting that
+        configures each.
+        """
         return {
             "network.controlPlaneSubnet": self.control_subnet,
             "network.workerSubnet": self.worker_subnet,
@@ -69,22 +81,30 @@ class AddressPlan:
 
     @property
     def cluster_ranges(self) -> dict[str, IPv4Network]:
-        """The pod and service CIDRs, by the key of their setting."""
+        """
+        The pod CIDR and the service CIDR, keyed by the name of the setting that configures each.
+        """
         return {"podCidr": self.pods, "serviceCidr": self.services}
 
     @property
     def gateway(self) -> IPv4Address:
-        """The IP address of Hetzner's gateway, which is the first one in the network."""
+        """The IP address of Hetzner's gateway, which is the first usable address in the network."""
         return self.network.network_address + 1
 
     @property
     def load_balancer_address(self) -> IPv4Address:
-        """The static IP address of the API load balancer: the last usable one in its subnet."""
+        """
+        The static IP address of the API load balancer, which is the last usable address in the
+        control plane subnet.
+        """
         return self.control_subnet.broadcast_address - 1
 
     @property
     def control_plane_capacity(self) -> int:
-        """The number of control planes that fit in their subnet, below the load balancer's IP."""
+        """
+        The number of control planes that fit in the control plane subnet. Their IP addresses must
+        be lower than that of the API load balancer.
+        """
         first = int(self.control_subnet.network_address) + FIRST_CONTROL_PLANE_OFFSET
         return max(0, int(self.load_balancer_address) - first)
 

@@ -7,14 +7,14 @@ from typing import Final
 
 NOTICE: Final = timedelta(days=28)
 """
-How long before a certificate's expiry Oxide starts to warn. The Pulumi providers renew a
-certificate during its last month.
+Oxide warns about a certificate that expires within this time. The period is shorter than a month,
+because the Pulumi providers renew a certificate only during its last month.
 """
 
 RENEWAL: Final = 'run `pulumi up` without `--refresh`, then `eval "$(bin/oxide access)"`'
 """
-The advice for an expired certificate. It excludes `--refresh`, which would use the expired
-certificate before the update renews it.
+The advice that messages give for an expired client certificate. It says to omit `--refresh`,
+because a refresh would use the expired certificate before the update renews it.
 """
 
 _CLIENT: Final = re.compile(r"\b(?:client-certificate-data|crt)\W+([\w+/=]+)")
@@ -39,9 +39,11 @@ def has_expired(config: str) -> bool:
 
 def expiry_notice(**configs: str) -> str | None:
     """
-    Describe the client certificates that have expired or expire soon, or return None.
+    Return a message about the client certificates that have expired or expire soon, or None if
+    there are none.
 
-    The message refers to each config by the name of its keyword argument.
+    Each keyword argument is a kubeconfig or a talosconfig. The message refers to it by the
+    argument's name.
     """
     now, groups = datetime.now(UTC), dict[str, list[str]]()
     for name, config in configs.items():

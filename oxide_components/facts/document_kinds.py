@@ -1,8 +1,8 @@
 """
 The kinds of machine config documents, by the Talos version that introduces them.
 
-Source: pkg/machinery/config of siderolabs/talos at v1.13.0, which is the library inside the Talos
-provider, and at v1.14.1.
+Source: pkg/machinery/config of siderolabs/talos at v1.13.0 and v1.14.1. Pulumi's Talos provider is
+built with v1.13.0 of that library.
 """
 
 from typing import Final
@@ -13,7 +13,10 @@ NEWER_TALOS: Final = Minor(1, 14)
 """The first Talos version with document kinds that Pulumi's Talos provider cannot read."""
 
 SYSTEM_VOLUMES: Final = ("STATE", "EPHEMERAL")
-"""The partitions of every node: one for its machine config, and one for all other data."""
+"""
+The partitions that every node has: STATE holds the machine config, and EPHEMERAL holds all other
+data.
+"""
 
 PROVIDER_KINDS: Final = frozenset(
     """
@@ -54,8 +57,10 @@ NEWER_KEYS: Final = {
     ),
 }
 """
-The keys (`path`) and values (`path=value`) that Talos 1.14 adds to existing document kinds. If a
-path crosses a list, the rest of it applies to each entry.
+The keys and values that Talos 1.14 adds to document kinds that Talos 1.13 already has, by kind.
+
+A new key is written as its dotted path, and a new value of an existing key as `path=value`. If a
+path leads through a list, as `nameservers.protocol` does, it applies to each entry of the list.
 """
 
 NEWER_KINDS: Final = frozenset(
@@ -67,7 +72,10 @@ NEWER_KINDS: Final = frozenset(
     SysfsConfig UdevRulesConfig VethConfig
     """.split()  # noqa: SIM905
 )
-"""Kinds of Talos 1.14 that conflict with nothing in Oxide's machine configs."""
+"""
+The document kinds that are new in Talos 1.14, and do not conflict with any field that Oxide sets in
+a machine config.
+"""
 
 REPLACED_FIELDS: Final = {
     "CRIBaseRuntimeSpecConfig": ("overrides",),
@@ -75,7 +83,10 @@ REPLACED_FIELDS: Final = {
     "KubeStaticPodConfig": ("pod",),
     "ResolverConfig": ("searchDomains.domains",),
 }
-"""Lists and mappings that a patch replaces instead of extending: `merge:"replace"` in Talos."""
+"""
+The lists and mappings that a strategic merge patch replaces instead of extending, by document kind.
+Talos' source tags these fields with `merge:"replace"`.
+"""
 
 
 def _below(section: str, keys: str, **renamed: str) -> dict[str, str]:
@@ -138,6 +149,7 @@ CONFLICTING_KINDS: Final[dict[str, str | dict[str, str]]] = {
 The document kinds of Talos 1.14 that supersede fields which Oxide sets in the main (v1alpha1)
 document.
 
-If a config has both, Talos rejects it or ignores the new document. Each kind maps to the path of
-the old field, or to one path for each key that has an equivalent in the main document.
+If a config has both such a document and the old field, Talos rejects the config or ignores the
+document. Each kind maps either to the path of the old field, or to a dict from the document's keys
+to the paths of their equivalents in the main document.
 """

@@ -1,8 +1,9 @@
 """
 Builds the rules of a cluster's Hetzner firewalls.
 
-The firewalls drop all other inbound traffic on public IP addresses, and do not filter the private
-network. ICMP is dropped too: Oxide uses the APIs to check whether a node is up.
+On public IP addresses, the firewalls drop all inbound traffic that no rule allows. They do not
+filter the private network. Oxide adds no rule for ICMP, because it checks whether a node is up
+through the Talos and Kubernetes APIs, not with ping.
 """
 
 import re
@@ -32,8 +33,10 @@ CLUSTER_PORTS: Final[dict[int, str]] = {
     10250: "the kubelet",
 }
 """
-The TCP ports of cluster services. Rules that open them to the whole internet are rejected, except
-for the two APIs with `api.allowPublic`.
+The TCP ports of a cluster's own services, each with the service's name for messages.
+
+Oxide rejects firewall rules that open these ports to the whole internet. The setting
+`api.allowPublic` permits such rules for the Kubernetes API and the Talos API.
 """
 
 METRICS_PORTS: Final[dict[int, str]] = {
@@ -46,18 +49,24 @@ METRICS_PORTS: Final[dict[int, str]] = {
 """TCP ports on which nodes serve metrics without authentication."""
 
 CURRENT: Final = "current"
-"""The entry of adminCidrs that stands for the public IP of the machine that runs Pulumi."""
+"""
+The keyword in the setting `adminCidrs` that stands for the public IP address of the machine that
+runs Pulumi.
+"""
 
 FOR_CURRENT: Final = " for the current address"
-"""The suffix of the description of each rule for the `current` entry of adminCidrs."""
+"""
+The text that ends a firewall rule's description if the rule was created for the keyword `current`
+in the setting `adminCidrs`.
+"""
 
 OPEN_FIREWALL: Final = "pulumi up --target '**Firewall**'"
 """The command that updates only the firewalls. It works even if the cluster is unreachable."""
 
 _WIDE: Final = {4: 2**24, 6: 2**112}
 """
-The size from which a set of CIDRs counts as a large part of the internet: an IPv4 /8 or an IPv6
-/16. No administrator's network is that large.
+The number of addresses, by IP version, from which a set of CIDRs counts as a large part of the
+internet: an IPv4 /8 or an IPv6 /16. No administrator's network is that large.
 """
 
 
@@ -68,7 +77,10 @@ class Rule:
     direction: Direction
     protocol: Protocol
     port: str
-    """A port, a range such as 8000-8100, or any; empty for protocols without ports."""
+    """
+    A port number, a range such as `8000-8100`, or the word `any`. Empty for protocols without
+    ports.
+    """
     source_ips: tuple[str, ...]
     """The CIDRs that an inbound rule allows."""
     description: str
@@ -87,7 +99,10 @@ class Rule:
 
     @property
     def effective(self) -> int:
-        """How many effective rules Hetzner counts for this rule: one per CIDR, and at least one."""
+        """
+        How much this rule counts toward Hetzner's limit of "effective rules" per firewall: one for
+        each CIDR, and at least one.
+        """
         return max(1, len(self.source_ips) + len(self.destination_ips))
 
 
@@ -101,10 +116,10 @@ def rules_for(
     role: str, admin_cidrs: Sequence[str], ports: Iterable[int] = (), extra: Iterable[Rule] = ()
 ) -> list[Rule]:
     """
-    Return the firewall rules for the role `controlPlane` or `worker`.
+    Return the firewall rules for the servers of a `role`, which is `controlPlane` or `worker`.
 
-    They open the role's APIs to `admin_cidrs` and the TCP `ports` to the internet. The user's
-    `extra` rules come last.
+    The rules open the Talos API, and on control planes also the Kubernetes API, to `admin_cidrs`.
+    They open the TCP `ports` to the internet. The user's `extra` rules come last.
     """
     rules = [
         Rule("in", "tcp", str(port), normalise(admin_cidrs), f"{name} for administrators")
@@ -118,10 +133,12 @@ def rules_for(
 
 def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:
     """
-    Add rules that allow `current`, this machine's CIDR, to reach the Kubernetes and Talos APIs.
+    Return `rules` plus rules that allow the machine that runs Pulumi to reach the Kubernetes and
+    Talos APIs. `current` is that machine's CIDR.
 
-    No rule is added if another one already allows it. The new rules are separate, so that
-    `oxide plan` can distinguish a change of this machine's IP address from drift.
+    No rule is added for a port that `rules` already opens to the machine. The CIDR gets rules of
+    its own instead of being added to the existing ones, so that `oxide plan` can distinguish a
+    change of the machine's IP address from drift.
     """
     own = ip_network(current)
 

@@ -14,20 +14,32 @@ MAX_RULES_PER_FIREWALL: Final = 50
 MAX_RULE_DESCRIPTION: Final = 255
 
 MAX_PLACEMENT_GROUPS: Final = 50
-"""The most placement groups in one Hetzner project. Each holds ten servers."""
+"""
+The maximum number of placement groups in one Hetzner project. Each group holds up to ten servers.
+"""
 
 MAX_EFFECTIVE_RULES: Final = 500
-"""The most effective rules in one firewall. A rule counts once for each of its CIDRs."""
+"""
+The maximum number of "effective rules" in one Hetzner firewall. Hetzner counts a rule once for each
+of its CIDRs.
+"""
 
 MIN_CONTROL_PLANE: Final = (2, 4)
-"""Cores and GB of memory that a control plane should have for etcd, Kubernetes and Cilium."""
+"""
+The minimum (CPU cores, GB of memory) that a control plane should have to run etcd, Kubernetes and
+Cilium.
+"""
 
 MIN_WORKER: Final = (1, 2)
-"""The cores and GB of memory that a worker needs to run pods besides Talos, kubelet and Cilium."""
+"""
+The minimum (CPU cores, GB of memory) that a worker needs to run pods in addition to Talos, the
+kubelet and Cilium.
+"""
 
 SERVICE_LABEL: Final = "hcloud-ccm/service-uid"
 """
-The label on load balancers that the cloud controller creates (`LabelServiceUID` in its source).
+The label that Hetzner's cloud controller puts on the load balancers that it creates for Services.
+The controller's source calls it `LabelServiceUID`.
 """
 
 ZONES: Final[dict[str, str]] = {
@@ -45,7 +57,10 @@ USER_DATA_LIMIT = 32 * 1024
 
 
 def packed(user_data: str) -> str:
-    """Compress user data with gzip and base64, which Talos 1.9 and newer decode on Hetzner."""
+    """
+    Compress a server's user data with gzip, and encode it as Base64. On Hetzner, Talos 1.9 and
+    newer decode this format.
+    """
     # Omit the timestamp, so that the same config always gives the same result.
     return b64encode(gzip.compress(user_data.encode(), mtime=0)).decode()
 
@@ -60,7 +75,10 @@ def server_type_architecture(server_type: str) -> Architecture:
 
 
 def alternatives(server_type: str, listed: Iterable[str]) -> tuple[str, ...]:
-    """Return the listed types that have the architecture of `server_type`, except that type."""
+    """
+    Return the server types in `listed` that have the same CPU architecture as `server_type`.
+    `server_type` itself is left out.
+    """
     own = server_type_architecture(server_type)
     return tuple(
         one for one in listed if one != server_type and server_type_architecture(one) == own

@@ -6,12 +6,18 @@ from typing import Final
 
 SCHEMATICS: Final = "https://factory.talos.dev/schematics"
 """
-The URL to which a schematic is POSTed. The factory builds images only for registered schematics.
+The URL at which a POST request registers a schematic with the Talos Image Factory. The factory
+builds images only for registered schematics.
 """
 
 
 def schematic_of(extensions: Iterable[str]) -> str:
-    """Return the schematic YAML for these official extensions, exactly as the factory writes it."""
+    """
+    Return the YAML of a schematic with these official Talos system extensions.
+
+    The text is exactly what the Image Factory would write, because a schematic's ID is the hash of
+    its text.
+    """
     names = "".join(f"            - {name}\n" for name in sorted(set(extensions)))
     if not names:
         return "customization: {}\n"
@@ -19,7 +25,10 @@ def schematic_of(extensions: Iterable[str]) -> str:
 
 
 def schematic_id(schematic: str) -> str:
-    """Return a schematic's ID, as in pkg/schematic/schematic.go of siderolabs/image-factory."""
+    """
+    Return a schematic's ID, which is the SHA-256 of its YAML. See pkg/schematic/schematic.go in
+    siderolabs/image-factory.
+    """
     return hashlib.sha256(schematic.encode()).hexdigest()
 
 

@@ -1,4 +1,7 @@
-"""Validates labels, taints and annotations by Kubernetes' rules, before a kubelet rejects them."""
+"""
+Validates node labels, taints and annotations by Kubernetes' rules, so that mistakes are found
+before a kubelet rejects them.
+"""
 
 import re
 from typing import Final
@@ -32,10 +35,10 @@ RESERVED_FIX: Final = (
     "use a label in your own domain or in node.kubernetes.io/; to show a role in `kubectl get "
     "nodes`, set it with `kubectl label`"
 )
-"""The fix for a label that a worker's kubelet is not allowed to set."""
+"""The advice in error messages about a label that a worker's kubelet is not allowed to set."""
 
 CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"
-"""The key of the label and the taint of control planes."""
+"""The key that Kubernetes uses for both the role label and the taint of control plane nodes."""
 
 
 def qualified_name_problem(key: str) -> str | None:
@@ -58,10 +61,10 @@ def is_label_value(value: str) -> bool:
 
 def node_label_problem(key: str) -> str | None:
     """
-    Return why a worker's kubelet cannot set a label, or None if it can.
+    Return why a worker's kubelet cannot set the node label `key`, or None if it can.
 
-    The NodeRestriction admission plugin allows kubelets to set only a few labels in the Kubernetes
-    domains.
+    The NodeRestriction admission plugin allows kubelets to set only a few labels in the domains
+    kubernetes.io and k8s.io.
     """
     if key in _OWNED_LABELS:
         return "is set by the kubelet itself"
@@ -79,7 +82,10 @@ def taint_effect_problem(effect: str) -> str | None:
 
 
 def argument_entries(argument: object) -> list[str]:
-    """Split a kubelet argument, a comma-separated string or a list of them, into its entries."""
+    """
+    Split the value of a kubelet flag, such as `node-labels`, into its comma-separated entries. The
+    value is a string or a list of strings.
+    """
     texts = argument if isinstance(argument, list) else [argument]
     entries = [one.strip() for text in texts if isinstance(text, str) for one in text.split(",")]
     return [one for one in entries if one]

@@ -1,4 +1,7 @@
-"""Defines the names, labels and type tokens that users, states and Hetzner resources rely on."""
+"""
+Defines the resource names, labels and Pulumi type tokens that users, Pulumi states and existing
+Hetzner resources rely on.
+"""
 
 import hashlib
 import re
@@ -17,44 +20,62 @@ TYPE_WORKER_POOL: Final = "oxide:index:WorkerPool"
 TYPE_CILIUM_RELEASE: Final = "oxide:index:CiliumRelease"
 
 KUBERNETES_OBJECTS: Final = "**kubernetes:*/*:**"
-"""Matches the URNs of Helm releases and Kubernetes objects in Pulumi's `--exclude`."""
+"""
+A pattern for Pulumi's `--exclude` flag that matches the URNs of all Helm releases and Kubernetes
+objects.
+"""
 
 CONTROL_PLANE_POOL: Final = "cp"
 """Pool name of the control planes; no worker pool may use it."""
 
 DEFAULT_WORKER_POOL: Final = "worker"
-"""The name of the pool that `workers` and `workerServerType` configure."""
+"""The name of the worker pool that the settings `workers` and `workerServerType` configure."""
 
 ROLE_CONTROL_PLANE: Final = "control-plane"
 ROLE_WORKER: Final = "worker"
 
 LABEL_CLUSTER: Final = "cluster"
 LABEL_UID: Final = "cluster-uid"
-"""The label with the cluster's unique ID, which distinguishes clusters of the same name."""
+"""
+The Hetzner label that holds the cluster's unique ID, which distinguishes clusters of the same name.
+"""
 LABEL_IMAGE: Final = "talos-image"
-"""The label on Talos snapshots and their builder servers. Its value is the architecture."""
+"""
+The Hetzner label on Talos image snapshots, and on the temporary servers that build them. Its value
+is the CPU architecture.
+"""
 LABEL_ROLE: Final = "role"
 LABEL_POOL: Final = "pool"
 LABEL_INDEX: Final = "index"
 LABEL_GENERATION: Final = "generation"
-"""The label with a server's generation. First-generation servers do not have it."""
+"""
+The Hetzner label on a server that holds its pool's `generation` setting, a number that users raise
+to replace the pool's servers. Servers of generation 1 do not have this label.
+"""
 LABEL_KUBERNETES: Final = "kubernetes-upgraded-to"
-"""The label on control planes with the version of the last finished Kubernetes upgrade."""
+"""
+The Hetzner label on control plane servers that holds the version of the last finished Kubernetes
+upgrade.
+"""
 LABEL_NETWORK: Final = "network"
 """
-The label on volumes that holds the cluster's network ID. The cluster name alone is not enough,
-because a later cluster may reuse it.
+The Hetzner label on volumes that holds the ID of the cluster's network. The cluster's name is not
+enough to tell which cluster owns a volume, because a later cluster may reuse the name.
 """
 LABEL_STACK: Final = "stack"
 """
-The label on servers with the stack that created them. Several stacks can add pools to a cluster.
+The Hetzner label on a server that identifies the Pulumi stack that created it. Several stacks can
+add worker pools to one cluster.
 """
 
 SERVERS_PER_PLACEMENT_GROUP: Final = 10
-"""Hetzner's limit for a placement group of type spread."""
+"""The maximum number of servers in a Hetzner placement group of type `spread`."""
 
 MAX_HOSTNAME_LENGTH: Final = 63
-"""The length limit of an RFC 1123 label. A server's name is also its hostname and node name."""
+"""
+The maximum length of an RFC 1123 label. It limits server names, because a server's name is also its
+hostname and its Kubernetes node name.
+"""
 
 _DNS_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
 
@@ -64,38 +85,50 @@ ETCD_BACKUP: Final = "etcd-backup"
 """The name of the etcd backup CronJob and of its related objects in kube-system."""
 
 NODE_GROUP_LABEL = "hcloud/node-group"
-"""The server and Node label by which the cluster autoscaler identifies a node group's members."""
+"""
+The label, on both Hetzner servers and Kubernetes Nodes, by which the cluster autoscaler identifies
+the members of a node group.
+"""
 
 CLUSTER_AUTOSCALER: Final = "cluster-autoscaler"
 """Name of the autoscaler's objects in the namespace kube-system."""
 
 AUTOSCALER_SUFFIX: Final = 16
-"""The most hex digits that the autoscaler appends to a node group's name (`newNodeName`)."""
+"""
+The maximum length of the random hexadecimal suffix that the cluster autoscaler appends to a node
+group's name to name a server. See `newNodeName` in the autoscaler's source.
+"""
 
 LABEL_CONFIG: Final = "config"
-"""The label on autoscaled servers whose value changes with the machine config or server type."""
+"""
+The Hetzner label by which Oxide finds outdated servers in an autoscaled pool. Its value for new
+servers changes whenever the pool's machine config or server type changes.
+"""
 
 PLAN_DATA: Final = "OXIDE_FACTS"
 """
-The environment variable with which `oxide plan` requests extra data from a preview. It is also the
-prefix of the log messages that carry the data.
+The environment variable with which `oxide plan` requests extra data from a Pulumi preview. The
+preview returns the data in log messages that start with this same string.
 """
 
 NOT_A_LOAD_BALANCER_TARGET = "node.kubernetes.io/exclude-from-external-load-balancers"
 """Kubernetes node label that keeps a node out of the load balancers of Services."""
 
 ENCRYPTION_SECRET: Final = "hcloud-csi-encryption"
-"""Secret in kube-system with the passphrase of encrypted volumes."""
+"""The name of the Secret in kube-system that holds the passphrase of encrypted CSI volumes."""
 
 PASSPHRASE_KEY: Final = "encryption-passphrase"
 """
-The passphrase's key in the CSI Secret (docs/kubernetes/guides/encrypted-volumes.md of
-hetznercloud/csi-driver).
+The key under which the Secret `ENCRYPTION_SECRET` holds the passphrase. Source:
+docs/kubernetes/guides/encrypted-volumes.md of hetznercloud/csi-driver.
 """
 
 
 def is_dns_label(name: str) -> bool:
-    """Return whether a name is an RFC 1123 label: up to 63 of a-z, 0-9 and inner hyphens."""
+    """
+    Return whether a name is an RFC 1123 label: up to 63 lowercase letters, digits and hyphens, with
+    no hyphen at either end.
+    """
     return len(name) <= MAX_HOSTNAME_LENGTH and _DNS_LABEL.fullmatch(name) is not None
 
 
@@ -107,7 +140,12 @@ def is_dns_name(name: str) -> bool:
 
 
 def generation_name(pool: str, generation: int = 1) -> str:
-    """Return a pool's part of resource names: `pool`, or `pool-g2` from generation 2 on."""
+    """
+    Return the string that stands for a pool in the names of its resources.
+
+    `generation` is the pool setting that users raise to replace the pool's servers. For a pool
+    named `web`, the result is `web` in generation 1, `web-g2` in generation 2, and so on.
+    """
     return pool if generation == 1 else f"{pool}-g{generation}"
 
 
@@ -118,9 +156,10 @@ def server_name(cluster: str, pool: str, index: int, generation: int = 1) -> str
 
 def node_name(server: str, labels: Mapping[str, str]) -> str:
     """
-    Return the node name of a server, given the server's name and labels.
+    Return the Kubernetes node name of a server, given the server's name and Hetzner labels.
 
-    The labels take precedence, because renaming a server at Hetzner does not rename its node.
+    If the name and the labels disagree, the node name is derived from the labels, because renaming
+    a server at Hetzner does not rename its node.
     """
     cluster, pool, index = (labels.get(key) for key in (LABEL_CLUSTER, LABEL_POOL, LABEL_INDEX))
     if not (cluster and pool and index and index.isdigit()):
@@ -134,10 +173,12 @@ def node_name(server: str, labels: Mapping[str, str]) -> str:
 
 def node_group(cluster: str, pool: str) -> str:
     """
-    Return the autoscaler's node group name for a pool, which prefixes its servers' names.
+    Return the name of a pool's node group in the cluster autoscaler. The names of the pool's
+    servers start with it.
 
-    The hash distinguishes pool b-c of cluster a from pool c of cluster a-b. Otherwise one cluster's
-    autoscaler would delete the other's nodes.
+    The name ends in a hash, because pool `b-c` of cluster `a` and pool `c` of cluster `a-b` would
+    otherwise have the same node group, and each cluster's autoscaler would delete the other
+    cluster's nodes.
     """
     digest = hashlib.sha256(f"{cluster}/{pool}".encode()).hexdigest()[:4]
     return f"{cluster}-{pool}-{digest}"
@@ -149,17 +190,26 @@ def api_hostname(cluster: str) -> str:
 
 
 def api_load_balancer_name(cluster: str) -> str:
-    """Return the name of the API load balancer, which is also its cluster name in kubeconfigs."""
+    """
+    Return the name of the Kubernetes API load balancer. In kubeconfigs, the `clusters` entry that
+    points to the load balancer has this name too.
+    """
     return f"{cluster}-api"
 
 
 def in_turn(values: Sequence[_Value], index: int) -> _Value:
-    """Pick a value round-robin for the pool member with this 1-based index."""
+    """
+    Return the entry of `values` for the server with this 1-based `index` in its pool. The values
+    are assigned round-robin.
+    """
     return values[(index - 1) % len(values)]
 
 
 def group_index(index: int) -> int:
-    """Return the 1-based number of the placement group for a server. Each group holds ten."""
+    """
+    Return the number of the placement group for the server with this `index` in its pool. Both
+    numbers start at 1, and each group holds ten servers.
+    """
     return (index - 1) // SERVERS_PER_PLACEMENT_GROUP + 1
 
 
@@ -169,7 +219,12 @@ def group_count(servers: int) -> int:
 
 
 def placement_group_name(cluster: str, pool: str, group: int, generation: int = 1) -> str:
-    """Return the name of a pool's placement group. Groups count from 1 in each generation."""
+    """
+    Return the name of one of a pool's placement groups.
+
+    `group` is the group's number, starting at 1. Each value of the pool's `generation` setting has
+    its own set of groups.
+    """
     return f"{cluster}-{generation_name(pool, generation)}-{group}"
 
 
@@ -182,11 +237,12 @@ def labels(
     generation: int = 1,
 ) -> dict[str, str]:
     """
-    Return the labels for a Hetzner resource of a cluster. Servers also get role, pool and index.
+    Return the labels for a Hetzner resource of a cluster. For a server, also pass `role`, `pool`
+    and `index`.
 
-    The stack label is added in `hetzner.server`, and the uid label in `hetzner.ownership`. If you
-    add a label here, the next `pulumi up` applies it to existing resources, except for autoscaled
-    servers and Talos snapshots.
+    The module `hetzner.server` adds the label `stack`, and `hetzner.ownership` adds `cluster-uid`.
+    If you add a label to this function, the next `pulumi up` applies it to existing resources,
+    except for autoscaled servers and Talos snapshots.
     """
     found = {
         LABEL_CLUSTER: cluster,

@@ -12,7 +12,10 @@ class Endpoint:
     private_address: str
     """The static IP address in the cluster's private network."""
     public_address: str
-    """The IP address for API calls. It is the private one if the node has no public address."""
+    """
+    The IP address at which Oxide calls the control plane's APIs. This is the private address if the
+    node has no public one.
+    """
 
     @property
     def is_public(self) -> bool:
@@ -22,7 +25,10 @@ class Endpoint:
 
 @dataclass(frozen=True, kw_only=True)
 class PlannedNode:
-    """The name and position of one node that the settings require."""
+    """
+    A node that the cluster should have according to the settings: its name, role, pool, index and
+    location.
+    """
 
     name: str
     role: str
@@ -32,8 +38,8 @@ class PlannedNode:
     """The node's 1-based number in its pool. Scaling down removes the highest number first."""
     location: str = ""
     """
-    The Hetzner location. Servers cannot move, so a preview rejects a change if it knows the new
-    location.
+    The server's Hetzner location. A server cannot move, so changing the location of an existing
+    node is an error. The preview reports that error if it already knows the new location.
     """
     private_address: str = ""
     """The static private IP address. Empty if Hetzner assigns one."""
@@ -48,26 +54,33 @@ class WantedNode:
     pool: str
     server_type: str
     fallback_types: Sequence[str] = ()
-    """Other acceptable server types. A server that has one of them keeps it."""
+    """
+    Server types that are acceptable in place of `server_type`. A server that has one of these types
+    is not changed to `server_type`.
+    """
     image_id: str = ""
-    """The image of a new or rebuilt server."""
+    """The ID of the Hetzner image to use if the server has to be created or rebuilt."""
     config: str = field(default="", repr=False)
-    """The uncompressed machine config. Empty if the run does not know it."""
+    """The desired machine config, uncompressed. Empty if it is not known in this Pulumi run."""
     talos_version: str
     schematic_id: str = ""
     needs_schematic: bool = False
     """
-    Whether a different Image Factory schematic triggers a Talos install even if the Talos version
-    is unchanged.
+    Whether to install Talos again on a node that has the desired Talos version, but a different
+    Image Factory schematic than `schematic_id`.
     """
     is_held: bool = False
-    """Whether Talos upgrades are paused for this node, for example by `rollout.pause`."""
+    """
+    Whether the node must keep its current Talos version and schematic for now, for example because
+    the setting `rollout.pause` pauses upgrades.
+    """
     has_changed: bool = False
-    """Whether the desired state differs from that of the last run."""
+    """Whether the node's desired state has changed since the last `pulumi up`."""
     is_unfinished: bool = False
     """Whether an earlier run has started to change the node, and has not finished."""
     reverts_change: bool = False
     """
-    Whether this update replaces an unfinished change that had a different config or Talos version.
-    That change may have broken the node.
+    Whether an earlier `pulumi up` left a change to this node unfinished, and the desired config or
+    Talos version is now different from the one in that change. The unfinished change may have
+    broken the node.
     """

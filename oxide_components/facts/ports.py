@@ -1,8 +1,9 @@
 """
 Defines the ports of the APIs on the nodes.
 
-KubePrism is the Kubernetes API proxy on every Talos node. Cilium uses it because it replaces
-kube-proxy, and so cannot rely on the `kubernetes` Service.
+KubePrism is the Kubernetes API proxy on every Talos node. Cilium reaches the API through KubePrism:
+Cilium replaces kube-proxy, so the `kubernetes` Service does not work until Cilium itself is
+running.
 """
 
 from typing import Final

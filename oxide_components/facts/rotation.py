@@ -1,4 +1,7 @@
-"""The three passes of a CA rotation, and the annotation that records a node's progress."""
+"""
+The three steps (passes) of a CA rotation, and the node annotation that records a node's progress
+through them.
+"""
 
 import re
 from enum import IntEnum
@@ -6,8 +9,8 @@ from typing import Final, NamedTuple
 
 ANNOTATION: Final = "oxide/ca"
 """
-The node annotation that holds the node's `Stage` of the CA rotation. It is part of the machine
-config, and Talos copies it to the Node object.
+The node annotation that records how far a CA rotation has progressed on the node, as a serialized
+`Stage`. The annotation is part of the machine config, and Talos copies it to the Node object.
 """
 
 PAGE: Final = "docs/rotation.md"
@@ -27,9 +30,11 @@ class Pass(IntEnum):
 
 class Stage(NamedTuple):
     """
-    The progress of a CA rotation: the generation of the new CAs, and the latest pass.
+    The progress of a CA rotation.
 
-    Stages can be compared: a later one is greater.
+    `generation` numbers the cluster's sets of CAs: it starts at 1, and is that of the new CAs
+    during a rotation. `last_pass` is the latest of the rotation's three steps. Stages can be
+    compared, and a later stage is greater.
     """
 
     generation: int = 1
@@ -37,7 +42,12 @@ class Stage(NamedTuple):
 
     @classmethod
     def parse(cls, text: object) -> "Stage":
-        """Read the annotation. A node without it has the CAs that the cluster was created with."""
+        """
+        Parse the value of the node annotation `oxide/ca`, such as `2-accept`.
+
+        A missing or invalid value gives the initial stage, in which a node has the CAs that the
+        cluster was created with.
+        """
         if not (found := re.fullmatch(r"(\d+)(?:-(accept|issue))?", str(text))):
             return cls()
         return cls(int(found[1]), Pass[(found[2] or "drop").upper()])

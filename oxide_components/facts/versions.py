@@ -11,21 +11,28 @@ DEFAULT_KUBERNETES_VERSION: Final = "1.36.8"
 DEFAULT_CILIUM_VERSION: Final = "1.20.5"
 
 HCLOUD_CCM_CHART_VERSION: Final = "1.39.0"
-"""Source: releases of hetznercloud/hcloud-cloud-controller-manager, October 2026."""
+"""
+The default version of the Helm chart hcloud-cloud-controller-manager. Source: releases of
+hetznercloud/hcloud-cloud-controller-manager, October 2026.
+"""
 
 HCLOUD_CSI_CHART_VERSION: Final = "2.22.1"
-"""Chart hcloud-csi. Source: chart/Chart.yaml of hetznercloud/csi-driver, August 2026."""
+"""
+The default version of the Helm chart hcloud-csi. Source: chart/Chart.yaml of
+hetznercloud/csi-driver, August 2026.
+"""
 
 METRICS_SERVER_CHART_VERSION: Final = "3.13.1"
 """
-Chart metrics-server. Source: charts/metrics-server/Chart.yaml of kubernetes-sigs/metrics-server,
-August 2026.
+The default version of the Helm chart metrics-server. Source: charts/metrics-server/Chart.yaml of
+kubernetes-sigs/metrics-server, August 2026.
 """
 
 CERTIFICATE_APPROVER_IMAGE: Final = "ghcr.io/alex1989hu/kubelet-serving-cert-approver:0.11.0"
 """
-The image that approves the kubelets' serving certificates. Source: release v0.11.0 of
-alex1989hu/kubelet-serving-cert-approver. Its image tags have no `v`.
+The image of the controller that approves the kubelets' serving certificates. Source: release
+v0.11.0 of alex1989hu/kubelet-serving-cert-approver. Unlike that project's release names, its image
+tags do not start with `v`.
 """
 
 TALOS_BACKUP_IMAGE: Final = "ghcr.io/siderolabs/talos-backup:v0.1.0"
@@ -35,8 +42,9 @@ The image for scheduled etcd backups. Source: releases of siderolabs/talos-backu
 
 CLUSTER_AUTOSCALER_IMAGE: Final = "registry.k8s.io/autoscaling/cluster-autoscaler:v1.36.1"
 """
-The autoscaler image for the default Kubernetes version. Versions before 1.36 do not label their
-servers. Source: tag cluster-autoscaler-1.36.1 of kubernetes/autoscaler, July 2026.
+The cluster autoscaler image for the default Kubernetes version. Autoscaler versions before 1.36
+cannot put Oxide's labels on the servers that they create. Source: tag cluster-autoscaler-1.36.1 of
+kubernetes/autoscaler, July 2026.
 """
 
 # Release tags have no leading zeros. The length is limited because `int` rejects huge numbers.
@@ -63,8 +71,8 @@ class Minor:
 
 AUTOSCALER_SINCE: Final = Minor(1, 34)
 """
-Oldest Kubernetes that `CLUSTER_AUTOSCALER_IMAGE` works with: it lists objects of
-resource.k8s.io/v1.
+The oldest Kubernetes version that `CLUSTER_AUTOSCALER_IMAGE` works with. That autoscaler lists
+objects of the API resource.k8s.io/v1, which older Kubernetes versions do not serve.
 """
 
 
@@ -83,7 +91,10 @@ class Version:
 
     @property
     def numbers(self) -> tuple[int, int, int]:
-        """The sort key (major, minor, patch). A pre-release sorts like its release."""
+        """
+        The tuple (major, minor, patch), for comparing versions. A pre-release such as 1.14.0-rc.1
+        has the same tuple as 1.14.0.
+        """
         return self.major, self.minor, self.patch
 
     def __str__(self) -> str:
@@ -105,7 +116,8 @@ TALOS_KUBERNETES: Final[dict[Minor, tuple[Minor, ...]]] = {
 The Kubernetes minor versions that each Talos minor version supports.
 
 Source: Talos' support matrix and pkg/machinery/compatibility in siderolabs/talos. Tests compare
-this table with the lab's Talos library, for the versions that it knows.
+this table with the Talos Go library in Oxide's test environment (lab/), for the versions that the
+library knows.
 """
 
 TALOS_ETCD: Final[dict[Minor, Minor]] = {Minor(1, 13): Minor(3, 6), Minor(1, 14): Minor(3, 7)}
@@ -119,7 +131,8 @@ CILIUM_KUBERNETES: Final[dict[Minor, tuple[Minor, ...]]] = {
     Minor(1, 19): _span(32, 35),
     Minor(1, 20): _span(33, 36),
 }
-"""Kubernetes minors that each Cilium minor is tested with.
+"""
+The Kubernetes minor versions that each Cilium minor version is tested with.
 
 Source: Documentation/network/kubernetes/compatibility.rst of each release branch of cilium/cilium.
 """
@@ -132,9 +145,12 @@ CILIUM_GATEWAY_API: Final[dict[Minor, str]] = {
 """
 The Gateway API version that each Cilium minor version implements.
 
-Source for 1.19: Documentation/network/servicemesh/gateway-api/gateway-api.rst of v1.19.6. For
-v1.18.8 that page still says v1.2.0, but go.mod has required a successor of v1.3.0 since v1.18.0,
-and 1.18 passed the core conformance tests of v1.3.0 (conformance/reports/v1.3.0/cilium-cilium in
+Source for Cilium 1.19: Documentation/network/servicemesh/gateway-api/gateway-api.rst of
+cilium/cilium v1.19.6.
+
+In Cilium v1.18.8, that page still names Gateway API v1.2.0. The table has v1.3.0 instead, because
+Cilium's go.mod has required a successor of v1.3.0 since Cilium v1.18.0, and Cilium 1.18 passed the
+core conformance tests of v1.3.0 (conformance/reports/v1.3.0/cilium-cilium in
 kubernetes-sigs/gateway-api). The CRDs of v1.3.0 are a superset of those of v1.2.0.
 """
 
@@ -162,16 +178,23 @@ KUBERNETES_RELEASES: Final = {
 CILIUM_RELEASES: Final = {Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.5"}
 
 TALOS_RELEASES: Final = {Minor(1, 13): "1.13.13", Minor(1, 14): "1.14.8"}
-"""The newest release of each minor version as of December 2026, for suggestions in messages."""
+"""
+The newest patch release of each Talos minor version as of December 2026. Messages suggest these
+versions to the user.
+"""
 
 MINIMUM_TALOS: Final = Minor(1, 13)
 """
-The oldest supported Talos version. It can install an upgrade without rebooting, so Oxide can check
-the other nodes between the install and the reboot.
+The oldest Talos version that Oxide supports. From this version on, Talos can install an upgrade
+without rebooting, which lets Oxide check the other nodes between a node's install and its reboot.
 """
 
 PROVIDER_CONTRACT: Final = Minor(1, 13)
-"""The newest config version contract that pulumiverse-talos 0.8 (machinery 1.13) can generate."""
+"""
+The newest Talos version for which Pulumi's Talos provider can generate machine configs. Talos calls
+this version the config's "version contract". pulumiverse-talos 0.8 is built with Talos' machinery
+library 1.13.
+"""
 
 
 def parse(text: str) -> Version | None:
@@ -189,7 +212,10 @@ def parse_talos(text: str) -> Version | None:
 
 
 def version_of(text: str, mark: str = "") -> Version:
-    """Parse a version that has the prefix `mark` (`v` for Talos), or raise ValueError."""
+    """
+    Parse a version that must start with the prefix `mark`, such as `v` for Talos versions. Raise
+    ValueError if it is invalid.
+    """
     found = parse(text.removeprefix(mark)) if text.startswith(mark) else None
     if found is None:
         raise ValueError(f"{text} is not a version")
@@ -197,17 +223,22 @@ def version_of(text: str, mark: str = "") -> Version:
 
 
 def parse_contract(text: str) -> Minor | None:
-    """Parse a config version contract such as v1.13, or return None if it is invalid."""
+    """
+    Parse a Talos version contract such as v1.13, or return None if it is invalid. The contract is
+    the Talos minor version for which a machine config is generated.
+    """
     version = parse_talos(f"{text}.0")
     return None if version is None else version.series
 
 
 def contract_of(talos_version: str) -> str:
     """
-    Return the config version contract for a new cluster with this Talos version.
+    Return the version contract for a new cluster, that is, the Talos minor version for which its
+    machine configs are generated.
 
-    It is the Talos minor version, capped at the newest that the provider can generate. A newer
-    Talos loads configs of an older contract, but not the reverse.
+    The contract is the minor version of `talos_version`, but at most the newest one that Pulumi's
+    Talos provider supports. An older contract is safe: Talos loads configs that were generated for
+    an older version, but not those for a newer one.
     """
     return f"v{min(version_of(talos_version, 'v').series, PROVIDER_CONTRACT)}"
 
@@ -219,7 +250,10 @@ def etcd_of(talos_version: str) -> Minor | None:
 
 
 def gateway_api_of(cilium: str) -> str:
-    """Return the Gateway API version for a Cilium version, or the newest for an unknown one."""
+    """
+    Return the Gateway API version that a Cilium version implements. For an unknown Cilium version,
+    return the newest Gateway API version that Oxide knows.
+    """
     newest = CILIUM_GATEWAY_API[max(CILIUM_GATEWAY_API)]
     return CILIUM_GATEWAY_API.get(version_of(cilium).series, newest)
 
