@@ -1,1 +1,4 @@
-"""Text formats that users and other tools write: YAML, patches, cron, JSONPath, key files."""
+"""
+Parsers and helpers for text formats that users and other tools write: YAML, machine config patches,
+cron schedules, JSONPath and key files.
+"""

@@ -1,8 +1,8 @@
 """
 Reads and writes YAML the way the Go parsers in Talos, Kubernetes and Helm do.
 
-They resolve unquoted scalars differently than PyYAML. For example, 1e3 and 0o17 are numbers, and
-1:30 is a string.
+These parsers give unquoted scalars different types than PyYAML does. For example, they read `1e3`
+and `0o17` as numbers, and `1:30` as a string.
 """
 
 import re
@@ -25,17 +25,26 @@ YAMLError = yaml.YAMLError
 """The exception for invalid YAML. Its message may quote the input."""
 
 MAX_SIZE: Final = 2**20
-"""The maximum size of a setting, or of a YAML string after its aliases have been expanded."""
+"""
+The maximum size, in characters or bytes, of a setting's value, of a file that a setting names, or
+of a YAML string after its aliases have been expanded.
+"""
 MAX_SIZE_TEXT: Final = "1 MiB"
 
 MAX_DEPTH: Final = 100
-"""The maximum nesting depth. libyaml and Oxide both traverse structures recursively."""
+"""
+The maximum nesting depth of YAML. The limit prevents stack overflows, because libyaml and Oxide
+both traverse nested structures recursively.
+"""
 
 MAX_KEYS: Final = 1000
 """The maximum number of keys in one mapping of a machine config, such as the node labels."""
 
 _OVERHEAD: Final = 8
-"""The approximate number of characters that indentation and punctuation add to a YAML node."""
+"""
+The approximate number of characters that indentation and punctuation add to each YAML node. It is
+used to estimate the size of YAML with its aliases expanded.
+"""
 
 
 class LimitError(yaml.YAMLError):
@@ -44,7 +53,10 @@ class LimitError(yaml.YAMLError):
 
 _TAG: Final = "tag:yaml.org,2002:"
 TIMESTAMP: Final = f"{_TAG}timestamp"
-"""The tag of an unquoted date. Talos accepts one in untyped fields, but not in string fields."""
+"""
+The YAML tag of an unquoted date. Talos accepts such a date in config fields that can hold any type,
+but not in string fields.
+"""
 
 _IDENTIFYING: Final = (("apiVersion",), ("kind",), ("name",), ("version",), ("machine", "type"))
 
@@ -62,7 +74,10 @@ class _Loader(_Parser):
     yaml_implicit_resolvers: dict[str, list[tuple[str, re.Pattern[str]]]] = {}  # noqa: RUF012
 
     def construct_document(self, node: yaml.Node) -> Any:
-        """Reject duplicate keys in a mapping. PyYAML would silently use the last one."""
+        """
+        Construct a YAML document, and raise an error if a mapping has a duplicate key. PyYAML would
+        silently use the last value.
+        """
         for mapping in nodes([node]):
             if isinstance(mapping, yaml.MappingNode):
                 seen: set[str] = set()
@@ -76,7 +91,10 @@ class _Loader(_Parser):
 
 
 class _Dumper(_Writer):
-    """A dumper that also quotes strings that any Go YAML parser would read as another type."""
+    """
+    A YAML dumper that quotes a string if PyYAML or any Go YAML parser would otherwise read it as
+    another type, such as a number.
+    """
 
 
 for _kind, _pattern, _first in (
@@ -142,7 +160,9 @@ for _kind in ("timestamp", "merge"):
 
 
 def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
-    """Yield each YAML node of these documents once, even if aliases refer to it."""
+    """
+    Yield every YAML node in these documents. A node that aliases refer to is yielded only once.
+    """
     found, seen = list(documents), set()
     while found:
         node = found.pop()
@@ -157,7 +177,10 @@ def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
 
 
 def scalars(text: str) -> Iterator[tuple[tuple[str, ...], yaml.ScalarNode, bool]]:
-    """Yield (path, YAML node, whether it is a key) for each scalar. Invalid YAML yields nothing."""
+    """
+    Yield (key path, YAML node, whether the node is a mapping key) for each scalar in a YAML string.
+    Yield nothing if the YAML is invalid.
+    """
 
     def walk(node: yaml.Node, path: tuple[str, ...]) -> Iterator[Any]:
         if isinstance(node, yaml.MappingNode):
@@ -178,7 +201,8 @@ def scalars(text: str) -> Iterator[tuple[tuple[str, ...], yaml.ScalarNode, bool]
 
 def values(*texts: str) -> list[str]:
     """
-    Return the scalar values of configs or patches, for redaction.
+    Return the scalar values in machine configs or patches, so that the caller can redact them from
+    a message.
 
     Booleans and the fields that identify a document, such as `kind`, are left out.
     """
@@ -192,9 +216,10 @@ def values(*texts: str) -> list[str]:
 
 def _checked(text: str | bytes) -> str | bytes:
     """
-    Check the size and depth of a YAML string without expanding its aliases, and return the string.
+    Check the size and depth that a YAML string would have with its aliases expanded, and return the
+    string.
 
-    Raises LimitError if it exceeds a limit.
+    The check does not actually expand the aliases. Raises LimitError if a limit is exceeded.
     """
     # libyaml accepts no subclass of str.
     text = str(text) if isinstance(text, str) else text
@@ -234,7 +259,10 @@ def _check_limits(size: int, depth: int) -> None:
 
 
 def compose_all(text: str | bytes) -> list[yaml.Node]:
-    """Parse all documents into YAML nodes, which keep positions and quoting. Raises YAMLError."""
+    """
+    Parse all documents of a YAML string into PyYAML nodes, which record the position and quoting
+    style of each value. Raises YAMLError.
+    """
     return list(yaml.compose_all(_checked(text), _Loader))
 
 

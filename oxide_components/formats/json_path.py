@@ -1,4 +1,7 @@
-"""Evaluates the JSONPath subset of `kubectl wait`: fields, indexes, `[*]`, `==` and `!=`."""
+"""
+Evaluates a subset of the JSONPath syntax that `kubectl wait` accepts: fields, list indexes, `[*]`,
+and filters with `==` or `!=`.
+"""
 
 import json
 import re
@@ -20,7 +23,10 @@ _STEP: Final = re.compile(
 
 
 def normalised(text: str) -> str | None:
-    """Return the expression as `{.status.phase}`, or None if it is not supported."""
+    """
+    Return a JSONPath expression in kubectl's standard form, such as `{.status.phase}` for
+    `status.phase`. Return None if the expression is not supported.
+    """
     path = text[1:-1].strip() if text.startswith("{") and text.endswith("}") else text
     path = path.removeprefix("$")
     path = path if path.startswith((".", "[")) else f".{path}"
@@ -29,7 +35,10 @@ def normalised(text: str) -> str | None:
 
 
 def values_at(document: Any, path: str) -> list[str]:
-    """Return the values that a normalised expression selects, as kubectl prints them."""
+    """
+    Return the values that a JSONPath expression selects in `document`, formatted as kubectl prints
+    them. `path` is a result of `normalised`.
+    """
     selected = [document]
     for step in _STEP.finditer(path):
         selected = [inner for value in selected for inner in _select(value, step)]

@@ -1,10 +1,13 @@
 """
 Handles machine config documents that are too new for Pulumi's Talos provider.
 
-The provider cannot read kinds and keys that are newer than its Talos library. Oxide takes such
-documents out of the patches, and merges them into the config that the provider generates. talosctl
-could merge them too, but its output differs between versions, and an autoscaled pool replaces its
-nodes when the text of its config changes.
+The provider cannot read document kinds and keys that are newer than the Talos library it is built
+with. Oxide takes such documents out of the patches, and merges them into the config that the
+provider generates.
+
+Oxide does not use talosctl for this merge, because talosctl's output differs between versions. Any
+change in the text of an autoscaled pool's config replaces the pool's nodes, so a different talosctl
+version could replace them.
 """
 
 import re
@@ -32,9 +35,11 @@ _Identity = tuple[str, str]
 
 def newer_part(document: Mapping[str, Any]) -> str | None:
     """
-    Return what Talos 1.13 cannot read in a document: its kind, or `kind.key` for a single key.
+    Return the name of the part of a config document that is too new for Talos 1.13, or None if no
+    part is.
 
-    Return None if Talos 1.13 can read the whole document.
+    The name is the document's kind if the kind itself is new, and `kind.key` if only a key is new.
+    Kinds in `CONFLICTING_KINDS` are not reported.
     """
     kind = document.get("kind")
     if not isinstance(kind, str) or kind in CONFLICTING_KINDS:
@@ -50,7 +55,8 @@ def newer_part(document: Mapping[str, Any]) -> str | None:
 
 def newer_parts(config: str) -> list[str]:
     """
-    Return the kinds and keys in a machine config that Talos 1.13 cannot read, without duplicates.
+    Return the names of the document kinds and keys in a machine config that are too new for Talos
+    1.13. Each name is listed once.
     """
     parts = (_classified(text)[1] for text in _texts(config))
     return list(dict.fromkeys(filter(None, parts)))
@@ -64,10 +70,10 @@ def unreadable_parts(config: str, talos_version: str | None) -> list[str]:
 
 def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
     """
-    Split patches into those that the Talos provider can read, and documents that are too new for
-    it.
+    Take the documents that are too new for Pulumi's Talos provider out of config patches.
 
-    Apply the second list to the generated config with `with_documents`.
+    Return two lists: the remaining patches, which the provider can read, and the documents that
+    were taken out. Apply the second list to the provider's generated config with `with_documents`.
     """
     for_provider: list[str] = []
     newer: list[str] = []
@@ -91,10 +97,11 @@ def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
 
 def with_documents(config: str, documents: Sequence[str]) -> str:
     """
-    Apply YAML documents to a machine config as strategic merge patches.
+    Apply YAML documents to a machine config as strategic merge patches, and return the new config.
 
-    A document that needs no merging is copied verbatim. Reformatting could change its meaning: for
-    example, Talos keeps an unquoted `1.10` in a string field as "1.10".
+    A document that needs no merging is copied verbatim, because parsing and serializing it could
+    change its meaning. For example, Talos reads an unquoted `1.10` in a string field as "1.10", but
+    it would be serialized as `1.1`.
     """
     if not documents:
         return config
@@ -128,7 +135,8 @@ def _merged(old: Any, patch: Any, replaced: Sequence[str] = (), path: str = "") 
         return patch
     entries = list(old) if isinstance(old, list) and path not in replaced else []
     for deletion in filter(_is_deletion, patch):
-        # Talos deletes the first entry that matches the deletion's first key.
+        # For a `$patch: delete` entry, Talos deletes the first list entry that has the same value
+        # for the deletion's first key.
         key, value = next((one for one in deletion.items() if one[0] != _PATCH), (None, None))
         matches = [one for one in entries if isinstance(one, Mapping) and one.get(key) == value]
         if matches:
@@ -155,7 +163,10 @@ def _values(value: Any, path: Sequence[str]) -> Iterator[Any]:
 
 
 def _texts(text: str) -> list[str]:
-    """Split YAML into its documents. `---` at the start of a line is always a marker."""
+    """
+    Split a YAML string into the texts of its documents. No parser is needed, because `---` at the
+    start of a line always starts a document.
+    """
     return [part for part in _MARKER.split(text) if part]
 
 
@@ -165,9 +176,10 @@ def _is_empty(text: str) -> bool:
 
 def _classified(text: str) -> tuple[_Identity | None, str | None]:
     """
-    Return a document's (kind, name), and what Talos 1.13 cannot read in it.
+    Parse one config document, and return its (kind, name) and the name of the part that is too new
+    for Talos 1.13, if any (see `newer_part`).
 
-    Both are None for the main (v1alpha1) document.
+    The result is (None, None) for the main (v1alpha1) document.
     """
     # Shortcut: every preview calls this for every node, and the main document is the slowest to
     # parse.
@@ -178,7 +190,7 @@ def _classified(text: str) -> tuple[_Identity | None, str | None]:
 
 @lru_cache(maxsize=512)
 def _parsed(text: str) -> tuple[_Identity | None, str | None]:
-    # The provider reports what cannot be parsed.
+    # Ignore invalid YAML here: it is passed on to the Talos provider, which reports the error.
     with suppress(go_yaml.YAMLError):
         if isinstance(document := go_yaml.load(text), Mapping) and "kind" in document:
             return _identity(document), newer_part(document)

@@ -1,6 +1,6 @@
 """
-Parses the text of a machine config patch, and repairs damage from editors and from copying out of
-web pages.
+Parses the YAML of a machine config patch, and repairs the damage that editors or copying from a web
+page can do to it.
 """
 
 import json
@@ -34,12 +34,15 @@ only there, because inside the value they are content.
 """
 
 _BLOCK: Final = re.compile(r"[|>][-+0-9]*[ \t]*(?:#.*)?$", re.M)
-"""The start of a block scalar, whose spaces are content."""
+"""
+Matches the `|` or `>` that starts a YAML block scalar. Whitespace inside a block scalar is part of
+the value, and must not be repaired.
+"""
 
 _PART: Final = re.compile(rf"(?:-|[\w./-]+:)[{_BLANKS}]")
 """
-Matches a `-` or `key:` that is followed by a Unicode space. YAML reads it as the start of a string
-instead of a list or mapping entry.
+Matches a `-` or `key:` that is followed by a Unicode space instead of an ASCII space. YAML reads
+such a line as a plain string, not as a list or mapping entry.
 """
 
 _SLASH: Final = re.compile(r"(?<!\\)(?:\\\\)*\\/")
@@ -58,11 +61,19 @@ _CAUSES: Final = (
     (f"[{_BLANKS}]", "has a Unicode space, as text from web pages often does", "retype the line"),
     (f"[{_QUOTES}]", "has typographic quotes", "use ASCII quotes"),
 )
-"""Patterns of characters that Talos cannot parse, each with the reason and the fix."""
+"""
+The characters that commonly make a patch's YAML invalid. Each entry is a regex, and the reason and
+the fix to report to the user.
+"""
 
 
 def patch_text(patch: object) -> str | None:
-    """Return a patch as the YAML that Talos gets. None if it is neither a string nor a mapping."""
+    """
+    Return the YAML string to pass to Talos for a user's config patch.
+
+    A mapping is serialized. A string with invalid YAML is repaired if possible, for example by
+    replacing Unicode spaces. Return None if `patch` is neither a string nor a mapping.
+    """
     if isinstance(patch, Mapping):
         return go_yaml.dump(patch)
     if not isinstance(patch, str):
@@ -73,7 +84,10 @@ def patch_text(patch: object) -> str | None:
 
 def flaw(text: str) -> tuple[str, str, str] | None:
     """
-    Return (position, reason, fix) if Talos would reject or misread a patch's YAML, otherwise None.
+    Return the first mistake that would make Talos reject or misread a patch's YAML, or None.
+
+    The result is (position, reason, fix) for an error message, such as ("line 3", "begins with a
+    tab", "indent with spaces").
     """
     try:
         documents = go_yaml.compose_all(text)
@@ -86,13 +100,17 @@ def flaw(text: str) -> tuple[str, str, str] | None:
         if mark is None:
             return _cause(text, 0, last) or ("the text", "is not YAML", "correct it")
         line = min(mark.line + 1, last)
-        # The parser often reports a mistake at the end of a line in the next line.
+        # Check the previous line too: the parser often reports a mistake at the end of one line as
+        # being in the next line.
         return _cause(text, line - 2, line) or (f"line {line}", *_parser_reason(error))
     return next((one for node in go_yaml.nodes(documents) for one in _flaws(text, node)), None)
 
 
 def _parser_reason(error: Exception) -> tuple[str, str]:
-    """Return reason and fix of a parser error, without quoting the text: it may be a secret."""
+    """
+    Return the (reason, fix) to report for a YAML parser error. Neither quotes the patch, because
+    the patch may be a secret.
+    """
     problem = f"{getattr(error, 'context', None) or ''} {getattr(error, 'problem', None) or ''}"
     if twice := re.search("the key (.*) is there twice", problem, re.DOTALL):
         key = f"the key {twice[1]}" if twice[1] in ("machine", "cluster") else "this line's key"
@@ -104,7 +122,12 @@ def _parser_reason(error: Exception) -> tuple[str, str]:
 
 
 def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
-    """Yield (position, reason, fix) for each mistake in one YAML node. Some items may be None."""
+    """
+    Yield (position, reason, fix) for each mistake in one YAML node of the patch `text`.
+
+    None is yielded in place of a tuple if a suspicious line turns out to have no known bad
+    character.
+    """
     start = node.start_mark
     line = f"line {start.line + 1}"
     if isinstance(node, yaml.MappingNode):
@@ -122,7 +145,10 @@ def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
 
 
 def doubts(text: str) -> Iterator[tuple[str, str, str]]:
-    """Yield line, reason and fix for valid YAML that is almost certainly a mistake."""
+    """
+    Yield (position, reason, fix) for each part of a patch that is valid YAML but almost certainly a
+    mistake, such as a value in typographic quotes.
+    """
     for node in go_yaml.nodes(go_yaml.compose_all(text)):
         if isinstance(node, yaml.MappingNode):
             yield from _mapping_doubts(text, node)
@@ -148,7 +174,7 @@ def _mapping_doubts(text: str, node: yaml.MappingNode) -> Iterator[tuple[str, st
 
 
 def _is_garbled(text: str) -> bool:
-    """Whether a string is UTF-8 that was decoded as Windows-1252."""
+    """Return whether a string looks like UTF-8 text that was wrongly decoded as Windows-1252."""
     try:
         return text.encode("cp1252").decode() != text
     except UnicodeError:
@@ -157,9 +183,10 @@ def _is_garbled(text: str) -> bool:
 
 def _cause(text: str, first: int, end: int) -> tuple[str, str, str] | None:
     """
-    Return (position, reason, fix) for the first line in a range that has a known bad character.
+    Return (position, reason, fix) for the first line that has a character listed in `_CAUSES`, or
+    None if no line has one.
 
-    Return None if no line matches a pattern in `_CAUSES`.
+    Only the lines with a 0-based index from `first` up to, but not including, `end` are searched.
     """
     lines = re.split("\r\n|[\r\n\x85\u2028\u2029]", text)
     for number in range(max(first, 0), min(end, len(lines))):

@@ -12,10 +12,12 @@ def value_at(values: Any, path: str) -> Any:
 
 def find(values: Mapping[str, Any], path: str) -> tuple[str, Any] | None:
     """
-    Return the path and value at a dotted path, or None if a key is missing.
+    Look up a dotted path in nested mappings, and return (path, value), or None if a key is missing.
 
-    If a parent is not a mapping, return the parent's path and value. An explicit null counts as a
-    value: Helm replaces Oxide's value with the chart's default.
+    If the lookup reaches a value that is not a mapping before the path ends, return that value and
+    the shorter path to it. Unlike `value_at`, this function distinguishes an explicit null from a
+    missing key. The difference matters in a user's Helm values, where null replaces Oxide's value
+    with the chart's default.
     """
     value: Any = values
     at: list[str] = []

@@ -1,7 +1,8 @@
 """
-Builds error messages about patches that are stored as secrets.
+Builds error messages about machine config patches that are stored as Pulumi secrets.
 
-A message names the setting, the line number and a fixed reason, and never quotes the patch.
+Such a message never quotes the patch. It gives only the setting that holds the patch, a line
+number, and a predefined reason.
 """
 
 import re
@@ -15,8 +16,9 @@ from . import go_yaml
 _POSITION: Final = re.compile(r"line [0-9]+|the text|the key|the document")
 _CHECKED_PATH: Final = re.compile(r" (?:machine|cluster)(?:\.[\w-]+)+")
 """
-Matches the machine config path in a problem, such as `machine.nodeLabels`. It excludes keys that
-the user has chosen, which follow in brackets.
+Matches the machine config path in `Problem.setting`, such as `machine.nodeLabels`. Keys that the
+user has chosen, such as label names, follow the path in brackets. They are not matched, because
+they may be secret.
 """
 
 _TALOS_REASONS: Final = {
@@ -28,18 +30,21 @@ _TALOS_REASONS: Final = {
     "delete": "deletes something that cannot be deleted, or does not exist",
     "": "has an invalid value",
 }
-"""Patterns of Talos' messages, and the reason that is shown in their place."""
+"""
+Maps regexes for Talos error messages to the reason that Oxide shows in place of the message, which
+may quote a secret patch. The empty regex is the fallback.
+"""
 
 
 class SecretPatch(str):
-    """The text of a patch that is stored encrypted."""
+    """The YAML text of a machine config patch that is stored as a Pulumi secret."""
 
     entry: str
-    """The setting that holds it, such as `talos.patches.all[0]`."""
+    """The setting that holds the patch, such as `talos.patches.all[0]`."""
     has_lines: bool
     """
-    Whether messages can cite line numbers. False if the patch was given as a mapping, because Oxide
-    then generated this text.
+    Whether messages can cite line numbers of this patch. False if the user gave the patch as a
+    mapping: Oxide then generated the YAML, and its line numbers mean nothing to the user.
     """
 
     @classmethod
@@ -49,7 +54,12 @@ class SecretPatch(str):
         return patch
 
     def without_text(self, problem: Problem) -> Problem:
-        """Return the problem with a line number in place of the patch's keys and values."""
+        """
+        Return a copy of a validation `Problem` about this patch that is safe to show.
+
+        The patch's values and user-chosen keys are removed from the problem, and a line number is
+        added if it is known.
+        """
         path = problem.setting.removeprefix(self.entry)
         checked = found[0] if (found := _CHECKED_PATH.match(path)) else ""
         value = problem.value
@@ -65,7 +75,12 @@ class SecretPatch(str):
         return Problem(self.entry + checked, value, reason, fix, level=problem.level)
 
     def _line_of(self, path: str) -> int | None:
-        """Return the line of the longest key path in the patch that is a prefix of `path`."""
+        """
+        Return the number of the line in this patch that a config `path` refers to, or None.
+
+        If the patch has only the first keys of `path`, return the line of the deepest key that it
+        has.
+        """
         words = re.findall(r"\w+", path)
         lines: dict[int, int] = {}
         for keys, node, is_key in go_yaml.scalars(self if self.has_lines else ""):
@@ -77,10 +92,11 @@ class SecretPatch(str):
 
 def talos_reason(message: str, patches: Sequence[str]) -> str:
     """
-    Return a Talos error about a machine config in a form that is safe to show.
+    Return a Talos error message about a machine config in a form that is safe to show.
 
-    Config values are removed. If the error may concern a secret patch, only the patch's setting,
-    its line and a fixed reason remain.
+    Config values are removed from the message. If the error may be about one of the `patches` that
+    is a secret, the whole message is replaced by the name of the patch's setting, the line number
+    and a predefined reason.
     """
     places = list(_places(message, patches)) or [(patch, 0) for patch in patches]
     secret = [
@@ -95,21 +111,28 @@ def talos_reason(message: str, patches: Sequence[str]) -> str:
 
 
 def fixed_reason(message: str) -> str:
-    """Map a Talos error message to a fixed reason that quotes nothing from the config."""
+    """
+    Return a predefined description of a Talos error, such as "has an invalid URL". Unlike the error
+    message, it quotes nothing from the config.
+    """
     return next(text for pattern, text in _TALOS_REASONS.items() if re.search(pattern, message))
 
 
 def lines_of(message: str, patch: str) -> str:
-    """Return the lines of a patch that Talos' message quotes, such as `line 3`. May be empty."""
+    """
+    Return the numbers of the lines in `patch` that a Talos error message refers to, as a phrase
+    such as `line 3 or 7`. Return an empty string if no line matches.
+    """
     lines = list(dict.fromkeys(str(line) for _, line in _places(message, [patch])))
     return f"line {' or '.join(lines[:5])}" if lines else ""
 
 
 def _places(message: str, patches: Sequence[str]) -> Iterator[tuple[str, int]]:
     """
-    Yield (patch, line number) for each place that a Talos error message may refer to.
+    Yield (patch, line number) for each line in `patches` that a Talos error message may refer to.
 
-    A place matches by the unknown key, the quoted text or the line number in the message.
+    If the message lists unknown keys, the lines with these keys match. Otherwise a line matches if
+    it agrees with the text that the message quotes and with the line number that the message gives.
     """
     unknown = {path for path, _ in unknown_keys(message)}
     quoted = re.search(r"""["`]([^"`\\]+?)(?:\.\.\.)?["`\\]""", message)

@@ -29,8 +29,9 @@ _BESIDE_CITIES: Final = (
     r"|de|germany|fi|finland|sg|hetzner"
 )
 """
-Matches the words that can be ignored in a location name, such as a country or `dc14`. The only bare
-number among them is 1, because any other would mean a different location.
+Matches the words that may accompany a city or location code in a user's input, and are ignored,
+such as `germany` or `dc14`. The number 1 is ignored too, as in `Nuremberg 1`. Other numbers are
+not, because they would name a different location.
 """
 
 _INVISIBLE: Final = dict.fromkeys(
@@ -38,7 +39,10 @@ _INVISIBLE: Final = dict.fromkeys(
 )
 _QUOTES: Final = "\"'`\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb"
 _PLAIN: Final = re.compile("[^\u00b2\u00b3\u00b9\u2070-\u209c]+")
-"""Matches text that is safe to normalize with NFKC, which excludes superscripts and subscripts."""
+"""
+Matches runs of characters that are safe to normalize with Unicode NFKC: all except superscripts and
+subscripts, which NFKC would turn into ordinary digits and letters.
+"""
 
 
 def visible(text: str) -> str:
@@ -57,9 +61,10 @@ def tidy(text: str) -> str:
 
 def chosen(text: str, choices: Iterable[str]) -> str | None:
     """
-    Return the choice that a string matches, ignoring case, separators and plurals, or None.
+    Return the entry of `choices` that matches `text`, or None. Case, separators and a plural `s`
+    are ignored.
 
-    A false value such as `no` matches the choice `off` or `none`.
+    A word that means false, such as `no`, matches the choice `off` or `none`.
     """
     found = {bare(choice).removesuffix("s"): choice for choice in choices}
     off = (found.get("off") or found.get("none")) if SWITCHES.get(text.lower()) is False else None

@@ -1,4 +1,9 @@
-"""Detects dotted keys, such as labels, that `pulumi config set --path` split into mappings."""
+"""
+Detects keys with dots, such as label names, that `pulumi config set --path` has split into nested
+mappings.
+
+Without quotes, the key `example.com/team` becomes `{"example": {"com/team": ...}}`.
+"""
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -13,13 +18,21 @@ _MAPS: Final = {
     r"registries\.config": ("tls", "auth"),
 }
 """
-Patterns for the end of the path of each map whose keys users choose, such as `labels`. Each has the
-field names of the map's entries, or an empty tuple if the entries are strings.
+The mappings in Helm values and machine configs whose keys are chosen by users and may contain dots,
+such as `labels`.
+
+Each key of this dict is a regex for the end of such a mapping's path. Its value lists the fields
+that an entry of the mapping can have, and is empty if the entries are strings.
 """
 
 
 def split_keys(path: str, values: Any) -> Iterator[Problem]:
-    """Yield an error for each split key in the Helm values or machine config at `path`."""
+    """
+    Yield an error for each dotted key in `values` that was split into nested mappings by mistake.
+
+    `values` are Helm values or a machine config document, and `path` is their location in the
+    settings.
+    """
     if isinstance(values, list):
         for index, entry in enumerate(values):
             yield from split_keys(f"{path}[{index}]", entry)
@@ -38,7 +51,13 @@ def split_keys(path: str, values: Any) -> Iterator[Problem]:
 
 
 def split_key(path: str, key: str, value: object, known: Collection[str] = ()) -> Problem:
-    """Build the error for one split key of the map at `path`."""
+    """
+    Return the error for a dotted key that was split into nested mappings by mistake.
+
+    `path` is the location of the mapping that should contain the dotted key. `key` is the part
+    before the first dot, and `value` is the nested remainder. `known` lists the fields that an
+    entry of the mapping can have, if its entries are not strings.
+    """
     entries = list(_joined(key, value, known))
     setting, (whole, entry) = inside(path, key), entries[0]
     reason = f"has none of the keys {', '.join(known)}" if known else "is not a string"

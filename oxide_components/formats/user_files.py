@@ -22,7 +22,10 @@ _OTHER_KEYS: Final = {
     "AGE-PLUGIN-": "contains a key that requires an age plugin",
     "AGE-SECRET-KEY-PQ-1": "contains a post-quantum key, which Oxide does not support",
 }
-"""Strings that identify unusable key files, each with the reason to report."""
+"""
+Maps strings that occur in key files that Oxide cannot use, such as encrypted ones, to the reason to
+report.
+"""
 
 _OTHER_SECRETS: Final = {
     "sops": ("is encrypted with SOPS", "decrypt it for this run"),
@@ -33,7 +36,10 @@ _OTHER_SECRETS: Final = {
     "contexts": ("contains client credentials, not the machine secrets of a cluster", ""),
     "Cluster": ("has the capitalized keys of the JSON format", "write all keys in lower case"),
 }
-"""Top-level keys of files that users mistake for machine secrets, with the reason and fix."""
+"""
+Recognizes files that users mistake for a Talos machine secrets file. Maps a top-level key of such a
+file to the reason and the fix to report.
+"""
 
 _TEXTS: Final = ("cluster.id", "cluster.secret", "secrets.bootstraptoken", "trustdinfo.token")
 _ENCRYPTION: Final = ("secrets.secretboxencryptionsecret", "secrets.aescbcencryptionsecret")
@@ -54,10 +60,11 @@ def whole_path(text: str) -> str:
 
 def _decoded(file: str) -> tuple[str, bool]:
     """
-    Return a file's text, and whether Talos would detect the same encoding.
+    Return a file's text, and whether Talos would decode the file in the same way.
 
-    The encoding is UTF-8 or UTF-16. Talos detects UTF-16 only by its byte order mark. Invalid bytes
-    become U+FFFD. Raises ValueError if the file is unreadable, too large or empty.
+    This function reads UTF-8 and UTF-16, with or without a byte order mark. Talos recognizes UTF-16
+    only with one. Invalid bytes become U+FFFD. Raises ValueError if the file is unreadable, too
+    large or empty.
     """
     try:
         with open(file, "rb") as stream:
@@ -124,7 +131,13 @@ def private_keys(file: str) -> list[Any]:
 
 
 def key_file_problem(file: str) -> tuple[str, str] | None:
-    """Return the reason and an empty fix if a file has no private age key, otherwise None."""
+    """
+    Check that a file contains a private age key. Return None if it does, and otherwise (reason,
+    "").
+
+    The empty string is in place of advice on a fix, so that the result has the same form as that of
+    `secrets_problem`.
+    """
     try:
         private_keys(file)
     except ValueError as error:
@@ -134,9 +147,10 @@ def key_file_problem(file: str) -> tuple[str, str] | None:
 
 def secrets_problem(file: str) -> tuple[str, str] | None:
     """
-    Return the reason and fix if a file is not valid as Talos machine secrets, otherwise None.
+    Check that a file contains valid Talos machine secrets. Return None if it does, and otherwise
+    (reason, fix) for an error message.
 
-    The fix is empty if there is no specific one. Neither string quotes a value from the file.
+    The fix is empty if there is no specific advice. Neither string quotes a value from the file.
     """
     try:
         text, is_clear = _decoded(file)
@@ -158,9 +172,10 @@ def secrets_problem(file: str) -> tuple[str, str] | None:
 
 def _damage(secrets: Mapping[str, Any]) -> Iterator[str]:
     """
-    Yield a reason for each missing, corrupt or mismatched entry of the machine secrets.
+    Yield a message for each entry of the machine secrets that is missing or corrupt, and for each
+    private key that does not match its certificate.
 
-    Otherwise, a key that does not match its certificate may go unnoticed until the nodes boot.
+    Without this check, such a mismatch may go unnoticed until the nodes boot.
     """
     lacking = [path for path in _TEXTS if not value_at(secrets, path)]
     if not any(value_at(secrets, path) for path in _ENCRYPTION):
@@ -175,9 +190,10 @@ def _damage(secrets: Mapping[str, Any]) -> Iterator[str]:
 
 def _public_key(secrets: Mapping[str, Any], path: str) -> Any:
     """
-    Return the public key of the base64-encoded PEM certificate or private key at `path`.
+    Return the public key of a certificate or private key in the machine secrets, or None if the
+    entry is missing or invalid.
 
-    Return None if the entry is missing or invalid.
+    `path` is the dotted path of the entry, whose value is Base64-encoded PEM.
     """
     # Import late: few stacks have a secrets file.
     from cryptography import x509
