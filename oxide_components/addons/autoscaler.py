@@ -66,7 +66,8 @@ CLUSTER_RULES: Final = [
     may(READ, "resource.k8s.io", "resourceslices", "deviceclasses", "resourceclaims"),
 ]
 """
-The autoscaler's ClusterRole rules: those rules of the official chart that it needs at Hetzner.
+The rules of the autoscaler's ClusterRole. They are the subset of the official Helm chart's rules
+that the autoscaler needs on Hetzner.
 """
 
 NAMESPACE_RULES: Final = [
@@ -85,43 +86,62 @@ class NodeGroup:
     cluster: str
     pool: WorkerPoolConfig
     image: pulumi.Input[str]
-    """The Talos snapshot for new servers: an ID, or a label selector whose newest match is used."""
+    """
+    The Talos image snapshot for new servers: either its ID, or a label selector, in which case the
+    autoscaler uses the newest matching snapshot.
+    """
     user_data: pulumi.Input[str]
-    """Machine config of new servers (secret)."""
+    """The machine config of new servers, as a Pulumi secret."""
     expected: pulumi.Output[dict[str, Any]]
-    """The labels and taints of new nodes (secret). See `ExpectedNode`."""
+    """
+    The labels and taints that new nodes will have, as a serialized `ExpectedNode` in a Pulumi
+    secret.
+    """
     config: pulumi.Input[str]
     """
     Value of the `config` label on new servers. Oxide uses it to find servers with an outdated
     machine config.
     """
     fallback_types: Sequence[str] = ()
-    """Fallback server types. Each gets its own node group, because a group has only one type."""
+    """
+    The server types to try if the pool's own type is unavailable. Each gets its own autoscaler node
+    group, because a node group has only one server type.
+    """
 
     @property
     def name(self) -> str:
-        """The node group's name, which is also the prefix of its server names."""
+        """
+        The name of the pool's main node group in the autoscaler. The names of the pool's servers
+        start with it.
+        """
         return naming.node_group(self.cluster, self.pool.name)
 
     @property
     def option(self) -> str:
-        """The group's value for the autoscaler's `--nodes` flag."""
+        """
+        The value of the autoscaler's `--nodes` flag for the pool's main node group:
+        `min:max:type:location:name`.
+        """
         pool, least = self.pool, self.pool.autoscale.min if self.pool.autoscale else 0
         return f"{least}:{pool.most}:{pool.server_type}:{pool.location}:{self.name}"
 
     @property
     def types(self) -> dict[str, str]:
         """
-        The server type of each of the pool's node groups, by group name.
+        Maps the name of each of the pool's autoscaler node groups to the group's server type.
 
-        The pool's own type comes first, followed by the fallback types in order of preference.
+        The pool's own server type comes first, followed by the fallback types in order of
+        preference.
         """
         fallbacks = {f"{self.name}-{one}": one for one in self.fallback_types}
         return {self.name: self.pool.server_type, **fallbacks}
 
     @property
     def fallback_options(self) -> list[str]:
-        """The `--nodes` values of the fallback node groups. Their minimum size is 0."""
+        """
+        The values of the autoscaler's `--nodes` flag for the node groups of the fallback server
+        types. These groups have a minimum size of 0.
+        """
         pool, (_, *others) = self.pool, self.types.items()
         return [f"0:{pool.most}:{kind}:{pool.location}:{name}" for name, kind in others]
 
@@ -185,7 +205,10 @@ def autoscaler(
 
 
 def _cluster_file(groups: Sequence[NodeGroup], subnet: str) -> pulumi.Output[str]:
-    """Return the autoscaler's JSON config (secret): each group's image, user data and labels."""
+    """
+    Return the autoscaler's JSON config file as a Pulumi secret. It holds the image, user data,
+    labels and taints of each node group.
+    """
     content = {
         "defaultSubnetIPRange": subnet,
         "nodeConfigs": {
@@ -221,8 +244,8 @@ def _priorities(
     Declare the ConfigMap that makes the autoscaler try a pool's server types in order of
     preference.
 
-    If a scale-up fails, the autoscaler skips that node group for a while, and so uses the next
-    type.
+    Each server type has its own node group. If a scale-up fails, the autoscaler skips that node
+    group for a while, and so uses the group with the next server type.
     """
     ranks = zip_longest(*(group.types for group in groups))
     priorities = {100 - n: [f"^{one}$" for one in rank if one] for n, rank in enumerate(ranks)}

@@ -10,7 +10,7 @@ from oxide_components.facts.versions import CERTIFICATE_APPROVER_IMAGE
 from .objects import CONFINED, READ, TOLERATIONS, UNPRIVILEGED, bound_role, may, named
 
 NAME: Final = "kubelet-serving-cert-approver"
-"""Name of all the approver's Kubernetes objects."""
+"""The name that all Kubernetes objects of kubelet-serving-cert-approver share."""
 
 _LABELS: Final = {"app.kubernetes.io/name": NAME}
 
@@ -25,11 +25,13 @@ RULES: Final = [
 
 
 def certificate_approver(name: str, opts: pulumi.ResourceOptions) -> list[pulumi.Resource]:
-    """Declare the approver's Deployment, ServiceAccount and RBAC in kube-system.
+    """
+    Declare the Deployment, ServiceAccount and RBAC objects of kubelet-serving-cert-approver in
+    kube-system.
 
-    The kubelets must be configured to request certificates
-    (`ClusterArgs.kubelet_serving_certificates`). There is no upstream chart, so these objects
-    follow deploy/ in alex1989hu/kubelet-serving-cert-approver.
+    The approver has an effect only if the kubelets are configured to request serving certificates
+    (`ClusterArgs.kubelet_serving_certificates`). There is no upstream Helm chart, so these objects
+    follow the manifests in deploy/ of alex1989hu/kubelet-serving-cert-approver.
     """
     here, everywhere = named(NAME, labels=_LABELS), {"name": NAME, "labels": _LABELS}
     template = {"metadata": {"labels": _LABELS}, "spec": _pod()}

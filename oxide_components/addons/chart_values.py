@@ -110,7 +110,8 @@ def metrics_server_values(*, schedulable_workers: int) -> dict[str, Any]:
     """
     Return the Helm values for the metrics-server chart.
 
-    They keep the chart's default of verifying the kubelets' certificates.
+    The values do not turn off TLS verification: metrics-server verifies the kubelets' serving
+    certificates, which is the chart's default.
     """
     replicas = 2 if schedulable_workers > 1 else 1
     return {

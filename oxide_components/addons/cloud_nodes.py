@@ -11,18 +11,21 @@ from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
 
 UNINITIALISED = "node.cloudprovider.kubernetes.io/uninitialized"
-"""Taint of a node that waits for the cloud controller."""
+"""The taint that a node has until the cloud controller has initialized it."""
 
 TIMEOUT = 300.0
 """
-Seconds to wait for the cloud controller to initialize one node. This allows for the controller's
-own pod being rescheduled first.
+Seconds to wait for the cloud controller to initialize one node. The timeout is long because the
+controller's own pod may have to be rescheduled first.
 """
 
 
 @record
 class CloudNodesProps(Properties):
-    """The nodes that the cloud controller has to initialize."""
+    """
+    The properties of the `CloudNodes` resource: the names of the nodes that the cloud controller
+    has to initialize, and access to their cluster.
+    """
 
     cluster_name: str
     nodes: Sequence[str]
@@ -35,11 +38,13 @@ class CloudNodesProps(Properties):
 
 class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
     """
-    Makes sure that the cloud controller has initialized every node.
+    Implements the `CloudNodes` resource, which makes sure that the cloud controller has initialized
+    every node.
 
-    The controller initializes only nodes with the `uninitialized` taint. So nodes that registered
-    before it was enabled get that taint, one at a time. That works because Kubernetes allows
-    setting an empty provider ID at any time.
+    The controller initializes only nodes with the `uninitialized` taint. Nodes that registered
+    before the controller was enabled lack that taint, so this resource adds it to them, one node at
+    a time. The controller can still initialize such a node, because Kubernetes allows a Node's
+    provider ID to be set at any time while it is empty.
     """
 
     def diff(self, olds: CloudNodesProps, news: CloudNodesProps) -> bool:
@@ -50,7 +55,7 @@ class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
         api = KubernetesApi(props.kubeconfig)
         for name in props.nodes:
             node = api.node(name)
-            # Skip a missing node: its `Node` resource reports that.
+            # Skip a node that has no Node object: Oxide's `Node` resource for it reports that.
             if node is None or (node.provider_id and not _tainted(node)):
                 continue
             if not _tainted(node):
@@ -74,7 +79,10 @@ class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
 
 
 class CloudNodes(Resource[CloudNodesProps], life_cycle=CloudNodesLifeCycle):
-    """Completes once the cloud controller has initialized these nodes."""
+    """
+    A Pulumi resource whose creation or update finishes once the cloud controller has initialized
+    the given nodes.
+    """
 
 
 def _reason(api: KubernetesApi, name: str) -> str | None:

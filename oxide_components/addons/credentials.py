@@ -17,15 +17,21 @@ class Credentials:
     """A reference to the Secret with the Hetzner token and the network ID."""
 
     secret_name: pulumi.Output[str]
-    """The Secret's name. It resolves once the Secret exists."""
+    """
+    The Secret's name. This output resolves only once the Secret exists, so resources that use it
+    wait for the Secret.
+    """
     fingerprint: pulumi.Output[str]
-    """A hash of the token."""
+    """A short hash of the Hetzner API token, for detecting that the token has changed."""
     endpoint: str = ""
     """URL of the Hetzner API. Empty for the default endpoint."""
 
     @property
     def endpoint_variable(self) -> dict[str, str]:
-        """The HCLOUD_ENDPOINT environment variable, or an empty dict for the default endpoint."""
+        """
+        A dict with the environment variable HCLOUD_ENDPOINT for a controller's container. Empty if
+        the default Hetzner API endpoint is used.
+        """
         return {"HCLOUD_ENDPOINT": self.endpoint} if self.endpoint else {}
 
     @property
@@ -34,7 +40,10 @@ class Credentials:
         return {"oxide/credentials": self.fingerprint}
 
     def variable(self, key: str) -> dict[str, Any]:
-        """Return an env var's `valueFrom` for a key of the Secret: `token` or `network`."""
+        """
+        Return the `valueFrom` field of a container environment variable that reads from the Secret.
+        `key` is `token` or `network`.
+        """
         return {"valueFrom": {"secretKeyRef": {"name": self.secret_name, "key": key}}}
 
 
@@ -42,7 +51,8 @@ def hcloud_credentials(
     name: str, account: Account, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions
 ) -> Credentials:
     """
-    Declare the Secret with the Hetzner API token and network ID that Hetzner's Helm charts expect.
+    Declare the Secret that Hetzner's Helm charts expect. It holds the Hetzner API token and the
+    network ID.
     """
     account = account.with_environment()
     if not account.token:

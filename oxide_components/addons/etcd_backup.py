@@ -1,4 +1,7 @@
-"""Schedule etcd backups with a talos-backup CronJob that is only allowed to take snapshots."""
+"""
+Schedule etcd backups with a CronJob that runs talos-backup. The job's Talos role is limited to etcd
+backups.
+"""
 
 from typing import Any, Final
 
@@ -18,7 +21,10 @@ _LABELS: Final = {"app.kubernetes.io/name": ETCD_BACKUP}
 _BUCKET_SECRET: Final = f"{ETCD_BACKUP}-bucket"
 _TALOS_MOUNT: Final = "/var/run/secrets/talos.dev"
 _TALOS_TIMEOUT: Final = 300
-"""Seconds to wait for Talos to create its ServiceAccount CRD after the configs are applied."""
+"""
+Seconds to wait for Talos to create the CRD serviceaccounts.talos.dev. Talos does so once the
+machine configs allow pods to use the Talos API.
+"""
 _WORK_DIRECTORY: Final = "/tmp"  # noqa: S108  # inside the container
 
 

@@ -1,9 +1,10 @@
 """
 Compute the labels and taints that new nodes of an autoscaled pool will have.
 
-The autoscaler creates a server only if a pending pod would fit on it. For an empty pool, it has no
-node to look at, and relies on this data. For the labels that the autoscaler adds itself, see
-`TemplateNodeInfo` in cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
+The cluster autoscaler creates a server only if a pending pod could be scheduled on it. If a pool is
+empty, the autoscaler has no node to inspect, and decides by the labels and taints computed here.
+For the labels that the autoscaler adds itself, see `TemplateNodeInfo` in
+cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
 """
 
 from collections.abc import Mapping, Sequence
@@ -31,14 +32,17 @@ _DATACENTERS: Final = {
     "sin": "sin-dc1",
 }
 """
-The value of the nodes' zone label, by Hetzner location. In a location that is not listed, the
-label's value is the location's name.
+The value of the node label `topology.kubernetes.io/zone` in each Hetzner location. In a location
+that is not listed, the label's value is the location's name.
 
 Source: internal/legacydatacenter of hetznercloud/hcloud-cloud-controller-manager, August 2026.
 """
 
 _NO_ZONE: Final = "env.HCLOUD_INSTANCES_ZONE_LABEL_ENABLED.value"
-"""The cloud controller's Helm value that can disable the zone label."""
+"""
+The path of the Helm value that, if set to false, stops the cloud controller from setting the zone
+label on nodes.
+"""
 
 
 @record
@@ -46,7 +50,8 @@ class ExpectedNode:
     """
     The labels and taints that a new node of an autoscaled pool will have.
 
-    The hostname label is missing, because the autoscaler generates the name.
+    The label `kubernetes.io/hostname` is not included, because the autoscaler generates a node's
+    name only when it creates the server.
     """
 
     labels: Mapping[str, str]

@@ -75,27 +75,31 @@ class GatewayApiProps(Properties):
     """Version of the Gateway API, such as v1.4.1."""
     manifest: str | None = None
     """
-    Path of a YAML file with the CRDs, or a URL ending in `#sha256=CHECKSUM`. If None, the official
-    files are downloaded.
+    The path of a YAML file with the CRDs, or the URL of such a file, ending in `#sha256=CHECKSUM`.
+    If None, the CRDs are downloaded from kubernetes-sigs/gateway-api.
     """
     digest: str | None = None
-    """Hash of a local manifest, so that changing the file's content triggers an update."""
+    """
+    The SHA-256 of the file `manifest`, if it is a local file. It makes a change of the file's
+    content trigger an update.
+    """
     kubeconfig: Secret = ""
 
 
 class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
     """
-    Applies the Gateway API CRDs.
+    Implements the `GatewayApi` resource, which applies the Gateway API CRDs to the cluster.
 
-    It never deletes them, because that would delete all Gateways and routes.
+    Deleting the resource leaves the CRDs in place, because deleting them would also delete all
+    Gateways and routes.
     """
 
     def check(self, olds: GatewayApiProps | None, news: GatewayApiProps) -> Iterable[str]:
         """
-        Check in the preview that the CRDs can be loaded.
+        Check in the preview that the CRDs can be downloaded or read.
 
-        Otherwise a failed download would stop the update only after it has changed or removed
-        nodes.
+        Without this check, a failed download would stop `pulumi up` only after nodes have already
+        been changed or removed.
         """
         if not is_known(news.version) or (olds and not self.diff(olds, news)):
             return []
@@ -124,7 +128,10 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
 
 
 class GatewayApi(Resource[GatewayApiProps], life_cycle=GatewayApiLifeCycle):
-    """Completes once the Gateway API CRDs are established."""
+    """
+    A Pulumi resource that installs the Gateway API CRDs, and waits until the API server reports
+    them as established.
+    """
 
 
 def digest(manifest: str | None) -> str | None:
@@ -163,7 +170,12 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
 
 
 def download_source(manifest: str | None) -> str:
-    """Return the source from which the CRDs are downloaded, or an empty string for a local file."""
+    """
+    Return where the CRDs are downloaded from: the URL in `manifest`, or the name of the official
+    repository if `manifest` is None.
+
+    Return an empty string if `manifest` is a local file.
+    """
     return _OFFICIAL if manifest is None else manifest if "://" in manifest else ""
 
 
@@ -214,10 +226,10 @@ def _shown(source: str | None) -> str:
 
 def _apply_one(api: KubernetesApi, definition: Mapping[str, Any], urn: str | None) -> bool:
     """
-    Apply one CRD, and return whether it was applied.
+    Apply one CRD to the cluster, and return whether it was applied.
 
-    It is skipped if the cluster has a newer version, or if it would replace a CRD from the
-    experimental channel with one from the standard channel.
+    The CRD is skipped if the cluster already has it from a newer Gateway API version. A CRD from
+    the standard channel is also skipped if the cluster has it from the experimental channel.
     """
     name = definition["metadata"]["name"]
     if found := api.call("GET", f"{DEFINITIONS}/{name}"):

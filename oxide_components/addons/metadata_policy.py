@@ -5,7 +5,10 @@ from itertools import product
 from typing import Any, Final
 
 METADATA_ADDRESS: Final = "169.254.169.254/32"
-"""Hetzner's metadata service, which serves a server's machine config with all its secrets."""
+"""
+The address of Hetzner's metadata service. The service returns a server's user data, which is its
+machine config, including all secrets.
+"""
 
 _NAMESPACE_KEY: Final = "k8s:io.kubernetes.pod.namespace"
 
@@ -13,15 +16,18 @@ Literals = frozenset[tuple[str, str]]
 
 
 def metadata_rules(exceptions: Sequence[Mapping[str, Any]] = ()) -> list[dict[str, Any]]:
-    """Return the CiliumClusterwideNetworkPolicy rules that block the metadata service.
+    """
+    Return the CiliumClusterwideNetworkPolicy rules that block pods from Hetzner's metadata service.
 
-    Each exception is a mapping with a `namespace` and optional pod `labels`. A deny rule overrides
-    every allow rule, so exceptions are excluded from the selectors instead. The rules disable
-    default deny, so other traffic is unaffected. They do not cover pods on the host network.
+    `exceptions` lists the pods that keep access. Each entry is a mapping with a `namespace` and
+    optional pod `labels`. In Cilium, a deny rule overrides every allow rule, so these pods cannot
+    get an allow rule, and are excluded from the deny rules' selectors instead. The rules disable
+    Cilium's default deny, so other traffic is unaffected. They do not apply to pods on the host
+    network.
 
-    New pods are covered from their first packet, even on a new node, because the Cilium agent loads
+    New pods are blocked from their first packet, even on a new node, because the Cilium agent loads
     all policies before it gives a pod a network (InitRestore in daemon/cmd/endpoint_restore.go of
-    cilium/cilium). Running pods are covered once the agent has regenerated their endpoints. That
+    cilium/cilium). Running pods are blocked once the agent has regenerated their endpoints. That
     takes seconds, or up to half a minute while the agent starts.
     """
     return [
@@ -39,10 +45,13 @@ def protected_selectors(exceptions: Sequence[Mapping[str, Any]]) -> list[Literal
     """
     Return label selectors that together match all pods except those in `exceptions`.
 
-    Each selector is a set of (key, value) labels that a pod must not have. A pod is outside one
-    exception if its namespace or any one label differs, but a selector cannot express OR. So there
-    is one selector for each way to pick one namespace or label from every exception. A selector
-    that is a superset of another is redundant, and is dropped.
+    Each selector is a set of (key, value) labels, and matches the pods that have none of them. The
+    namespace counts as a label.
+
+    An exception does not apply to a pod if the pod's namespace or any one of its labels differs. A
+    single selector cannot express this OR, so there is one selector for each way to pick one label
+    from every exception. If one set is a superset of another, it matches no additional pods, and is
+    dropped.
     """
     choices = [
         [

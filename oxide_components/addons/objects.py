@@ -13,7 +13,10 @@ TOLERATIONS: Final = [{"key": CONTROL_PLANE, "operator": "Exists", "effect": "No
 """Tolerations that allow a pod to run on control planes."""
 
 ON_CONTROL_PLANES: Final = {"nodeSelector": {CONTROL_PLANE: ""}, "tolerations": TOLERATIONS}
-"""Pod spec fields that pin a pod to the control planes, because there may be no workers."""
+"""
+Pod spec fields that schedule a pod only on control planes. Add-ons use them because a cluster may
+have no workers.
+"""
 
 CONFINED: Final = {
     "allowPrivilegeEscalation": False,
@@ -32,7 +35,10 @@ READ: Final = ("get", "list", "watch")
 def may(
     verbs: Sequence[str], group: str, *resources: str, names: Sequence[str] = ()
 ) -> dict[str, Any]:
-    """Return an RBAC rule that allows `verbs` on resources, optionally limited to `names`."""
+    """
+    Return an RBAC rule that allows `verbs` on the `resources` of an API `group`. If `names` is
+    given, the rule applies only to objects with these names.
+    """
     rule = {"apiGroups": [group], "resources": list(resources), "verbs": list(verbs)}
     return {**rule, "resourceNames": list(names)} if names else rule
 
@@ -44,9 +50,11 @@ def bound_role(
     opts: pulumi.ResourceOptions,
     binding_suffix: str = "-binding",
 ) -> list[pulumi.Resource]:
-    """Declare a role, and bind it to the ServiceAccount with the same name.
+    """
+    Declare an RBAC role, and bind it to the ServiceAccount in kube-system that has the same name as
+    the role.
 
-    It is a Role if `metadata` has a namespace, and a ClusterRole otherwise.
+    The role is a Role if `metadata` has a namespace, and a ClusterRole otherwise.
     """
     rbac = kubernetes.rbac.v1
     kind, role, bind = "ClusterRole", rbac.ClusterRole, rbac.ClusterRoleBinding
@@ -70,10 +78,11 @@ def fixed_secret(
     name: str, metadata: Mapping[str, Any], texts: Mapping[str, Any], opts: pulumi.ResourceOptions
 ) -> Any:
     """
-    Declare a Secret with a fixed name.
+    Declare a Kubernetes Secret with the exact name in `metadata`, instead of a name that Pulumi
+    generates.
 
-    To replace it, Pulumi deletes the old Secret first. The Kubernetes SDK encrypts the Secret's
-    data in the Pulumi state.
+    Two Secrets cannot have the same name, so in a replacement Pulumi deletes the old Secret first.
+    Pulumi's Kubernetes SDK encrypts the Secret's data in the Pulumi state.
     """
     opts = pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(delete_before_replace=True))
     return kubernetes.core.v1.Secret(name, metadata=metadata, string_data=texts, opts=opts)
@@ -85,7 +94,10 @@ def variables(values: Mapping[str, pulumi.Input[str]]) -> list[dict[str, Any]]:
 
 
 def id_text(id_: pulumi.Input[int]) -> pulumi.Output[str]:
-    """Convert a Hetzner ID to a string, without the `.0` of the float that Pulumi passes it as."""
+    """
+    Convert a numeric Hetzner ID to a string. Pulumi passes numbers as floats, so a plain `str`
+    would give `123.0` instead of `123`.
+    """
     return pulumi.Output.from_input(id_).apply(lambda number: str(int(number)))
 
 

@@ -1,4 +1,7 @@
-"""Secrets that are generated once and kept in the state: the volume passphrase and IPsec key."""
+"""
+Secrets that are generated once and kept in the Pulumi state: the passphrase of encrypted CSI
+volumes, and Cilium's IPsec key.
+"""
 
 import base64
 import secrets
@@ -20,20 +23,32 @@ _LOOK_UP = (
 
 @record
 class PassphraseProps(Properties):
-    """The passphrase of encrypted volumes."""
+    """
+    The properties of the `Passphrase` resource, which holds the passphrase of encrypted CSI
+    volumes.
+    """
 
     kubeconfig: Secret | None = None
-    """Used to look for an existing passphrase in the cluster. Not stored in the outputs."""
+    """
+    The kubeconfig with which to look for an existing passphrase in the cluster. It is not stored in
+    the resource's outputs.
+    """
     value: Secret | None = None
 
 
 class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
-    """Sets the passphrase once and never changes it, because encrypted volumes depend on it."""
+    """
+    Implements the `Passphrase` resource. The passphrase is set once and never changes, because
+    existing encrypted volumes cannot be opened with another one.
+    """
 
     def create(self, props: PassphraseProps) -> PassphraseProps:
         """
-        Generate a passphrase, unless the cluster already has one, for example after an etcd
-        restore.
+        Use the passphrase that is already in the cluster's Secret, or generate one if there is
+        none.
+
+        A cluster can already have a passphrase, for example, after it was restored from an etcd
+        snapshot.
         """
         try:
             found = KubernetesApi(props.kubeconfig or "").items(_LOOK_UP)
@@ -56,7 +71,9 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
 class Passphrase(
     Resource[PassphraseProps], life_cycle=PassphraseLifeCycle, secret_outputs=["value"]
 ):
-    """The passphrase of encrypted volumes, kept in the state as a secret."""
+    """
+    A Pulumi resource that keeps the passphrase of encrypted CSI volumes in the state, as a secret.
+    """
 
     value: pulumi.Output[str]
 
@@ -82,7 +99,10 @@ class IpsecKeyProps(Properties):
 
 
 class IpsecKeyLifeCycle(LifeCycle[IpsecKeyProps]):
-    """Generates an IPsec key, which is stored encrypted in the state and in a Kubernetes Secret."""
+    """
+    Implements the `IpsecKey` resource, which generates an IPsec key for Cilium. The key is stored
+    encrypted in the Pulumi state, and is passed to Cilium in a Kubernetes Secret.
+    """
 
     def diff(self, olds: IpsecKeyProps, news: IpsecKeyProps) -> bool:
         """Return whether the key ID has changed. If so, the update generates a new key."""

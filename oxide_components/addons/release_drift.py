@@ -1,4 +1,7 @@
-"""Restore objects that were deleted from the Helm releases of Cilium and the add-ons."""
+"""
+Recreate Kubernetes objects that belong to the Helm releases of Cilium and the add-ons, but were
+deleted from the cluster.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -18,18 +21,24 @@ from oxide_components.kubernetes.release_objects import (
 )
 
 READY_TIMEOUT = 120.0
-"""Seconds to wait for the pods of restored workloads. Their images are usually on the nodes."""
+"""
+Seconds to wait for the pods of recreated workloads to become ready. The timeout can be short,
+because the nodes usually still have the pods' images.
+"""
 
 
 @record
 class ReleaseDriftProps(Properties):
-    """The Helm releases of one cluster."""
+    """
+    The properties of the `ReleaseDrift` resource: the Helm releases to check for deleted objects,
+    and access to their cluster.
+    """
 
     cluster_name: str
     releases: Sequence[str]
     kubeconfig: Secret = ""
     missing: Sequence[str] | None = None
-    """Objects that the last refresh did not find."""
+    """The objects of the Helm releases that the last refresh did not find in the cluster."""
 
     @property
     def id(self) -> str:
@@ -37,7 +46,10 @@ class ReleaseDriftProps(Properties):
 
 
 class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
-    """Records missing Helm objects in a refresh, and recreates them in the next update."""
+    """
+    Implements the `ReleaseDrift` resource. A refresh records which objects of the Helm releases are
+    missing from the cluster, and the next update recreates them.
+    """
 
     tells_changes = True
     reads_inputs = True
@@ -70,15 +82,18 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
 
 
 class ReleaseDrift(Resource[ReleaseDriftProps], life_cycle=ReleaseDriftLifeCycle):
-    """Makes `pulumi up --refresh` restore objects that were deleted from Helm releases."""
+    """
+    A Pulumi resource that makes `pulumi up --refresh` recreate objects of Helm releases that were
+    deleted from the cluster.
+    """
 
 
 def _missing(api: KubernetesApi, props: ReleaseDriftProps) -> list[ReleaseObject]:
     """
-    Return the objects of the Helm releases that were deleted from the cluster.
+    Return the objects that belong to the Helm releases, but are missing from the cluster.
 
-    A release that was uninstalled altogether is skipped, because the Kubernetes provider handles
-    it.
+    A release that was uninstalled altogether is skipped, because Pulumi's Kubernetes provider
+    handles that case.
     """
     objects = (one for name in props.releases for one in release_objects(api, name) or ())
     return [one for one in objects if one.live is None]

@@ -1,4 +1,7 @@
-"""Declare a cluster's add-ons in dependency order, and the resources that clean up on destroy."""
+"""
+Declare a cluster's add-ons in dependency order. Also declare the two resources that act during
+`pulumi destroy`: `DestroyGuard` and `CloudCleanup`.
+"""
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -34,7 +37,10 @@ from .release_drift import ReleaseDrift, ReleaseDriftProps
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
     """
-    Return the enabled add-ons that must stay enabled while Services or volumes depend on them.
+    Return which of these add-ons are enabled: the cloud controller, the CSI driver and volume
+    encryption.
+
+    Oxide does not allow disabling them while Services or volumes depend on them.
     """
     controller, driver = config.addons.cloud_controller, config.addons.csi
     wanted = {
@@ -49,11 +55,13 @@ def cloud_cleanup(
     config: ClusterConfig, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions, scope: Scope
 ) -> pulumi.Resource:
     """
-    Declare the `CloudCleanup` resource, which deletes leftover Hetzner objects on destroy.
+    Declare the `CloudCleanup` resource. During `pulumi destroy`, it deletes the Hetzner resources
+    that the cluster's controllers have created, such as load balancers.
 
-    The servers must depend on this resource, and this resource on the subnets. It is declared even
-    if no add-on is enabled, because a controller may have been enabled earlier, or installed by the
-    user.
+    The servers must depend on this resource, and this resource must depend on the subnets, so that
+    the cleanup runs after the servers are deleted and before the subnets are. The resource is
+    declared even if no add-on is enabled, because a controller may have been enabled earlier, or
+    installed by the user.
     """
     has_routes = config.cilium.routing_mode == "native"
     return CloudCleanup(
@@ -73,13 +81,17 @@ class Addons:
     """
     Declares a cluster's add-ons, except Cilium.
 
-    The constructor declares the cloud controller, because it must be installed before Cilium: nodes
-    run no ordinary pods until the controller has initialized them. `in_cluster` holds the options
-    for all Kubernetes resources (provider and `deleted_with`).
+    The constructor declares the cloud controller, which must be installed before Cilium, because
+    nodes run no ordinary pods until the controller has initialized them. The methods declare the
+    other add-ons. `in_cluster` holds the Pulumi resource options that all Kubernetes resources
+    need: the provider and `deleted_with`.
     """
 
     credentials: Credentials | None = None
-    """The Hetzner credentials for the controllers. None if no add-on needs them."""
+    """
+    The Secret with the Hetzner API token for the cluster's controllers. None if neither the cloud
+    controller nor the CSI driver is enabled.
+    """
 
     def __init__(
         self,
@@ -103,9 +115,10 @@ class Addons:
 
     def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
         """
-        Declare the `ReleaseDrift` resource, which restores objects deleted from Helm releases.
+        Declare the `ReleaseDrift` resource, which recreates deleted objects of the Helm releases.
 
-        Node updates wait for it, because a node cannot become healthy without Cilium.
+        Node updates wait for this resource, because a node cannot become healthy while Cilium's
+        objects are missing.
         """
         addons = self._config.addons
         charts = (self._config.cilium, addons.cloud_controller, addons.csi, addons.metrics_server)
@@ -119,9 +132,12 @@ class Addons:
 
     def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
         """
-        Declare the kubelet certificate approver, if it is enabled.
+        Declare the add-ons that must be running before changed machine configs are applied to the
+        nodes.
 
-        It has to be running before the machine configs make the kubelets request certificates.
+        The only such add-on is kubelet-serving-cert-approver, if it is enabled. The machine configs
+        make the kubelets request serving certificates, and the approver has to approve these
+        requests.
         """
         if not self._config.signs_kubelet_certificates:
             return []
@@ -205,14 +221,16 @@ def destroy_guard(
     scope: Scope,
 ) -> None:
     """
-    Declare the `DestroyGuard`, which is deleted first and stops a destroy that would fail.
+    Declare the `DestroyGuard` resource. Pulumi deletes it first in a destroy, and its deletion
+    raises an error if the rest of the destroy would fail.
 
-    The guard must depend on all other resources, directly or indirectly, or Pulumi deletes them
-    even if the guard fails.
+    The guard must depend on all other resources, directly or indirectly. Otherwise Pulumi deletes
+    those resources even if the guard raises an error.
 
     Args:
-        last: The cluster's resources that nothing else depends on.
-        beside: The same for the pools that are declared separately from the cluster.
+        last: The cluster's resources that no other resource depends on.
+        beside: The resources that no other resource depends on in the worker pools that are
+            declared outside the cluster component.
     """
     DestroyGuard(
         scope.name("destroy-guard"),
