@@ -1,4 +1,4 @@
-"""The endpoints and credentials with which a resource connects to its cluster."""
+"""The endpoints and credentials with which Oxide's Pulumi resources connect to a cluster."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -13,14 +13,16 @@ from .talosctl import Talosctl
 
 @record
 class ClusterAccess(Properties):
-    """The endpoints and credentials of one cluster.
+    """
+    The control plane endpoints, kubeconfig and talosconfig of one cluster.
 
-    The credentials can be missing in a refresh, and in the preview of a new cluster.
+    The kubeconfig and talosconfig can be missing during a refresh, and in the preview of a new
+    cluster.
     """
 
     cluster_name: str
     control_planes: Sequence[Endpoint] = ()
-    """All desired control planes of the cluster."""
+    """The names and IP addresses of all control planes that the cluster should have."""
     kubeconfig: Secret = ""
     """Kubeconfig with an entry for each control plane."""
     talosconfig: Secret = ""
@@ -31,9 +33,11 @@ class ClusterAccess(Properties):
 
     @contextmanager
     def locked(self) -> Iterator[Talosctl]:
-        """Lock the cluster against other runs, and yield a talosctl client for it.
+        """
+        Lock the cluster against other Oxide processes on this machine, and yield a talosctl client
+        for the cluster.
 
-        Raises OxideError if another run does not release the lock in time.
+        Raises OxideError if another process does not release the lock in time.
         """
         with cluster_lock(self._lock_key), Talosctl(self.talosconfig) as talosctl:
             yield talosctl
@@ -43,8 +47,9 @@ class ClusterAccess(Properties):
         """
         The key that identifies this cluster's lock.
 
-        It consists of the cluster's name and the first control plane's IP address. A private IP
-        address is not unique, so in that case the key also includes the Talos CA.
+        The key consists of the cluster's name and the first control plane's IP address. Different
+        clusters can use the same private IP address, so if that control plane has no public one,
+        the key also includes the Talos CA certificate.
         """
         first = self.control_planes[0]
         key = f"{self.cluster_name} {first.public_address}"

@@ -1,7 +1,9 @@
-"""Compare two machine configs. Results contain only paths, because values can be secrets.
+"""
+Compare two machine configs. Differences are reported as key paths without values, because the
+values can be secrets.
 
-A config is a multi-document YAML string. The main document has no `kind`. The others have an
-`apiVersion`, a `kind` and sometimes a `name`.
+A machine config is a multi-document YAML string. Its main (v1alpha1) document has no `kind`. Every
+other document has an `apiVersion`, a `kind` and sometimes a `name`.
 """
 
 import json
@@ -43,7 +45,7 @@ IMMEDIATE_MACHINE_KEYS: Final = (
 
 _MAIN_SECTIONS: Final = ("version", "debug", "persist", "machine", "cluster")
 _IMMEDIATE: Final = ("debug", "cluster", *(f"machine.{key}" for key in IMMEDIATE_MACHINE_KEYS))
-"""The paths in the main document that Talos applies without a reboot."""
+"""The key paths in the main (v1alpha1) config document that Talos applies without a reboot."""
 
 _PLAIN_KEY: Final = re.compile(r"[\w-]+", re.ASCII)
 _PLAIN_NAME: Final = re.compile(r"[\w.:/-]+", re.ASCII)
@@ -60,12 +62,14 @@ _TAGGED: Final = re.compile(r"(?P<name>[^@]*):(?P<tag>[^@:/]+)")
 
 
 def changed_keys(old: str, new: str) -> list[str]:
-    """Return the sorted paths that differ between two machine configs, without values.
+    """
+    Return the sorted key paths whose values differ between two machine configs.
 
-    Paths are dotted, with special keys in brackets: `machine.nodeLabels["oxide/pool"]`. Paths in
-    other documents start with the kind and name: `LinkConfig/eth1.mtu`, or just
-    `StaticHostConfig/10.0.0.12` if the whole document is added or removed. Lists are compared as a
-    whole. A missing key equals null, {} and [], but not false, 0 or an empty string.
+    Paths are dotted, and a key with special characters is in brackets:
+    `machine.nodeLabels["oxide/pool"]`. Outside the main (v1alpha1) document, a path starts with the
+    document's kind and name: `LinkConfig/eth1.mtu`, or just `StaticHostConfig/10.0.0.12` if the
+    whole document is added or removed. Lists are compared as a whole. A missing key counts as equal
+    to null, {} and [], but not to false, 0 or an empty string.
 
     Raises OxideError if either string is not a machine config.
     """
@@ -81,13 +85,13 @@ def changed_keys(old: str, new: str) -> list[str]:
 
 def reboot_keys(keys: Iterable[str]) -> list[str]:
     """
-    Return the changed config keys that need a reboot, in their original order.
+    Return those of the changed config `keys` that need a reboot, in their original order.
 
-    These are all keys of the main document, except those listed in `_IMMEDIATE`. The rule comes
-    from `CanApplyImmediate` in siderolabs/talos
-    (internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go), and is the same in 1.12 and
-    1.13. Talos 1.14 accepts every change without a reboot, but running services keep their old
-    settings.
+    Every key of the main (v1alpha1) document needs a reboot, unless `_IMMEDIATE` covers it. This
+    rule comes from `CanApplyImmediate` in siderolabs/talos
+    (internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go), and is the same in Talos 1.12
+    and 1.13. Talos 1.14 accepts every change without a reboot, but the reboot is still needed,
+    because running services keep their old settings.
     """
     return [
         key for key in keys if _is_below(key, _MAIN_SECTIONS) and not _is_below(key, _IMMEDIATE)
@@ -110,7 +114,9 @@ def taints_of(config: str) -> list[tuple[str, str, str]]:
 
 
 def summary(keys: Sequence[str], most: int = 6) -> str:
-    """Format keys for a message: the first `most` keys, then the number of remaining ones."""
+    """
+    Format config keys for a message, such as `a, b and 3 more`. At most `most` keys are named.
+    """
     shown = list(keys[:most])
     if len(keys) > most:
         return f"{', '.join(shown)} and {len(keys) - most} more"
@@ -130,9 +136,12 @@ def load_documents(config: str) -> list[Any]:
 
 
 def documents_by_name(config: str) -> dict[str, Any]:
-    """Parse a machine config into a mapping from `kind/name` to document, without empty values.
+    """
+    Parse a machine config, and return its documents by `kind/name`, or by `kind` if they have no
+    name.
 
-    The main document's key is the empty string. Raises OxideError if the config is invalid.
+    The main (v1alpha1) document is stored under the empty string. Keys whose value is null, {} or
+    [] are removed from the documents. Raises OxideError if the config is invalid.
     """
     found: dict[str, Any] = {}
     for document in map(_without_empty, load_documents(config)):
@@ -172,7 +181,9 @@ def _join(path: str, key: str) -> str:
 
 
 def _without_empty(value: Any) -> Any:
-    """Recursively remove keys with empty values. List elements are kept."""
+    """
+    Recursively remove the mapping keys whose value is null, {} or []. Empty list elements are kept.
+    """
     if isinstance(value, list):
         return [_without_empty(item) for item in value]
     if not isinstance(value, dict):
@@ -182,7 +193,12 @@ def _without_empty(value: Any) -> Any:
 
 
 def _canonical(value: Any) -> str:
-    """Serialize a value for comparison, so that true, 1 and 1.0 differ as they do for a kubelet."""
+    """
+    Serialize a value as JSON for comparison.
+
+    Python considers `True`, `1` and `1.0` equal, but a kubelet does not. Their JSON forms differ
+    too.
+    """
     return json.dumps(value, sort_keys=True, default=str)
 
 
@@ -192,11 +208,12 @@ def _is_below(key: str, paths: Iterable[str]) -> bool:
 
 def with_versions_of(live: str, wanted: str) -> str:
     """
-    Return the `wanted` config with the Kubernetes image tags of the `live` config.
+    Return the `wanted` machine config, with the Kubernetes image tags taken from the node's `live`
+    config.
 
-    Applying new tags directly would upgrade all of a node's components at once, without the checks,
-    ordering and image pre-pulls of `talosctl upgrade-k8s`. Only the tags are replaced: each image's
-    registry and repository still come from `wanted`.
+    Applying a config with new tags would upgrade all Kubernetes components of the node at once,
+    without the checks, ordering and image pre-pulls of `talosctl upgrade-k8s`. Only the tags are
+    replaced: each image's registry and repository still come from `wanted`.
     """
     documents = load_documents(wanted)
     main, running = _main(documents), _main(load_documents(live))
@@ -211,7 +228,12 @@ def with_versions_of(live: str, wanted: str) -> str:
 
 
 def api_server_tag(config: str) -> str:
-    """Return the tag of the API server's image, such as v1.35.4. Empty if it has none."""
+    """
+    Return the tag of the API server image in a machine config, such as v1.35.4.
+
+    Return an empty string if the config has no such image, or if the image is not referenced by tag
+    alone.
+    """
     image = _TAGGED.fullmatch(
         str(value_at(_main(load_documents(config)), "cluster.apiServer.image"))
     )

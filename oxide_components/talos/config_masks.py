@@ -14,12 +14,12 @@ from .config_diff import documents_by_name, load_documents
 
 Path = tuple[str, ...]
 """
-The location of a value in a machine config: the document's kind (empty for the main document),
-followed by the keys that lead to the value.
+The location of a value in a machine config: the kind of its document, followed by the keys that
+lead to the value. The kind of the main (v1alpha1) document is the empty string.
 """
 
 _ENTRY: Final = "[]"
-"""The path element that stands for any list entry."""
+"""The element of a `Path` that stands for an entry of a list, whatever its index."""
 
 _MACHINE_SECRETS: Final = {("", *path.split(".")) for path in SECRET_PATHS}
 
@@ -49,13 +49,16 @@ _SECRET_VALUE: Final = re.compile(
     r"|(?<![\w+=-])(?=[\w+=-]*[a-z])(?=[\w+=-]*[A-Z])(?=[\w+=-]*\d)[\w+=-]{24}"
 )
 _TAINTS: Final = frozenset({"registerWithTaints", "tolerations"})
-"""Config lists whose entries have a `key` field that holds a taint's name, not a secret."""
+"""
+The config keys that hold lists of taints or tolerations. In their entries, the field `key` is a
+taint's name, and so is not masked as a secret.
+"""
 
 _FIELD_NAME: Final = re.compile(r"[a-z][A-Za-z]*")
 _SHORTEST_PART: Final = 6
 """
-Minimum length of a secret that is also masked inside other values. A shorter secret is masked only
-where it is the whole value.
+A secret with at least this many characters is also masked where it is a substring of another value.
+A shorter secret is masked only where it is the whole value.
 """
 
 _PLACEHOLDER: Final = re.compile(r"oxide-masked-\d+-")
@@ -92,9 +95,10 @@ class Masks:
         Return the hunks of a unified diff from the `live` to the `desired` config, with secrets
         masked.
 
-        A secret that changes still shows up as a changed line. `earlier` knows the secrets of the
-        last update, but may miss some. A value that is only in the `live` config is therefore
-        masked, unless the `desired` config replaces it with a value that is not secret.
+        A secret that changes still shows up as a changed line. `earlier` is a `Masks` object with
+        the secrets of the last update, which the `live` config may still contain. Because `earlier`
+        may not know all of these secrets, a value that is only in the `live` config is masked as a
+        precaution, unless the `desired` config replaces it with a value that is not secret.
         """
         old, new = map(_comparable, (live, desired))
         leaves = _leaves(new)
@@ -130,8 +134,9 @@ class Masks:
 
     def _is_secret_key(self, path: Path) -> bool:
         """
-        Return whether a mapping key itself comes from a secret, like a label name in a secret
-        patch.
+        Return whether the last key of `path`, and not just its value, has to be masked.
+
+        An example is the name of a label that a secret patch sets.
         """
         key = path[-1]
         if _FIELD_NAME.fullmatch(key):
@@ -219,8 +224,9 @@ def _kind(document: Any) -> str:
 
 def _keys(path: Path) -> Path:
     """
-    Return a config path with only its mapping keys, leaving out the positions in lists.
+    Return a config path without the elements that stand for list entries.
 
-    Talos accepts some fields as a single value or as a list, and a mask must apply to either.
+    Talos accepts some fields either as a single value or as a list. Without these elements, both
+    forms have the same path, so that a secret is masked in both.
     """
     return tuple(key for key in path if key != _ENTRY)

@@ -1,10 +1,10 @@
 """
 Validate machine configs with talosctl, before any server gets them.
 
-One complete config is validated per node profile, which holds the patches of one pool or of the
-control planes. The config is generated from the real patches and dummy secrets, so that this also
-works in the first preview. Only new and changed profiles are validated: a preview without changes
-does not start talosctl.
+One complete machine config is validated for each `NodeProfile`, that is, for each worker pool and
+for the control planes. The config is generated from the real patches and dummy machine secrets, so
+that validation also works in the first preview, when the real secrets do not exist yet. Only new
+and changed profiles are validated, so a preview without changes does not start talosctl.
 """
 
 import json
@@ -45,12 +45,15 @@ _FIXES: Final = {
         "patch machine.features.hostDNS instead, which Oxide sets"
     ),
 }
-"""Constant parts of Talos' messages about common mistakes, and the fix for each."""
+"""
+Maps Talos error messages about common mistakes to advice on how to fix them. Each key is a part of
+the message that never varies.
+"""
 
 _NOISE: Final = re.compile(r"WARNING: .*|generating PKI.*|.*\b\d+ errors? occurred:|\|.*|")
 """
-Matches the lines of talosctl's output that are not errors. A line that starts with `|` quotes the
-config.
+Matches the lines of talosctl's output that are not error messages. These include the lines that
+start with `|`, in which talosctl quotes the config.
 """
 
 _DECODING: Final = re.compile(r"error (decoding|parsing)|failed to (generate|load)")
@@ -63,15 +66,16 @@ class ValidatedProps(Properties):
 
     node_profiles: Secret = ""
     """
-    The patches of each pool and of the control planes, as encoded by `packed_profiles`. Empty in
-    states from Oxide releases that did not validate configs.
+    The config patches of each worker pool and of the control planes, as `NodeProfile` objects
+    encoded by `packed_profiles`. Empty if the state was written by an Oxide release that did not
+    validate configs.
     """
     talos_version: str = ""
     contract: str = ""
     awaits_talosctl: bool | None = None
     """
-    Whether validation was skipped because no suitable talosctl was found. A later run then has to
-    do it.
+    Whether validation was skipped because no suitable talosctl was found. If so, a later run
+    validates the machine configs.
     """
 
 
@@ -79,7 +83,9 @@ _P = TypeVar("_P", bound=ValidatedProps)
 
 
 def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
-    """Serialize and compress node profiles, for the resource property `node_profiles`."""
+    """
+    Serialize and compress `NodeProfile` objects, for the property `ValidatedProps.node_profiles`.
+    """
     return pack(json.dumps([asdict(profile) for profile in profiles]))
 
 
@@ -101,10 +107,15 @@ def config_refusals(
     warn: bool = False,
 ) -> list[str]:
     """
-    Validate the machine configs, and return an error message for each new problem.
+    Validate the machine configs of the inputs `news`, and return an error message for each new
+    problem.
 
-    Problems that the previous configs already had are only logged as warnings. Set `warn` to also
-    log the warnings of Oxide's own checks, if the caller's settings validation has not done so.
+    Problems that the configs of the previous inputs (`olds`) already had are only logged as
+    warnings.
+
+    In addition to talosctl's validation, Oxide runs its own checks of the patches. Their warnings
+    are logged only if `warn` is set. Set it unless the validation of the stack's settings has
+    already logged these warnings.
     """
     if not _is_due(olds, news):
         return []
@@ -153,8 +164,8 @@ def _own_problems(
 
     def problems(props: ValidatedProps) -> Iterator[tuple[tuple[str, ...], Problem]]:
         for profile in _profiles(props):
-            # Identify problems by their unmasked values, which are left out of the messages about
-            # secret patches.
+            # To compare old and new problems, check the patches as if none were secret: a problem
+            # about a secret patch omits the value that identifies it.
             plain = replace(
                 profile, patches=[replace(one, is_secret=False) for one in profile.patches]
             )
@@ -176,9 +187,9 @@ def _own_problems(
 
 def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[Problem]:
     """
-    Validate the changed machine configs with talosctl, and return the errors as problems.
+    Validate the changed machine configs with talosctl, and return a `Problem` for each error.
 
-    Pools that have the same error share one problem.
+    If several pools have the same error, a single `Problem` names all of them.
     """
     validated = _validated(olds, news)
     changed = [
@@ -227,8 +238,9 @@ def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str)
     """
     Return a problem for each config document whose kind neither Oxide nor talosctl can check.
 
-    A talosctl of a different minor version than the nodes may accept kinds that the nodes reject.
-    In that case, only the kinds that Oxide knows are allowed.
+    If talosctl has a different minor version than the nodes' Talos `version`, it may accept
+    document kinds that the nodes reject. Every kind that Oxide does not know is then a problem. If
+    the minor versions are equal, the result is empty.
     """
     unknown = [
         document
@@ -244,7 +256,8 @@ def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str)
 
 def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, NodeProfile]:
     """
-    Return the node profiles that an earlier run has validated, by pool name.
+    Return the `NodeProfile` objects whose machine configs the previous run has validated, by pool
+    name.
 
     The result is empty if that run skipped the validation, or used a different Talos minor version.
     """
@@ -292,7 +305,8 @@ class _Validator:
 
     def rejections(self, profile: NodeProfile) -> dict[str, Patch]:
         """
-        Validate a node profile's machine config, and map each error to the patch that causes it.
+        Validate the machine config of one pool or of the control planes, and map each error message
+        to the patch that causes it.
         """
 
         @cache
@@ -308,7 +322,8 @@ class _Validator:
 
     def errors(self, profile: NodeProfile) -> list[str]:
         """
-        Generate and validate a node profile's machine config, and return talosctl's error messages.
+        Generate and validate the machine config of one pool or of the control planes, and return
+        talosctl's error messages.
 
         The messages may quote secrets.
         """
@@ -351,7 +366,8 @@ def _parsed(output: str) -> list[str]:
 
 def _as_secrets_file(value: Any) -> Any:
     """
-    Rename the keys of the Talos provider's machine secrets to those of talosctl's secrets.yaml.
+    Convert machine secrets from the format of Pulumi's Talos provider to the format of talosctl's
+    secrets.yaml. Only the key names differ.
     """
     if not isinstance(value, Mapping):
         return value

@@ -1,8 +1,8 @@
 """
-Pass machine configs from a Pulumi preview to the `oxide config` command that started it.
+Pass machine configs from a Pulumi preview to the `oxide config` command that started the preview.
 
-They travel over a Unix socket in a private directory. Pulumi's logs, events and outputs are not
-used, because a backend may store them, and the configs contain secrets.
+The configs are sent over a Unix socket in a private directory. They contain secrets, so they must
+not pass through Pulumi's logs, events or outputs, which a Pulumi backend may store.
 """
 
 import json
@@ -21,7 +21,10 @@ from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import OxideError
 
 SOCKET: Final = "OXIDE_CONFIG_SOCKET"
-"""The environment variable with the socket's path. Programs and plugins inherit it."""
+"""
+The environment variable with the path of the Unix socket on which `oxide config` listens. The
+Pulumi program and its plugins inherit the variable.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,7 +43,8 @@ class DesiredConfig:
     has_placeholder_secrets: bool = False
     unknown_patches: int = 0
     """
-    The number of patches that are missing from `text`, because they are unknown in the preview.
+    The number of config patches that have not been applied to `text`, because their values are
+    unknown in the preview.
     """
 
     @property
@@ -58,7 +62,7 @@ class Received:
 
 
 def is_requested() -> bool:
-    """Whether this is a preview that `oxide config` has started."""
+    """Return whether this process is part of a Pulumi preview that `oxide config` has started."""
     return SOCKET in os.environ and pulumi.runtime.is_dry_run()
 
 
@@ -77,7 +81,10 @@ def send(*, config: DesiredConfig | None = None, secrets: Sequence[Any] = ()) ->
 
 @contextmanager
 def receiving() -> Iterator[Received]:
-    """Listen on a socket, and collect the configs from previews that run inside the block."""
+    """
+    Listen on a Unix socket, and collect the machine configs and secrets sent by the Pulumi previews
+    that run inside the `with` block.
+    """
     received = Received()
 
     class Handler(socketserver.StreamRequestHandler):

@@ -20,8 +20,8 @@ from .talosctl import NoAnswerError, Talosctl, TalosError, ask
 _DATA = "/var/lib/etcd"
 _DISK = "/var/lib"
 """
-A directory on the EPHEMERAL partition, which also holds etcd's data. The directory is empty only
-while the partition is not mounted.
+A directory on the EPHEMERAL partition, the partition that holds etcd's data. If this directory is
+empty, the partition is not mounted.
 """
 
 _USUAL_TIME = 3.0
@@ -35,7 +35,10 @@ _TOO_NEW = re.compile(
     r'version \\*"(\d+)\.(\d+)\.\d+\\*" is not supported|determined-cluster-version": *"(\d+)\.(\d+)'
 )
 _DOWNGRADE_ENABLED = "downgrade job in progress"
-"""Part of etcd's error message while a downgrade is enabled."""
+"""
+Part of the error message with which etcd rejects a downgrade request if a downgrade is already
+enabled.
+"""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -67,9 +70,11 @@ def has_data(talosctl: Talosctl, node: Endpoint) -> bool:
 
 
 def has_data_unless_resetting(talosctl: Talosctl, node: Endpoint) -> bool:
-    """Return whether a control plane has etcd data. Raise TalosError while it is being reset.
+    """
+    Return whether a control plane has etcd data on its disk.
 
-    During a reset, the disk still shows data that is about to be erased.
+    Raises TalosError while the node is being reset, because its disk then still shows data that is
+    about to be erased.
     """
     if "stage: resetting" in ask(talosctl, node, "get", "machinestatus", "--output=yaml"):
         raise TalosError("its reset has not finished")
@@ -77,7 +82,10 @@ def has_data_unless_resetting(talosctl: Talosctl, node: Endpoint) -> bool:
 
 
 def may_have_data(talosctl: Talosctl, control_planes: Iterable[Endpoint]) -> bool:
-    """Return whether any of the control planes has etcd data, or cannot be checked."""
+    """
+    Return True if any of the control planes has etcd data on its disk, or if the check fails on one
+    of them.
+    """
     with suppress(TalosError):
         return any(has_data(talosctl, node) for node in control_planes)
     return True
@@ -99,8 +107,9 @@ def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
     """
     Run `talosctl etcd <what>` on a control plane, and return the output.
 
-    If etcd is not running, talosctl only times out or reports a missing certificate. In that case
-    the TalosError quotes the etcd service's last event instead, such as "Waiting for time sync".
+    If etcd is not running, talosctl gives no useful reason: it times out or reports a missing
+    certificate. This function then raises a TalosError that quotes the last event of Talos' etcd
+    service, such as "Waiting for time sync".
     """
     try:
         return ask(talosctl, node, "etcd", what, timeout=_USUAL_TIME)
@@ -117,7 +126,10 @@ def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
 
 
 def members(talosctl: Talosctl, via: Endpoint) -> list[Member]:
-    """Return the etcd members that one control plane lists. Raise TalosError if it lists none."""
+    """
+    Return the etcd member list as the control plane `via` reports it. Raise TalosError if the list
+    is empty.
+    """
     rows = _table(answer(talosctl, via, "members"))
     if not rows:
         raise TalosError(f"{via.name} has not listed any etcd member")
@@ -145,7 +157,12 @@ def members_of_any(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> li
 
 
 def member_of(found: Sequence[Member], node: Endpoint | PlannedNode) -> Member | None:
-    """Return a node's etcd member, matched by name or, if it has never started, by IP address."""
+    """
+    Return the etcd member in `found` that belongs to `node`, or None.
+
+    A member matches by its name or its IP address, because a member that has never started has no
+    name.
+    """
     address = node.private_address
     for member in found:
         if member.name == node.name or (address and member.address == address):
@@ -185,7 +202,11 @@ def quorum_of(found: Sequence[Member], nodes: Sequence[Endpoint]) -> Quorum:
 
 
 def remove_member(talosctl: Talosctl, via: Endpoint, member: Member) -> None:
-    """Remove an etcd member through another control plane. Raise TalosError if etcd rejects it."""
+    """
+    Remove an etcd member by sending the request to `via`, which is a different control plane.
+
+    Raises TalosError if etcd rejects the request.
+    """
     stop_if_interrupted(f"removing the etcd member {member.name or member.id}")
     ask(talosctl, via, "etcd", "remove-member", member.id, timeout=60)
 
@@ -194,12 +215,14 @@ def prepare_for_minor(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], minor: Minor
 ) -> str | None:
     """
-    Prepare etcd to accept members that run the given etcd minor version.
+    Prepare the etcd cluster to accept members that run the etcd version `minor`.
 
-    Return why etcd is not ready yet, or None once it is. etcd raises its cluster version once all
-    members are upgraded, and older members cannot start after that. So for an older version, a
-    downgrade has to be enabled while all members are up. This function keeps no state, so it can
-    resume what another run started.
+    Return the reason why the cluster is not ready for such members yet, or None once it is ready.
+
+    etcd raises its cluster version once all members are upgraded, and members with an older version
+    cannot start after that. So if `minor` is older than the running version, this function enables
+    an etcd downgrade, which requires all members to be up. The function keeps no state, so it can
+    resume a downgrade that another run started.
     """
     silent, states = [], []
     for node in control_planes:
@@ -218,8 +241,8 @@ def prepare_for_minor(
         return None
     below = f"{minor.major}.{minor.minor - 1}"
     if all(state.get("STORAGE", "").startswith(f"{minor}.") for _, state in states) and (
-        # Confirm that the downgrade is enabled. Otherwise the cluster version may be about to rise
-        # after an upgrade of the members.
+        # The old storage version does not prove that a downgrade is enabled: right after an upgrade
+        # of the members, the version is still old but about to rise.
         _DOWNGRADE_ENABLED in _downgrade(talosctl, via, "validate", below)
     ):
         return None
@@ -239,8 +262,8 @@ def _downgrade(talosctl: Talosctl, via: Endpoint, *words: str) -> str:
 
 def minor_needed_by_data(talosctl: Talosctl, node: Endpoint) -> Minor | None:
     """
-    If etcd cannot start on a node because the data is from a newer etcd, return the minor version
-    that the data needs.
+    Return the etcd minor version that is needed to read a node's etcd data, if the node's etcd
+    fails to start because it is too old for that data.
 
     Return None if etcd is running, or fails for a different reason.
     """
@@ -260,9 +283,12 @@ def _state(talosctl: Talosctl, node: Endpoint) -> dict[str, str]:
 
 
 def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> list[str]:
-    """Return the etcd problems of these control planes, or an empty list if all are healthy.
+    """
+    Return a message for each etcd problem on these control planes, or an empty list if etcd is
+    healthy on all of them.
 
-    Each must be a voting member without errors, and all must follow the same leader.
+    To be healthy, each control plane must be a voting member without errors, and all must follow
+    the same leader.
     """
     reasons, leaders = [], set()
     for node in control_planes:

@@ -27,7 +27,10 @@ clocks.
 """
 
 _PKCS8, _ED25519 = b" PRIVATE KEY-", b" ED25519 PRIVATE KEY-"
-"""Talos stores Ed25519 keys as PKCS #8, with a PEM label of its own."""
+"""
+Parts of the PEM labels of private keys. Talos stores Ed25519 keys in PKCS #8 format, but labels
+them "ED25519 PRIVATE KEY" instead of the standard "PRIVATE KEY".
+"""
 
 
 def new_authority(organization: str, name: str) -> KeyPair:
@@ -54,7 +57,7 @@ def new_client(authority: KeyPair, group: str) -> KeyPair:
 
 
 def needs_renewal(pair: KeyPair) -> bool:
-    """Whether a certificate is in its last month, or has expired."""
+    """Return whether a certificate expires within 30 days, or has already expired."""
     return _certificate(pair).not_valid_after_utc < datetime.now(UTC) + _RENEWAL
 
 

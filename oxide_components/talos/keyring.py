@@ -1,13 +1,14 @@
 """
-The old and new CAs of a CA rotation, and which of them nodes and clients use.
+The old and new CAs of a CA rotation, and which of them nodes and clients use at each step.
 
-A rotation takes three runs, called passes:
+A rotation has three steps, called passes. Each pass is one `pulumi up`. The table shows which CAs
+are used for each purpose:
 
-    pass      nodes issue with   nodes accept   clients show   clients trust
-    (before)  old                old            old            old
-    ACCEPT    old                both           old            both
-    ISSUE     new                both           new            both
-    DROP      new                new            new            new
+    pass      nodes issue with   nodes accept   client certs from   clients trust
+    (before)  old                old            old                 old
+    ACCEPT    old                both           old                 both
+    ISSUE     new                both           new                 both
+    DROP      new                new            new                 new
 
 The client credentials of each pass therefore keep working until the next pass is finished.
 """
@@ -22,12 +23,15 @@ from oxide_components.facts.rotation import ANNOTATION, Pass, Stage
 from oxide_components.formats import go_yaml
 
 Keys = Mapping[str, Mapping[str, str]]
-"""One set of CAs and their client certificates, by name. Each entry has a `cert` and a `key`."""
+"""
+One set of CAs, and the admin client certificates that they have issued, by name, such as `os` and
+`os_client`. Each entry has a `cert` and a `key`.
+"""
 
 AUTHORITIES: Final = {"os": "talos", "k8s": "kubernetes", "k8s_aggregator": "front-proxy"}
 """
-The CAs that a rotation replaces. Maps each CA's name in the machine secrets to the organization in
-its certificate.
+The CAs that a CA rotation replaces. Maps each CA's name in the Talos machine secrets to the
+organization in the subject of its certificate.
 """
 
 _CLIENTS: Final = {"os": "os:admin", "k8s": "system:masters"}
@@ -46,7 +50,9 @@ class Keyring:
     stage: Stage
     new: Keys
     old: Keys | None = None
-    """The CAs and client certificates that the rotation replaces. None once they are dropped."""
+    """
+    The CAs and client certificates that the rotation replaces. None if no rotation is in progress.
+    """
 
     @classmethod
     def load(cls, text: str) -> "Keyring":
@@ -59,10 +65,11 @@ class Keyring:
     @classmethod
     def create(cls, generation: int, old: Keys | None) -> "Keyring":
         """
-        Generate new CAs and client certificates.
+        Return a keyring with newly generated CAs and client certificates.
 
-        With `old` keys, the result is the first pass of a rotation away from them. Without, it is
-        the keyring of a new cluster.
+        If `old` holds the cluster's current CAs, the keyring is at the first step (`Pass.ACCEPT`)
+        of a rotation from these to the new CAs. If `old` is None, the keyring is for a new cluster,
+        and no rotation is in progress.
         """
         from .key_pairs import new_authority
 
@@ -72,13 +79,17 @@ class Keyring:
         return cls(stage=stage, new=new, old=old).renewed()
 
     def advanced(self) -> "Keyring":
-        """Return the keyring for the next pass of the rotation."""
+        """
+        Return a copy of this keyring for the next of the CA rotation's three steps. If that is the
+        last step, the copy no longer has the old CAs.
+        """
         stage = self.stage._replace(last_pass=Pass(self.stage.last_pass + 1))
         return replace(self, stage=stage, old=self.old if stage.is_rotating else None)
 
     def renewed(self) -> "Keyring":
         """
-        Return a copy with new client certificates in place of any that are missing or expire soon.
+        Return a copy of this keyring in which missing client certificates, and those that expire
+        soon, are newly issued.
         """
         return replace(self, new=_with_clients(self.new), old=self.old and _with_clients(self.old))
 
@@ -88,9 +99,11 @@ class Keyring:
 
     def machine_secrets(self, original: Mapping[str, Any]) -> dict[str, Any]:
         """
-        Return the `original` machine secrets with the CAs that issue certificates at this stage.
+        Return a copy of the `original` machine secrets in which the rotated CAs are those that
+        issue certificates at the current step of the CA rotation.
 
-        The result has an extra `rotation` key, from which `rotation_patches` builds a config patch.
+        The result has an extra `rotation` key with the current step and the additional CAs that
+        nodes must accept. `rotation_patches` builds a config patch from that key.
         """
         certs = {**original["certs"], **{name: self._issuing[name] for name in AUTHORITIES}}
         rotation = {"stage": str(self.stage)}
@@ -100,12 +113,16 @@ class Keyring:
         return {**original, "certs": certs, _ROTATION: rotation}
 
     def lasting_secrets(self, original: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the machine secrets that the cluster has at the end of the rotation."""
+        """
+        Return the `original` machine secrets with the new CAs, as the cluster will have them when
+        the CA rotation is finished.
+        """
         return without_rotation(replace(self, old=None).machine_secrets(original))
 
     def client_configuration(self) -> dict[str, Any]:
         """
-        Return the Talos client credentials that nodes accept in this pass of the CA rotation.
+        Return the Talos client credentials that nodes accept at the current step of the CA
+        rotation.
 
         The Kubernetes client credentials are included under the extra key `rotation`.
         """
@@ -134,15 +151,20 @@ def _with_clients(keys: Keys) -> Keys:
 
 
 def without_rotation(value: Mapping[str, Any]) -> dict[str, Any]:
-    """Return machine secrets or a client configuration without the extra `rotation` key."""
+    """
+    Return machine secrets or a Talos client configuration without the `rotation` key that `Keyring`
+    adds to them.
+    """
     return {key: entry for key, entry in value.items() if key != _ROTATION}
 
 
 def rotation_patches(machine_secrets: Mapping[str, Any], *, is_worker: bool) -> list[str]:
     """
-    Return the machine config patch for a CA rotation, or an empty list if there has been none.
+    Return a list with the machine config patch for a CA rotation. The list is empty if the cluster
+    has never rotated its CAs.
 
-    The patch annotates the node with the rotation's stage, and lists the additional CAs to accept.
+    The patch annotates the node with the progress of the rotation. While the rotation is in
+    progress, the patch also lists the CAs that the node accepts in addition to its issuing CAs.
     """
     if not (rotation := machine_secrets.get(_ROTATION)):
         return []
@@ -150,9 +172,9 @@ def rotation_patches(machine_secrets: Mapping[str, Any], *, is_worker: bool) -> 
     patch: dict[str, Any] = {"machine": {"nodeAnnotations": {ANNOTATION: str(stage)}}}
     if stage.is_rotating:
         patch["machine"]["acceptedCAs"] = [{"crt": rotation["os"]}]
-        # Workers drop the old Kubernetes CA one pass early, because a kubelet gets a new
-        # certificate only then. If they dropped it after the API servers, all workers would be cut
-        # off at once.
+        # A kubelet gets a new certificate only when its node drops the old Kubernetes CA, so
+        # workers drop that CA one step before the control planes. If the API servers dropped it
+        # first, all workers would be cut off at once.
         if not (is_worker and stage.last_pass == Pass.ISSUE):
             patch["cluster"] = {"acceptedCAs": [{"crt": rotation["k8s"]}]}
     return [go_yaml.dump(patch)]

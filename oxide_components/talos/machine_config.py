@@ -1,8 +1,8 @@
 """
-The documents that Oxide adds to the machine config that Talos generates.
+Build the config documents that Oxide adds to the machine config that Talos generates.
 
-`to_patch` turns them into one strategic merge patch. Talos rejects JSON patches for a config with
-several documents.
+`to_patch` turns these documents into one strategic merge patch. A JSON patch is not an option,
+because Talos rejects JSON patches for a config with several documents.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -26,7 +26,10 @@ Document = dict[str, Any]
 # The metric differs from 1024 on purpose. The private link's DHCP lease may add the same route with
 # that metric, which would block a second route with an equal one.
 METADATA_ROUTE = {"destination": "169.254.169.254/32", "gateway": "172.31.1.1", "metric": 512}
-"""Routes Hetzner's metadata service over the public link, never over the private one."""
+"""
+A static route that sends traffic for Hetzner's metadata service over the public network interface,
+never over the private one.
+"""
 
 MASK_SIZE_FLAG = "node-cidr-mask-size-ipv4"
 """The controller manager's flag for the size of a node's pod CIDR, as Talos 1.14 names it."""
@@ -48,13 +51,16 @@ class ClusterFacts(Ranges):
     talos_version: pulumi.Input[str]
     """Desired Talos version, for example v1.13.9."""
     schematic_id: str
-    """Image Factory schematic of the nodes."""
+    """ID of the Talos Image Factory schematic from which the nodes' image is built."""
     api_hostname: NotRequired[str | None]
-    """Public DNS name of the Kubernetes API, for its certificates. Default: none."""
+    """
+    Public DNS name of the Kubernetes API, which is added to the API server's certificate. Default:
+    none.
+    """
     network_gateway: NotRequired[str]
     """
-    Gateway of the private network, which is its first IP address. Nodes without public IP addresses
-    use it as their default route. Default: none.
+    IP address of the private network's gateway, which is the first address in the network. Nodes
+    without public IP addresses use it as their default route. Default: none.
     """
     schedulable_control_planes: NotRequired[bool]
     """Allow ordinary pods on control planes. Default: false."""
@@ -93,8 +99,8 @@ def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFac
         "external_cloud_provider": settings.addons.cloud_controller is not None,
         "kubelet_serving_certificates": settings.signs_kubelet_certificates,
     }
-    # Add these keys only if they are enabled, so that the `join` output does not change for stacks
-    # that do not use them.
+    # Add these keys only if they are enabled. The result is part of the stack output `join`, which
+    # must not change for stacks that do not use these features.
     if settings.talos.disk_encryption:
         facts["disk_encryption"] = True
     if settings.talos.workload_isolation:
@@ -126,14 +132,17 @@ def cluster_endpoint(cluster_name: str) -> str:
     """
     Return the URL at which nodes reach the Kubernetes API.
 
-    It must not change, because it is the issuer of service account tokens, and its hostname is in
-    the certificates.
+    The URL of an existing cluster must never change, because it is the issuer of the service
+    account tokens, and its hostname is in the API server's certificate.
     """
     return f"https://{api_hostname(cluster_name)}:{KUBERNETES_API_PORT}"
 
 
 def control_plane_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
-    """Return the config documents that Oxide adds for a control plane, the main document first."""
+    """
+    Return the config documents that Oxide adds to a control plane's machine config. The first is
+    the main (v1alpha1) document.
+    """
     machine = _machine(cluster, node)
     if cluster.get("schedulable_control_planes"):
         # There are no workers, so load balancers must be allowed to target control planes.
@@ -167,7 +176,10 @@ def etcd_backup_patch(namespace: str) -> str:
 
 
 def worker_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
-    """Return the config documents that Oxide adds for a worker, the main document first."""
+    """
+    Return the config documents that Oxide adds to a worker's machine config. The first is the main
+    (v1alpha1) document.
+    """
     machine = _machine(cluster, node)
     if node.taints:
         # A worker's kubelet may set taints only while it registers (NodeRestriction).
@@ -176,15 +188,19 @@ def worker_documents(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
 
 
 def to_patch(documents: Sequence[Document]) -> str:
-    """Return the documents as one strategic merge patch. Equal documents give equal text."""
+    """
+    Serialize config documents as one strategic merge patch. The same documents always give the same
+    YAML string.
+    """
     return go_yaml.dump_all(documents, sort_keys=True)
 
 
 def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts) -> NodeProfile:
     """
-    Return the node profile with Oxide's own patch inserted before the user's patches.
+    Return a copy of `profile` with Oxide's own config patch inserted before the user's patches.
 
-    Oxide's patch is built for `node`, which represents all nodes of the profile.
+    `profile` holds the patches of one pool or of the control planes. Oxide's patch is built for
+    `node`, which serves as an example of all these nodes.
     """
     documents = worker_documents if profile.is_worker else control_plane_documents
     # Use a dummy Talos version, so that upgrades do not change the profile. It only sets the tag of
@@ -224,9 +240,10 @@ def _documents(
     cluster: ClusterFacts, node: NodeFacts, machine: dict[str, Any], **of_role: Any
 ) -> list[Document]:
     """
-    Return all config documents that Oxide adds for a node.
+    Return all config documents that Oxide adds to a node's machine config.
 
-    `of_role` holds the keys of the `cluster` section that only this kind of node gets.
+    `machine` is the config's `machine` section. `of_role` holds additional keys for the `cluster`
+    section that depend on the node's role, such as `etcd` for a control plane.
     """
     network = {
         "cni": {"name": "none"},
@@ -265,9 +282,10 @@ def _optional_documents(cluster: ClusterFacts) -> Iterator[Document]:
 
 def _links(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:
     """
-    Return the config documents for all of the node's network links.
+    Return the config documents for all of the node's network interfaces (links).
 
-    Every link needs its own, because configuring one link disables Talos' default DHCP on all.
+    Every interface needs explicit documents, because configuring any one of them disables Talos'
+    default DHCP on all of them.
     """
     if node.public:
         return [*_link("eth0", routes=[METADATA_ROUTE]), *_link("eth1", mtu=PRIVATE_NETWORK_MTU)]

@@ -1,5 +1,6 @@
 """
-Query many nodes with one talosctl process, because starting talosctl is slower than a request.
+Query many nodes with one talosctl process, because starting talosctl takes longer than a Talos API
+request.
 """
 
 import json
@@ -14,7 +15,8 @@ from .talosctl import Talosctl, TalosError
 
 class TalosNodes:
     """
-    Queries several nodes with one talosctl call. Each method returns its results by private IP.
+    Queries several nodes with one talosctl call. Each method returns a dict whose keys are the
+    nodes' private IP addresses.
 
     talosctl queries the nodes in sequence, so one hanging node fails the whole call with a
     TalosError.
@@ -34,7 +36,10 @@ class TalosNodes:
         return {one["node"]: one["spec"]["version"] for one in self._get("version")}
 
     def schematics(self) -> dict[str, str]:
-        """Return each node's schematic ID. Empty for an image not from the Image Factory."""
+        """
+        Return the Image Factory schematic ID of each node. The ID is empty if the node's image is
+        not from the Image Factory.
+        """
         found = dict.fromkeys(self._addresses, "")
         for one in self._get("extensions"):
             metadata = one["spec"].get("metadata") or {}

@@ -1,4 +1,7 @@
-"""The Talos API of one node, reached through any control plane that can forward to it."""
+"""
+A client for the Talos API of one node. Requests go through any control plane that can forward them
+to the node.
+"""
 
 import re
 from collections.abc import Sequence
@@ -35,9 +38,11 @@ class Service:
 
     @property
     def is_given_up(self) -> bool:
-        """Whether the service failed before it started, in which case Talos does not retry it.
+        """
+        Whether the service failed in its preparation stage, before it started. Talos does not retry
+        such a service.
 
-        This happens, for example, when its image cannot be pulled for two minutes.
+        This happens, for example, when the service's image cannot be pulled for two minutes.
         """
         return self.state == "Failed" and "run pre stage" in self.event
 
@@ -61,10 +66,12 @@ def service_of(answer: str) -> Service:
 
 class TalosNode:
     """
-    The Talos API of one node. Methods raise TalosError if a call fails or cannot be routed.
+    A client for the Talos API of one node. Methods raise TalosError if a call fails or cannot be
+    routed.
 
-    `address` is the node's private IP. If the node is a control plane, requests go through the
-    other control planes first, because those stay up while it restarts.
+    `address` is the node's private IP address. The `control_planes` are the Talos API endpoints
+    that forward requests to the node. If the node is itself a control plane, the other control
+    planes are tried first, because they stay up while the node restarts.
     """
 
     def __init__(
@@ -117,7 +124,10 @@ class TalosNode:
         return service_of(self.ask("service", name))
 
     def boot_id(self) -> str:
-        """Return the kernel's boot ID, which changes with each boot. The kubelet reports it too."""
+        """
+        Return the kernel's boot ID, which changes with each boot. The kubelet reports the same ID
+        in the Node's status.
+        """
         return self.ask("read", "/proc/sys/kernel/random/boot_id").strip()
 
     def version(self) -> str:
@@ -128,7 +138,10 @@ class TalosNode:
         return found[1]
 
     def schematic(self) -> str:
-        """Return the schematic of the node's image. Empty if it is not from the Image Factory."""
+        """
+        Return the Image Factory schematic ID of the node's image, or an empty string if the image
+        is not from the Image Factory.
+        """
         try:
             documents = go_yaml.load_all(self.ask("get", "extensions", "-o", "yaml"))
         except go_yaml.YAMLError:
@@ -160,9 +173,11 @@ class TalosNode:
         return self._through(*args, timeout=timeout)[1]
 
     def run_once(self, *args: str, timeout: float = 30) -> str:
-        """Run a talosctl command that must not be repeated.
+        """
+        Run a talosctl command that must not be repeated, and return its output.
 
-        It is sent exactly once, through a control plane that has just reached the node.
+        A `talosctl version` call first finds a control plane that can reach the node. The command
+        is then sent exactly once, through that control plane.
         """
         via, _ = self._through("version")
         # Check for Ctrl-C: these commands change the node (apply-config, upgrade, reboot, etcd

@@ -1,8 +1,9 @@
 """
-Check in a new cluster's first preview that the Talos provider can parse its config patches.
+Check in the first preview of a new cluster that Pulumi's Talos provider can parse the cluster's
+config patches.
 
-The `config_validation` module does not prove that: it uses talosctl, which can be newer than the
-provider and accept more keys.
+Validation by the `config_validation` module is not enough: that module uses talosctl, which can be
+newer than the provider and accept more keys.
 """
 
 from collections.abc import Collection, Sequence
@@ -22,11 +23,12 @@ def preview_patches(
     parent: pulumi.Resource,
 ) -> None:
     """
-    Fail the preview if the Talos provider rejects a config patch.
+    Fail the preview of a new cluster if Pulumi's Talos provider rejects a config patch.
 
-    Otherwise the error would only come halfway through the cluster's creation. `patches` has a pair
-    of machine type and patches for each kind of node. Once the machine secrets exist, this does
-    nothing, because the preview then generates the real configs.
+    Without this check, the error would only appear halfway through the cluster's creation. Each
+    entry of `patches` is a machine type (`controlplane` or `worker`) and the patches of one group
+    of nodes. Once the machine secrets exist, this function does nothing, because the preview then
+    generates the real configs.
     """
 
     async def read(machine_type: str, texts: Sequence[str]) -> str | None:

@@ -1,9 +1,9 @@
 """
-Call the Talos provider's functions that generate machine configs and talosconfigs.
+Call the functions of Pulumi's Talos provider that generate machine configs and talosconfigs.
 
-The Pulumi SDK converts the keys of the provider's outputs to snake_case, but does not convert them
-back when they are passed to a function. The provider rejects snake_case keys, so this module
-converts them.
+The Pulumi SDK converts the keys in the provider's outputs to snake_case, but does not convert them
+back when such an output is passed to a provider function. The provider rejects snake_case keys, so
+this module converts them back to camelCase.
 """
 
 import re
@@ -20,10 +20,12 @@ from oxide_components.formats.newer_documents import split_patches, with_documen
 from .keyring import rotation_patches, without_rotation
 
 MachineSecrets = Mapping[str, Any]
-"""Machine secrets as TalosSecrets returns them."""
+"""The Talos machine secrets, in the format in which the `TalosSecrets` component outputs them."""
 
 ClientConfiguration = Mapping[str, str]
-"""Talos client credentials as TalosSecrets returns them."""
+"""
+The Talos client credentials, in the format in which the `TalosSecrets` component outputs them.
+"""
 
 
 def machine_configuration(
@@ -37,7 +39,7 @@ def machine_configuration(
     patches: pulumi.Input[Sequence[str]],
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
-    """Return the whole machine config of one node as YAML (secret)."""
+    """Return the complete machine config of one node as YAML, in a secret Pulumi output."""
     known: list[str] = []
     newer: list[str] = []
 
@@ -78,9 +80,10 @@ def talosconfig(
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
     """
-    Return a talosconfig as a secret output.
+    Return a talosconfig as a secret Pulumi output.
 
-    `endpoints` are the public IP addresses to connect to, and `nodes` are private IP addresses.
+    `endpoints` are the public IP addresses to which talosctl connects. `nodes` are the private IP
+    addresses of the nodes that talosctl targets by default.
     """
     result = client.get_configuration_output(
         cluster_name=cluster_name,

@@ -1,7 +1,8 @@
 """
-Detect secrets that were changed on a node outside Oxide, for example by `talosctl rotate-ca`.
+Detect secrets that were changed on a node without Oxide, for example by `talosctl rotate-ca`.
 
-Oxide then stops instead of overwriting them with the old secrets from the Pulumi state.
+If a node has such secrets, Oxide stops instead of overwriting them with the old secrets from the
+Pulumi state.
 """
 
 import shlex
@@ -20,7 +21,10 @@ _ROTATED: Final = ("machine.ca", "cluster.ca", "cluster.aggregatorCA")
 
 
 def stage_of(config: str) -> Stage:
-    """Return the CA rotation stage that a machine config is annotated with."""
+    """
+    Return how far a CA rotation has progressed in a machine config, according to its `oxide/ca`
+    node annotation.
+    """
     if ANNOTATION not in config:
         return Stage()
     annotations = value_at(documents_by_name(config).get("", {}), "machine.nodeAnnotations")
@@ -45,7 +49,12 @@ def outdated_reason(live: str, wanted: str) -> str | None:
 
 
 def drift(live: str, wanted: str) -> str | None:
-    """Return a message with the paths of secrets that differ between two configs, or None."""
+    """
+    Return an error message that lists the config paths of the secrets that differ between a node's
+    `live` config and the `wanted` config. Return None if no secret differs.
+
+    CAs that differ only because Oxide is rotating them are ignored.
+    """
     one, other = (documents_by_name(config).get("", {}) for config in (live, wanted))
     paths = [path for path in SECRET_PATHS if _secret(one, path) != _secret(other, path)]
     if paths and stage_of(live) != stage_of(wanted) and _accepts(one, other):
@@ -99,16 +108,20 @@ def secrets_patch(machine_secrets: Mapping[str, Any], role: str) -> str:
 
 
 def _accepts(document: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
-    """Return whether `document` accepts the Talos CA that `other` uses to issue certificates."""
+    """
+    Return whether the config `document` lists the issuing Talos CA of the config `other` in its
+    `machine.acceptedCAs`.
+    """
     accepted = value_at(document, "machine.acceptedCAs") or ()
     return any(one.get("crt") == value_at(other, "machine.ca.crt") for one in accepted)
 
 
 def _secret(document: Mapping[str, Any], path: str) -> object:
     """
-    Return the value at a config path, or None if it is missing or empty.
+    Return the secret at a config path, or None if it is missing or empty.
 
-    Talos writes an unset secret either way, so the two must compare as equal.
+    Talos may omit an unset secret or write it as an empty value. Returning None in both cases makes
+    them compare as equal.
     """
     value = value_at(document, path)
     if isinstance(value, Mapping):

@@ -19,8 +19,11 @@ _LONGEST: Final = 400
 
 def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
     """
-    Return a message about a Talos service that is not running on the node, or a control plane
-    component that keeps crashing. Return an empty string if there is neither.
+    Return a message that explains why a node has not started, or an empty string if no cause is
+    found.
+
+    The message names a Talos service (etcd or the kubelet) that is not running, or a Kubernetes
+    control plane component that keeps crashing.
     """
     with suppress(TalosError):
         for name in ("etcd", "kubelet") if is_control_plane else ("kubelet",):
@@ -46,7 +49,10 @@ def _exited_component(node: TalosNode) -> str:
 
 
 def _last_error(log: str) -> str:
-    """Return the last fatal error in a Kubernetes component's log, or else its last line."""
+    """
+    Return the last fatal error in a Kubernetes component's log, or the log's last line if it has no
+    fatal error.
+    """
     lines = [line.strip() for line in log.splitlines() if line.strip()]
     fatal = [line for line in lines if _FATAL.search(line)]
     return _LOG_PREFIX.sub("", (fatal or lines or [""])[-1])

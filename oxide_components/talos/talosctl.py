@@ -27,8 +27,9 @@ _MISSING = (
 _VERSION = re.compile(r"v\d+\.\d+\.\d+[\w.-]*")
 
 INTERRUPT_GRACE = 10.0
-"""Seconds that a running call may continue after Ctrl-C. Most calls finish in that time, which
-avoids half-finished operations.
+"""
+Seconds that a running talosctl call may continue after Ctrl-C. Most calls finish in that time, so
+they leave no operation half done.
 """
 
 _STEP = 0.5
@@ -82,7 +83,10 @@ class Talosctl:
         self._files.close()
 
     def file(self, text: str) -> contextlib.AbstractContextManager[Path]:
-        """Provide `text` as a private file for talosctl during a `with` block."""
+        """
+        Return a context manager that yields the path of a temporary file with `text`, for passing
+        to talosctl. Only the current user can read the file.
+        """
         return private_file(text.encode())
 
     def client_version(self) -> str:
@@ -96,7 +100,10 @@ class Talosctl:
 
     def generate(self, *args: str) -> str:
         """
-        Run `talosctl gen` and return its output. Failures are reported as in the `offline` method.
+        Run `talosctl gen` and return its output.
+
+        On failure, the TalosError's message omits values from input files, but its `output`
+        attribute may contain them.
         """
         return self.offline("gen", *args)
 
@@ -158,7 +165,7 @@ def end_running() -> None:
 def client_problem(talos_version: str) -> str | None:
     """
     Return an error message if talosctl is not installed, or if its version is incompatible with
-    this Talos version. Otherwise return None.
+    `talos_version`. Otherwise return None.
     """
     if shutil.which("talosctl") is None:
         return _MISSING
@@ -212,7 +219,8 @@ def _awaited(wait: Callable[[float], _T], timeout: float) -> _T:
             return wait(max(0.0, min(_STEP, begin + timeout - time.monotonic())))
         except subprocess.TimeoutExpired:
             passed = time.monotonic() - begin
-            # Calls that start after Ctrl-C, to return a node to service, get the grace period too.
+            # A call that starts after Ctrl-C, for example to return a node to service, also gets
+            # the full grace period.
             given_up = is_interrupted(INTERRUPT_GRACE) and passed >= INTERRUPT_GRACE
             if given_up or passed >= timeout:
                 raise

@@ -8,9 +8,10 @@ from typing import Any
 
 def throwaway_secrets() -> Mapping[str, Any]:
     """
-    Return dummy machine secrets.
+    Return dummy machine secrets, for generating a machine config that is only validated.
 
-    They contain a valid, newly generated CA, because Talos signs certificates with it.
+    The CA in them is real and newly generated, because Talos signs certificates with the CA when it
+    generates a config.
     """
     # Import lazily: few previews need it.
     from cryptography import x509

@@ -1,8 +1,11 @@
-"""Detect volume changes that Talos ignores or fails on, because the volume already exists.
+"""
+Detect changes to volumes in a machine config that Talos would ignore or fail to apply, because the
+volume already exists.
 
 Talos looks a volume up by its label before it reads the provisioning settings
 (internal/app/machined/pkg/controllers/block in siderolabs/talos, the same in 1.13 and 1.14). For an
-existing volume it only honours a larger size, and only at the next boot.
+existing volume, the only provisioning change that Talos applies is a larger size, and only at the
+next boot.
 """
 
 import re
@@ -22,14 +25,16 @@ _SYSTEM: Final = "VolumeConfig"
 
 _ON_EVERY_NODE: Final = tuple(f"{_SYSTEM}/{name}" for name in SYSTEM_VOLUMES)
 _OTHERS: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
-"""The document kinds that each define an additional volume."""
+"""The config document kinds that define volumes other than Talos' system volumes."""
 
 _AT_CREATION: Final = (
     ("volumeType", "partition"),
     ("provisioning.diskSelector", None),
     ("filesystem.type", "xfs"),
 )
-"""Keys that Talos reads when it creates a volume, with their defaults."""
+"""
+The volume settings that Talos reads only when it creates a volume, as (key path, default value).
+"""
 
 _LEAST: Final = "provisioning.minSize"
 _MOST: Final = "provisioning.maxSize"
@@ -44,7 +49,10 @@ _PREFIXES: Final = ("", "k", "m", "g", "t", "p")
 
 
 def waits_for_boot(key: str) -> bool:
-    """Return whether a changed config key affects a volume in use, and so needs a reboot."""
+    """
+    Return whether a changed config key is a volume setting that Talos applies only at the next
+    boot.
+    """
     return _WITH_THE_NEXT_BOOT.fullmatch(key) is not None
 
 
@@ -56,9 +64,12 @@ def encrypted_volumes(config: str) -> set[str]:
 
 
 def with_encryption_of(live: str, wanted: str) -> str:
-    """Return the `wanted` config with the system disk encryption of the `live` config.
+    """
+    Return the `wanted` machine config, changed to encrypt the same system partitions as the node's
+    `live` config.
 
-    Talos encrypts only empty partitions, and does not boot if its config disagrees with the disk.
+    The encryption of an existing node cannot be turned on or off: Talos encrypts only empty
+    partitions, and does not boot if its config disagrees with the disk.
     """
     if "systemDiskEncryption" in live + wanted or "luks2" not in live + wanted:
         return wanted
@@ -79,7 +90,10 @@ def with_encryption_of(live: str, wanted: str) -> str:
 
 
 def _volume(documents: list[Any], name: str) -> dict[str, Any]:
-    """Return the config document of a system volume, adding it if it is missing."""
+    """
+    Return the `VolumeConfig` document of the system volume `name`. If `documents` has none, append
+    a new one.
+    """
     for document in documents:
         if (value_at(document, "kind"), value_at(document, "name")) == (_SYSTEM, name):
             return cast(dict[str, Any], document)
@@ -118,10 +132,12 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
 
 def locked_out(before: str, after: str) -> list[str]:
     """
-    Return the encrypted volumes that have no encryption key in common in the two configs.
+    Return the names of the encrypted volumes that Talos could no longer unlock after a change from
+    the config `before` to the config `after`.
 
-    Talos could no longer unlock such a volume: it needs an existing key that is also in the new
-    config, and only then updates the other keys.
+    These are the volumes for which the two configs have no encryption key in common. Talos has to
+    unlock a volume with an existing key that is also in the new config before it can update the
+    volume's other keys.
     """
     if "ncryption" not in before:
         return []
@@ -142,9 +158,11 @@ def _keys_by_volume(config: Mapping[str, Any]) -> dict[str, set[str]]:
 
 def _key_identity(key: Mapping[str, Any]) -> str:
     """
-    Return a string that is equal for two config entries if they describe the same encryption key.
+    Return a string that identifies an entry of a volume's `encryption.keys`. Two entries describe
+    the same encryption key if their strings are equal.
 
-    The address of a key server and the TPM options are left out, because they can change.
+    The address of a key server and the TPM options are left out, because they can change while the
+    key stays the same.
     """
     kinds = [kind for kind in ("nodeID", "static", "kms", "tpm") if key.get(kind) is not None]
     passphrase = value_at(key, "static.passphrase")
@@ -155,7 +173,9 @@ def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
     """
     Return the names of the volumes that `config` encrypts.
 
-    A volume that not every node has is included only if the `other` config defines it too.
+    STATE and EPHEMERAL exist on every node, and are always considered. Any other volume is
+    considered only if the `other` config defines it too, so that adding or removing a volume does
+    not look like a change of its encryption.
     """
     main = value_at(config.get(""), "machine.systemDiskEncryption") or {}
     documents = {
@@ -203,9 +223,10 @@ def _no_room(volume: str, new: Mapping[str, Any], system: Mapping[str, Any]) -> 
 
 def _is_larger(size: object, other: object) -> bool:
     """
-    Return whether `size` is larger than `other`.
+    Return whether the volume size `size` is larger than `other`.
 
-    A percentage and an absolute size cannot be compared, so the result is then False.
+    If one size is a percentage and the other is absolute, they cannot be compared, and the result
+    is False.
     """
     (unit, value), (other_unit, other_value) = _parsed(size), _parsed(other)
     return value > other_value and (unit == other_unit or not other_value)
