@@ -1,1 +1,1 @@
-"""Access to the Hetzner API: the account, the HTTP client and prices."""
+"""Access to the Hetzner Cloud API: the API token, the HTTP client and prices."""

@@ -37,7 +37,7 @@ class Account:
 
     @property
     def token_setting(self) -> str:
-        """Instructions for setting the token, for use in an error message."""
+        """A phrase for error messages that says where the user sets this account's token."""
         if self.provider:
             return f"the `token` of the provider {self.provider_name}"
         return "`pulumi config set --secret hcloud:token`, or HCLOUD_TOKEN"
@@ -53,10 +53,11 @@ class Account:
 
 def account_of(opts: "pulumi.ResourceOptions | None") -> Account:
     """
-    Return the Hetzner account that a component with these resource options uses.
+    Return the Hetzner token and endpoint for a component with these resource options.
 
-    Values from environment variables are left out, so that they do not end up in the state. If a
-    preview does not know the token or endpoint yet, it is Pulumi's placeholder for unknown values.
+    They come from the component's hcloud provider, or else from the stack config. Environment
+    variables are not read, so that their values do not end up in the state. A token or endpoint
+    that a preview does not know yet is returned as Pulumi's placeholder for unknown values.
     """
     import pulumi
     from pulumi.output import Unknown
@@ -66,7 +67,8 @@ def account_of(opts: "pulumi.ResourceOptions | None") -> Account:
     if not provider:
         config = pulumi.Config("hcloud")
         return Account(token=config.get("token") or "", endpoint=config.get("endpoint") or "")
-    # Read the provider's state synchronously: settings are validated before outputs resolve.
+    # Read the provider's properties with a blocking call, because Oxide validates the settings
+    # before the provider's Outputs resolve.
     recorded: Any = pulumi.runtime.invoke("pulumi:pulumi:getResource", {"urn": provider.urn}).value
     token, endpoint = (
         UNKNOWN if isinstance(value := recorded["state"].get(key), Unknown) else value or ""

@@ -1,4 +1,7 @@
-"""Looks up a cluster's billed resources at Hetzner, and all prices except those of servers."""
+"""
+Looks up Hetzner's prices for IP addresses, load balancers and volumes, and the cost of a cluster's
+existing load balancers and volumes. Server prices are looked up elsewhere.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,7 +16,9 @@ from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 
 
 class BilledServer(NamedTuple):
-    """An existing server with the cluster's label."""
+    """
+    The properties of one of the cluster's existing servers that are needed to calculate its cost.
+    """
 
     node: str
     pool: str
@@ -97,9 +102,10 @@ def _monthly(kind: Mapping[str, Any]) -> dict[str, float]:
 
 def _serves(balancer: Any, networks: set[int], worker_subnet: IPv4Network) -> bool:
     """
-    Return whether a load balancer belongs to a Service of this cluster.
+    Return whether a load balancer belongs to a Kubernetes Service of this cluster.
 
-    The subnet is checked too, because clusters can share a network.
+    It must be attached to one of the cluster's `networks`. Several clusters can share a network, so
+    its private IP must also be in this cluster's worker subnet.
     """
     return SERVICE_LABEL in balancer.labels and any(
         link.network.id in networks and IPv4Address(link.ip) in worker_subnet

@@ -25,7 +25,10 @@ _PERMANENT_CODES: Final = """
 """The error codes that are not retried. See hcloud/error.go in hetznercloud/hcloud-go."""
 
 _RETRIED_STATUS: Final = frozenset({408, 409, 423, 425, 429})
-"""The 4xx HTTP statuses that are retried. A proxy's response has a status but no error code."""
+"""
+The 4xx HTTP status codes that are retried. They apply to responses without a Hetzner error code,
+such as those from a proxy.
+"""
 
 _FIRST_PAUSE = 0.5
 _LONGEST_PAUSE = 10.0
@@ -50,7 +53,7 @@ def suggested_fix(error: Exception) -> str:
 
 def by_id(part: Any, id_: int | str | None) -> Any:
     """
-    Get an object from a sub-client such as `client.servers`.
+    Get a Hetzner object by its ID. `part` is the client for its type, such as `client.servers`.
 
     Return None if `id_` is None or the object does not exist.
     """
@@ -75,8 +78,8 @@ def hetzner_client(
 
     Args:
         timeout: The timeout in seconds for one request, including retries.
-        in_all: Whether the timeout applies to all requests together instead.
-        given_up: Returns true to stop retrying, for example after Ctrl-C.
+        in_all: If true, `timeout` starts now and covers all requests of the client together.
+        given_up: A callback that returns true to stop the retries, for example after Ctrl-C.
     """
     client = Client(token=token, **({"api_endpoint": endpoint} if endpoint else {}))
     # hcloud has no public way to set the retry policy or to wrap the requests of all its clients.
@@ -89,7 +92,8 @@ def hetzner_client(
 
     def request(method: str, url: str, **options: Any) -> Any:
         if not (token.isascii() and token.isprintable()):
-            # The error of `requests` would show the token.
+            # Reject the token here, because the error that `requests` raises for an invalid header
+            # would show the token.
             reason = "the token contains a line break or another invalid character"
             raise APIException("unauthorized", reason, None)
         end, pause = (common_end if in_all else time.monotonic() + timeout), _FIRST_PAUSE
