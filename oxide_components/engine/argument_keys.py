@@ -1,4 +1,7 @@
-"""Reports unknown and missing arguments of a component, which Python does not check at run time."""
+"""
+Reports unknown and missing keys in the `args` dictionary of a component. Python does not check the
+keys of a TypedDict at run time.
+"""
 
 import difflib
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -22,10 +25,10 @@ def unknown_arguments(
     given: Iterable[str], known: Collection[str], fixes: Mapping[str, str] | None = None
 ) -> Iterator[Problem]:
     """
-    Yield a problem for each argument name that is not in `known`.
+    Yield a `Problem` for each argument name in `given` that is not in `known`.
 
-    `fixes` maps some wrong names to specific advice. For the others, the problem suggests a similar
-    name.
+    `fixes` maps known mistakes to specific advice. For any other wrong name, the advice suggests a
+    similar valid name, or lists all valid names.
     """
     for name in (str(one) for one in given if one not in known):
         similar = difflib.get_close_matches(name, known, n=1, cutoff=0.75)
@@ -43,7 +46,12 @@ def missing_arguments(
 
 
 def key_problems(args: Mapping[str, Any], kind: Any, alternative: str = "") -> list[Problem]:
-    """Report unknown and missing arguments. `alternative` is another fix for missing ones."""
+    """
+    Return a `Problem` for each key of `args` that the TypedDict `kind` does not define, and for
+    each required key that is missing.
+
+    If `alternative` is given, the advice for a missing key reads "set it, or <alternative>".
+    """
     return [
         *unknown_arguments(args, kind.__required_keys__ | kind.__optional_keys__),
         *missing_arguments(args, kind, f"set it, or {alternative}" if alternative else "set it"),

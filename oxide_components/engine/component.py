@@ -19,10 +19,11 @@ def child_options(
     parent: pulumi.Resource, opts: pulumi.ResourceOptions | None, **options: Any
 ) -> pulumi.ResourceOptions:
     """
-    Return the options for a child of the component `parent`, which was created with `opts`.
+    Return the resource options for a child of the component `parent`.
 
-    The child inherits `depends_on`, which Pulumi does not pass down. A failed check of
-    `ClusterIdentity` therefore stops all children.
+    `opts` are the component's own options. Their `depends_on` is copied to the child, because
+    Pulumi does not pass it down. So if a dependency of the component fails, as `ClusterIdentity`
+    does when an immutable setting was changed, no child is created or updated.
     """
     own = pulumi.ResourceOptions(parent=parent, **options)
     inherited = pulumi.ResourceOptions(depends_on=opts.depends_on if opts else None)
@@ -31,9 +32,10 @@ def child_options(
 
 def computed(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | _R":
     """
-    Call `function` on Pulumi inputs. Return an Output only if an input is an Output.
+    Call `function` with the values of `inputs`, which can be plain values or Outputs.
 
-    A plain result can be used in resource names.
+    If any input is an Output, the result is an Output too. Otherwise it is a plain value, which the
+    caller can use where Pulumi accepts no Output, such as in a resource name.
     """
     if any(isinstance(one, pulumi.Output) for one in inputs):
         return apply_all(function, *inputs)
@@ -44,10 +46,10 @@ def apply_all(
     function: "Callable[..., pulumi.Output[_R] | _R]", *inputs: Any
 ) -> "pulumi.Output[_R]":
     """
-    Return an Output of `function`, called with the inputs once they have resolved.
+    Call `function` with the resolved values of `inputs`, and return its result as an Output.
 
-    This replaces `Output.all`, which wraps every nested value in an Output and took half of the
-    program's run time.
+    Use this instead of `Output.all(...).apply(...)`. `Output.all` wraps every nested value in an
+    Output, which took half of the program's run time.
     """
 
     def bound(known: Sequence[Any], left: Sequence[Any]) -> Any:
@@ -72,9 +74,11 @@ def _holds_output(value: Any) -> bool:
 
 def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
     """
-    Make these outputs of a resource unknown if the engine skips its creation, as with `--target`.
+    Make the named outputs of a resource unknown if the engine skips its creation, as with
+    `--target`.
 
-    Pulumi makes only the ID of such a resource unknown. Its other outputs are None.
+    By default, Pulumi marks only the ID of a skipped resource as unknown, and resolves its other
+    outputs to None.
     """
     if pulumi.runtime.is_dry_run():
         return
@@ -86,10 +90,12 @@ def without_skipped(
     addresses: Sequence[pulumi.Input[str]],
 ) -> "pulumi.Output[list[str]] | list[str]":
     """
-    Return the IP addresses, leaving out those of resources that the engine skipped (`--target`).
+    Return the IP addresses without the empty ones, which belong to resources that the engine
+    skipped because of `--target`.
 
-    Otherwise the credentials that contain these addresses would become unknown. The engine updates
-    providers and stack outputs in every run, so they need known values.
+    The addresses are written into the cluster's credentials, which would otherwise become unknown.
+    Providers and stack outputs need known credentials, because the engine updates them in every
+    run, even with `--target`.
     """
     return computed(lambda *known: [one for one in known if one], *addresses)
 
@@ -107,7 +113,10 @@ def secret_after(
 
 
 def with_run_error(function: Callable[_P, _R]) -> Callable[_P, _R]:
-    """Wrap an `apply` callback so that its OxideError is shown without a traceback."""
+    """
+    Wrap an `apply` callback so that an OxideError from it becomes a `pulumi.RunError`, which Pulumi
+    shows without a traceback.
+    """
 
     def wrapper(*args: _P.args, **kwargs: _P.kwargs) -> _R:
         try:
@@ -122,9 +131,11 @@ def with_explanation(
     output: "pulumi.Output[_R]", what: str, fix: str, patches: Sequence[str] = ()
 ) -> "pulumi.Output[_R]":
     """
-    Wrap the Output of a provider function so that a failure reads `what: reason; fix`.
+    Wrap the Output of a provider function (an invoke) to give its failure a readable message.
 
-    The values in `patches` are redacted from the reason. They are parsed only after a failure.
+    The message has the form `<what>: <provider's error>; <fix>`. `patches` are Talos config patches
+    whose values are redacted from the provider's error. The patches are parsed only if the call
+    fails.
     """
 
     def fail(error: Exception) -> _R:

@@ -1,4 +1,7 @@
-"""Compresses long strings for the state, which Pulumi rewrites completely after every step."""
+"""
+Compresses long strings to keep the Pulumi state small. Pulumi rewrites the whole state after every
+resource operation.
+"""
 
 import base64
 import zlib

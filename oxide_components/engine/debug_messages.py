@@ -1,8 +1,8 @@
 """
-Drops debug messages in the program if Pulumi would not show them.
+Disables the debug messages of the Pulumi SDK when Pulumi would not show them anyway.
 
-Pulumi's SDK sends five debug messages for each resource, and blocks on each request. That takes a
-tenth of a run without changes.
+The SDK sends five debug messages to the engine for each resource, and waits for each one to be
+delivered. In a run that changes nothing, that takes a tenth of the total time.
 """
 
 import os
@@ -14,10 +14,10 @@ from typing import Final
 import pulumi
 
 _SHOWS_DEBUG: Final = re.compile(r"--(debug|verbose|event-log)|-[a-zA-Z]*[dv]")
-"""Matches the options with which Pulumi shows or stores debug messages."""
+"""Matches the `pulumi` command-line options that show or store debug messages."""
 
 _VARIABLES: Final = ("PULUMI_OPTION_DEBUG", "PULUMI_OPTION_VERBOSE", "PULUMI_OPTION_EVENT_LOG")
-"""The same options as environment variables."""
+"""The environment variables that set `--debug`, `--verbose` and `--event-log` for `pulumi`."""
 
 
 def drop_hidden_debug_messages() -> None:

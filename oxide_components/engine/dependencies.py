@@ -1,9 +1,10 @@
 """
-Limits the dependencies in the state to those that are needed for the order of deletion.
+Limits the resource dependencies in the state to those that Pulumi needs to order deletions.
 
 After a failed deletion, the engine walks every path in the dependency graph, which takes
-exponential time in a dense graph. So data is passed through `without_dependencies`, and a resource
-that must wait for a chain of resources depends only on the last one.
+exponential time in a dense graph. To keep the graph sparse, Oxide passes values between resources
+through `without_dependencies`. A resource that must wait for a chain of resources depends only on
+the last resource of the chain.
 """
 
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
@@ -20,10 +21,12 @@ _T = TypeVar("_T")
 
 def without_dependencies(value: _T) -> _T:
     """
-    Return the value without its Pulumi dependencies. Consumers still wait for it to resolve.
+    Return the value with its Pulumi dependencies removed. A resource that uses the result as an
+    input still waits for it to resolve.
 
-    A value from a failed resource keeps its dependencies. With `--continue-on-error`, the engine
-    then skips its consumers instead of creating them without the value.
+    If the resource that produces the value has failed, the dependencies are kept. With
+    `--continue-on-error`, the engine then skips the resources that use the value, instead of
+    creating them without it.
     """
     found: Any = value
     if isinstance(value, Mapping):
@@ -58,10 +61,10 @@ def waits_for(resources: Sequence[pulumi.Resource]) -> list[pulumi.Input[pulumi.
 
 def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:
     """
-    Return any output of a resource other than its URN and ID, to detect that it has failed.
+    Return an output of the resource that shows whether the resource has failed.
 
-    Such an output is unknown after a failure, but the URN and ID are not. Fall back to the URN if
-    the resource has no other output.
+    After a failure, all outputs except the URN and ID are unknown, so any other output will do. If
+    the resource has no other output, return its URN.
     """
     others = (
         one
@@ -73,7 +76,10 @@ def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:
 
 @dataclass(frozen=True)
 class _Awaited:
-    """An awaitable that calls `function` lazily. Unlike a coroutine, it need not be awaited."""
+    """
+    An awaitable that calls `function` only when it is awaited. Unlike a coroutine, it causes no
+    warning if it is never awaited.
+    """
 
     function: Callable[[], Coroutine[Any, Any, Any]]
 

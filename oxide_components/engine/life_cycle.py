@@ -14,9 +14,10 @@ class UnfinishedError(OxideError):
     """
     A create or update failed after it had started to change something.
 
-    The engine saves `recorded` in the state and updates the resource in the next run, even if its
-    inputs are unchanged. Otherwise a reverted setting would show no diff, and the node would stay
-    broken.
+    `recorded` holds the properties that the engine saves in the state. The engine also marks the
+    resource as failed, so the next run updates it even if its inputs are unchanged. Without that
+    mark, a user who reverts the faulty setting would get no diff, and the half-changed node would
+    stay broken.
     """
 
     def __init__(self, reason: str, recorded: Properties) -> None:
@@ -45,12 +46,15 @@ class LifeCycle(Generic[P]):
 
     reads_inputs: ClassVar[bool] = False
     """
-    Whether `read` (a refresh) gets the inputs of the last run instead of the outputs of the last
-    create or update.
+    Whether `read`, which handles a refresh, receives the resource's inputs from the last run. By
+    default it receives the outputs of the last create or update.
     """
 
     secret_outputs: ClassVar[tuple[str, ...]] = ()
-    """The outputs to mark as secret, even when refreshing an older state that lacks them."""
+    """
+    The names of the outputs that the plugin itself marks as secret. That keeps them secret even
+    when a refresh adds them to an older state that did not have them.
+    """
 
     kind: ClassVar[type[Any]]
     """The class of the properties, taken from the type argument `P`."""
@@ -62,7 +66,10 @@ class LifeCycle(Generic[P]):
                 (cls.kind,) = get_args(base)
 
     def filled(self, _olds: P | None, news: P) -> P:
-        """Return the inputs with defaults filled in. `_olds` is None for a new resource."""
+        """
+        Return the new inputs with defaults filled in, before they are validated. `_olds` holds the
+        previous inputs, or None for a new resource.
+        """
         return news
 
     def check(self, _olds: P | None, _news: P) -> Iterable[str]:
@@ -82,16 +89,23 @@ class LifeCycle(Generic[P]):
         return self.create(news)
 
     def previewed(self, _olds: P, news: P) -> P:
-        """Return the properties that a preview assumes as the result of an update."""
+        """
+        Return the properties that an update is expected to produce. Called instead of `update` in a
+        preview.
+        """
         return news
 
     def call(self, _props: P) -> dict[str, Any]:
-        """Handle an invoke of the resource's type token. Nothing is saved in the state."""
+        """
+        Handle a provider function call (an invoke) whose token is this resource's type token, and
+        return its result. Nothing is saved in the state.
+        """
         return {}
 
     def delete(self, _props: P) -> None:
         """
-        Delete the resource. The default does nothing, so a destroy needs no reachable cluster.
+        Delete the resource. By default this does nothing, so that `pulumi destroy` works even if
+        the cluster is unreachable.
         """
 
     def read(self, props: P) -> P:

@@ -13,13 +13,22 @@ from oxide_components.errors import OxideError
 from .progress import comes_true, log_progress
 
 LOCK_TIMEOUT = 1800.0
-"""The timeout in seconds for acquiring the lock: enough for two nodes to join or reboot."""
+"""
+The timeout in seconds for acquiring the cluster lock. It is long enough for the lock's holder to
+add or reboot two nodes.
+"""
 
 _held = threading.local()
-"""Thread-local state. `paths` has the paths, without suffix, of the locks that the thread holds."""
+"""
+Thread-local state. Its attribute `paths` is the set of cluster locks that the current thread holds,
+each as the path of the lock file without its suffix.
+"""
 
 _guard = threading.Lock()
-"""Guards the file locks. Never wait while holding it: other threads need it to release theirs."""
+"""
+A mutex for creating, acquiring and releasing the file locks. Never wait for a file lock while
+holding this mutex, because other threads need it to release their file locks.
+"""
 
 
 @contextlib.contextmanager
@@ -27,9 +36,10 @@ def cluster_lock(key: str) -> Iterator[None]:
     """
     Lock a cluster against other processes on this machine. Threads of one process share the lock.
 
-    To acquire it, every thread must first acquire a second lock, the queue. A waiting process holds
-    the queue, so the threads of another process cannot keep the cluster lock forever by
-    overlapping.
+    Because the lock is shared, threads that overlap in time could hold it forever and starve other
+    processes. A second file lock, `.queue`, prevents that: a thread must hold it while it acquires
+    the cluster lock. So while one process waits, no further thread of another process can get the
+    cluster lock.
     """
     digest = hashlib.sha256(key.encode()).hexdigest()[:16]
     path = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{digest}"
@@ -47,7 +57,8 @@ def cluster_lock(key: str) -> Iterator[None]:
 
 def keep_others_waiting() -> None:
     """
-    Extend the timeout of processes that wait for this thread's locks. Call it during long waits.
+    Signal that this thread is still working, so that other processes that wait for its cluster
+    locks do not time out. Call it regularly during long waits.
     """
     for path in vars(_held).get("paths", ()):
         path.with_suffix(".alive").touch(0o600)

@@ -1,7 +1,9 @@
 """
-Terminates provider plugins that outlived a killed engine and would disturb the next run.
+Terminates provider plugins that are still running after their Pulumi engine was killed. They could
+interfere with the next run.
 
-This module avoids psutil: if it is installed, OpenTelemetry imports it in every Pulumi process.
+This module does not use psutil. If psutil were installed, OpenTelemetry would import it in every
+Pulumi process.
 """
 
 import contextlib
@@ -30,7 +32,7 @@ _PLUGIN = re.compile(
 
 @dataclass(frozen=True)
 class Plugin:
-    """A running provider plugin and the engine it was started by."""
+    """A running provider plugin, with the host and port of the Pulumi engine that started it."""
 
     pid: int
     name: str
@@ -73,7 +75,8 @@ def processes() -> str:
             ["ps", "-axww", "-o", "pid=,command="], check=True, capture_output=True, text=True
         ).stdout
     except (OSError, subprocess.CalledProcessError):
-        # Find no plugins. They exit by themselves within minutes.
+        # Without a process list, no plugins are found. That is acceptable, because orphaned plugins
+        # exit by themselves within minutes.
         return ""
 
 
@@ -85,11 +88,15 @@ def _command(entry: Path) -> str:
 
 
 def _shares_network(pid: int) -> bool:
-    """Return whether a process is in this network namespace, and so has the same loopback."""
+    """
+    Return whether a process is in the same network namespace as this one. Only then can the
+    loopback address of its engine be checked from here.
+    """
     try:
         return os.readlink(f"/proc/{pid}/ns/net") == os.readlink("/proc/self/ns/net")
     except OSError:
-        # Either there is no /proc, and so no containers, or the process belongs to another user.
+        # Without /proc, the system has no network namespaces, so the answer is yes. With /proc, the
+        # process belongs to another user, so leave it alone.
         return not _PROC.is_dir()
 
 

@@ -1,4 +1,7 @@
-"""Warns if Pulumi will not find Oxide's plugin. Pulumi's own error does not give the fix."""
+"""
+Warns if Pulumi is unlikely to find Oxide's provider plugin. Pulumi's own error message for a
+missing plugin does not say how to fix the problem.
+"""
 
 import os
 import shutil
@@ -13,9 +16,9 @@ _PLUGIN = "pulumi-resource-oxide"
 
 def warn_of_missing_plugin() -> None:
     """
-    Log a warning if the project does not declare Oxide's plugin and it is not installed.
+    Log a warning if Oxide's plugin is neither declared in Pulumi.yaml nor installed.
 
-    This is not an error, because Pulumi has more ways to find a plugin.
+    It is only a warning, because Pulumi can also find a plugin in ways that are not checked here.
     """
     try:
         project = go_yaml.load(Path(pulumi.get_root_directory(), "Pulumi.yaml").read_text())

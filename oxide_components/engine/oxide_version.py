@@ -1,4 +1,4 @@
-"""Keeps an older Oxide from changing a stack that a newer one has updated."""
+"""Keeps an older version of Oxide from changing a stack that a newer version has updated."""
 
 import os
 import re
@@ -6,18 +6,22 @@ from pathlib import Path
 from typing import Final
 
 RECORDED: Final = "oxide_version"
-"""The property of the provider that records the version of the last update."""
+"""The key of the provider property that records which Oxide version last updated the stack."""
 
 ALLOW_DOWNGRADE: Final = "OXIDE_ALLOW_DOWNGRADE"
-"""The environment variable that disables the check."""
+"""The environment variable that lets an older version of Oxide change the stack anyway."""
 
 _VERSION: Final = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\+(\d{14}))?")
 """Matches a release version and the optional build timestamp that `bin/new` appends."""
 
 
 def installed_version(release: str, packages: Path = Path(__file__).parents[2]) -> str:
-    """Return the release, with its build time if `bin/new` has built the package."""
-    # importlib.metadata would slow down each run, and finds packages that are not this code.
+    """
+    Return the installed version of Oxide. That is the version number `release`, followed by
+    `+<build timestamp>` if `bin/new` built the package.
+    """
+    # Avoid importlib.metadata: it would slow down each run, and can find another installation of
+    # the package than the one that is running.
     for metadata in packages.glob(f"oxide_components-{release}+*.dist-info"):
         if match := _VERSION.search(metadata.name):
             return match[0]
@@ -25,8 +29,11 @@ def installed_version(release: str, packages: Path = Path(__file__).parents[2]) 
 
 
 def downgrade_problem(recorded: str, installed: str) -> str | None:
-    """Return an error message if the installed version is older than the recorded one."""
-    # A version without a build time is equal to each build of its release.
+    """
+    Return an error message if the installed Oxide version is older than `recorded`, the version
+    that last updated the stack. Return None otherwise, or if the user has allowed the downgrade.
+    """
+    # Compare the build timestamps only if both versions have one.
     pairs = list(zip(_numbers(installed), _numbers(recorded), strict=False))
     is_older = [own for own, _ in pairs] < [other for _, other in pairs]
     if not is_older or os.environ.get(ALLOW_DOWNGRADE):

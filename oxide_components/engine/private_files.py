@@ -1,4 +1,6 @@
-"""Creates temporary files for credentials that are cleaned up even if the process is killed."""
+"""
+Creates temporary files for credentials. The files are cleaned up even if the process is killed.
+"""
 
 import fcntl
 import os
@@ -13,7 +15,10 @@ from typing import Final
 SCRATCH_PREFIX: Final = ".oxide-"
 
 _MARK: Final = ".oxide-scratch"
-"""The marker file of a scratch directory. It is created once the directory is locked."""
+"""
+The name of the file that marks a directory as created by `scratch_directory`. The file is created
+only after the directory is locked, so a directory that has it but is not locked is abandoned.
+"""
 
 _DESCRIPTOR: Final = re.compile(r"(?:^|[=@])/proc/self/fd/([0-9]+)$")
 
@@ -21,10 +26,11 @@ _DESCRIPTOR: Final = re.compile(r"(?:^|[=@])/proc/self/fd/([0-9]+)$")
 @contextmanager
 def private_file(content: bytes) -> Iterator[Path]:
     """
-    Provide a temporary path with this content, readable only by this user.
+    Yield the path of a temporary file that has this content and is readable only by this user.
 
-    On Linux the file is anonymous and in memory, so it disappears with the process. A child process
-    must inherit it: see `descriptors`. Other systems get a file in a `scratch_directory`.
+    On Linux the file is anonymous and in memory, so it disappears with the process. To read it, a
+    child process must inherit its file descriptor: see `descriptors`. On other systems, the file is
+    created in a `scratch_directory`.
     """
     if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
         with open(os.memfd_create("oxide"), "wb") as file:
@@ -41,7 +47,8 @@ def private_file(content: bytes) -> Iterator[Path]:
 
 def descriptors(command: Iterable[str]) -> list[int]:
     """
-    Return the file descriptors that a command must inherit to read the private files that it names.
+    Return the file descriptors of the `private_file` paths in a command line. The command must
+    inherit these descriptors to read the files.
     """
     return [int(found[1]) for word in command if (found := _DESCRIPTOR.search(word))]
 
@@ -51,7 +58,8 @@ def scratch_directory(parent: str | Path | None = None) -> Iterator[Path]:
     """
     Create a private temporary directory in `parent` or in the system's temporary directory.
 
-    It is locked while the block runs. If the process is killed, the next call deletes it.
+    The directory is locked during the `with` block, and deleted afterwards. If the process is
+    killed, the next call of this function deletes the abandoned directory.
     """
     remove_abandoned(parent)
     with (
@@ -67,7 +75,10 @@ def scratch_directory(parent: str | Path | None = None) -> Iterator[Path]:
 
 
 def remove_abandoned(parent: str | Path | None = None) -> list[Path]:
-    """Delete this user's scratch directories that no process has locked. Returns their paths."""
+    """
+    Delete the directories that `scratch_directory` created for this user and that no process has
+    locked any more. Return their paths.
+    """
     removed = []
     for directory in Path(parent or tempfile.gettempdir()).glob(f"{SCRATCH_PREFIX}*"):
         with suppress(OSError), _opened(directory) as descriptor:

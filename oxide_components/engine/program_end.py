@@ -1,4 +1,7 @@
-"""The end of a Pulumi program: code that runs after its declarations, and its interruption."""
+"""
+Runs code after a Pulumi program has declared all its resources, and handles the interruption of the
+program.
+"""
 
 import asyncio
 import os
@@ -17,12 +20,20 @@ SHOWN: Final = 32
 
 
 def exit_on_interrupt() -> None:
-    """Exit without a traceback. Pulumi interrupts the program whenever a resource fails."""
+    """
+    Install a SIGINT handler that exits without a traceback. Pulumi sends SIGINT to the program
+    whenever a resource fails.
+    """
     signal.signal(signal.SIGINT, lambda *_: os._exit(SHOWN))
 
 
 def owns_process() -> bool:
-    """Whether Pulumi has started this process for the program, and nothing handles interrupts."""
+    """
+    Return whether Oxide may install its own SIGINT handler.
+
+    That is the case if Pulumi started this process to run the program, the caller is in the main
+    thread, and no other handler is installed.
+    """
     *_, (outermost, _) = traceback.walk_stack(None)
     return (
         outermost.f_code.co_filename.endswith("pulumi-language-python-exec")
@@ -35,11 +46,14 @@ def at_program_end(
     function: Callable[[], _T], *, or_when: Callable[[], bool] = bool
 ) -> pulumi.Output[_T]:
     """
-    Call `function` when the program has ended, or as soon as `or_when` returns true.
+    Call `function` when the Pulumi program's own code has finished, or as soon as `or_when` returns
+    true. Return the result as an Output.
 
     An ordinary `apply` can run too early: a blocking call such as `hcloud.get_image` runs the event
-    loop in the middle of the program. If `function` raises after the program has failed, the
-    program's own error is raised instead, because Pulumi reports only one.
+    loop in the middle of the program.
+
+    Pulumi reports only one error. So if the program has failed and `function` raises too, the
+    program's error is raised instead of the function's.
     """
     program = running_program()
 
@@ -64,7 +78,12 @@ def running_program() -> Any:
 
 
 def _error_of(coroutine: Any) -> BaseException | None:
-    """Return the program's exception, which the SDK holds while it waits for open requests."""
+    """
+    Return the exception with which the program has failed, or None.
+
+    The Pulumi SDK delays raising that exception until its open requests have finished, so it is
+    read from the local variables of the SDK's coroutines.
+    """
     while frame := getattr(coroutine, "cr_frame", None):
         for value in frame.f_locals.values():
             if isinstance(value, BaseException):

@@ -20,19 +20,28 @@ from oxide_components.facts.naming import PLAN_DATA
 _FAILED_REQUEST: Final = re.compile(
     r"talosctl \w+ on |HTTP \d{3}|https://\S+: |\[Errno |Connection "
 )
-"""Matches a reason that quotes a failed request. Such failures are normal while a node boots."""
+"""
+Matches the text of a failed Talos or HTTP request in the reason that `wait_until` shows for
+waiting. Such failures are normal while a node boots.
+"""
 
 _BOOT_SECONDS: Final = 180
 """
-For how many seconds a wait hides failed requests, which are normal while a node boots. A shorter
-wait hides them for half of its timeout.
+The number of seconds for which `wait_until` omits request errors from its progress message, because
+they are normal while a node boots. It never omits them for more than half of its timeout.
 """
 
 _engine: list[str] = []
-"""The address of Pulumi's engine. Empty outside the plugin."""
+"""
+A list that holds the address of the Pulumi engine. It is empty unless this process is Oxide's
+provider plugin.
+"""
 
 _printed: list[str] = []
-"""The last message that a command printed. Empty unless `on_terminal` is active."""
+"""
+A list that holds the last message printed to the terminal, so that it is not repeated. The list is
+empty unless `on_terminal` is active.
+"""
 
 _in_progress: set[str | None] = set()
 """URNs of the resources whose last message is a progress message."""
@@ -42,11 +51,11 @@ _interrupted_at = float("-inf")
 
 
 class WaitTimeoutError(OxideError):
-    """A wait reached its timeout."""
+    """The condition that `wait_until` was waiting for was not met before the timeout."""
 
 
 def report_to(engine: str) -> None:
-    """Send all later messages to the Pulumi engine at this address."""
+    """Send all later progress and log messages to the Pulumi engine at this address."""
     _engine[:] = [engine]
 
 
@@ -72,7 +81,10 @@ def on_terminal() -> Iterator[None]:
 
 
 def interrupt() -> None:
-    """End every wait of this process, because the user has pressed Ctrl-C."""
+    """
+    Record that the user has pressed Ctrl-C, which aborts all `wait_until` and `comes_true` calls in
+    this process.
+    """
     global _interrupted_at
     _interrupted_at = time.monotonic()
     _interrupted.set()
@@ -84,18 +96,26 @@ def is_interrupted(seconds: float = 0) -> bool:
 
 
 def stop_if_interrupted(step: str) -> None:
-    """Raise OxideError after Ctrl-C. Call it right before each step that disrupts or deletes."""
+    """
+    Raise OxideError if the user has pressed Ctrl-C. Call it right before each disruptive or
+    destructive operation. `step` names that operation in the error message.
+    """
     if is_interrupted():
         raise OxideError(f"interrupted before {step}")
 
 
 def log_progress(urn: str | None, message: str) -> None:
-    """Show a temporary message in the resource's row. Never fails."""
+    """
+    Show a temporary status message next to the resource in Pulumi's progress display. Never fails.
+    """
     _log(urn, message, ephemeral=True, severity=engine_pb2.INFO)
 
 
 def end_progress(urn: str, outcome: str) -> None:
-    """Replace the last progress message of a resource, which Pulumi would keep in its row."""
+    """
+    Replace a resource's last progress message with `outcome`, such as "done". Pulumi would
+    otherwise keep showing the outdated message after the operation has ended.
+    """
     if urn in _in_progress:
         log_progress(urn, outcome)
         _in_progress.discard(urn)
@@ -107,7 +127,10 @@ def log_info(urn: str | None, message: str) -> None:
 
 
 def fact_text(**facts: Any) -> str:
-    """Encode values as a log message for `oxide plan`. Return "" in all other runs."""
+    """
+    Encode the keyword arguments as a log message that `oxide plan` parses from the preview's
+    output. Return "" if `oxide plan` did not start this run.
+    """
     return f"{PLAN_DATA} {json.dumps(facts)}" if PLAN_DATA in os.environ else ""
 
 
@@ -151,15 +174,17 @@ def wait_until(
     silence: tuple[type[OxideError], ...] = (),
 ) -> None:
     """
-    Poll `reason_to_wait` until it returns None, and show its reason in the resource's row.
+    Poll `reason_to_wait` until it returns None. Until then, show the string that it returns as the
+    progress message of the resource `urn`.
 
     Args:
         what: Completes the phrase "waiting for ...".
         hint: Returns text to append to the timeout error.
-        silence: Error types that count as a reason to wait.
+        silence: Exception types from `reason_to_wait` that do not end the polling. The exception's
+            message is used as the reason to wait.
 
     Raises:
-        WaitTimeoutError: The timeout was reached. The message has the last reason.
+        WaitTimeoutError: The timeout was reached. The message includes the last reason to wait.
         OxideError: The user pressed Ctrl-C.
     """
     reason = shown = None
@@ -189,10 +214,10 @@ def comes_true(
     silence: tuple[type[OxideError], ...] = (),
 ) -> bool:
     """
-    Return whether a condition becomes true within `seconds`.
+    Poll `condition`, and return whether it becomes true within `seconds`.
 
-    An error of a type in `silence` is raised only if the last poll fails with it. Ctrl-C raises
-    OxideError.
+    If `condition` raises an exception of a type in `silence`, polling continues. That exception is
+    raised only if it occurs in the last poll. Ctrl-C raises OxideError.
     """
     last_error = None
     for _ in _polls(seconds, interval, first_pause=interval):
@@ -210,7 +235,12 @@ def comes_true(
 
 
 def _polls(seconds: float, interval: float, first_pause: float) -> Iterator[None]:
-    """Yield at once, then after pauses that double up to `interval`, until timeout or Ctrl-C."""
+    """
+    Yield once for each poll, until `seconds` have passed or the user presses Ctrl-C.
+
+    The first yield is immediate. The pause between yields starts at `first_pause`, and doubles up
+    to `interval`.
+    """
     end, pause = time.monotonic() + seconds, first_pause
     yield
     while not is_interrupted() and time.monotonic() < end:

@@ -38,7 +38,8 @@ _FLAT: Final = "flat"
 @dataclass_transform(kw_only_default=True, frozen_default=True, field_specifiers=(field,))
 def record(kind: type[_T]) -> type[_T]:
     """
-    Turn a class into a frozen dataclass of properties, without a repr that could leak secrets.
+    A class decorator that creates a frozen, keyword-only dataclass for resource properties. It
+    generates no `__repr__`, which could leak secrets.
     """
     return dataclass(frozen=True, kw_only=True, repr=False)(kind)
 
@@ -46,10 +47,10 @@ def record(kind: type[_T]) -> type[_T]:
 @record
 class Properties:
     """
-    The base class of a resource's properties. The field names are the keys in the state.
+    The base class of a resource's properties. The field names are the keys in the Pulumi state.
 
-    A field that older states lack needs a default. In `check` and `diff`, a value can be unknown
-    during a preview: see `is_known`.
+    A new field needs a default value, because states written by older versions of Oxide lack it. In
+    a preview, `LifeCycle.check` and `LifeCycle.diff` can receive unknown values: see `is_known`.
     """
 
     urn: str | None = field(default=None, compare=False)
@@ -73,9 +74,11 @@ def as_resolved(value: pulumi.Input[_T]) -> _T: ...
 
 def as_resolved(value: Any) -> Any:
     """
-    Cast a Pulumi input to its resolved type, for a field of `Properties`.
+    Cast a `pulumi.Input[T]` to `T` for the type checker, so that it can be assigned to a field of
+    `Properties`.
 
-    The value is unchanged. The engine resolves it before the lifecycle handler receives it.
+    The value itself is unchanged. The engine resolves it before the resource's lifecycle handler
+    receives it.
     """
     return value
 
@@ -87,9 +90,10 @@ def is_known(value: object) -> bool:
 
 def flattened() -> Any:
     """
-    Declare a mapping field whose entries are stored as separate properties `<name>_<key>`.
+    Declare a mapping field whose entries are stored as separate properties named
+    `<field name>_<key>`.
 
-    The engine can then mark each entry as unknown on its own.
+    In a preview, the engine can then mark a single entry as unknown instead of the whole mapping.
     """
     return field(default_factory=dict, metadata={_FLAT: True})
 
@@ -121,9 +125,10 @@ def dump(value: object) -> Any:
 
 def load(kind: type[_T], recorded: Mapping[str, Any] | _T) -> _T:
     """
-    Convert recorded properties to the dataclass `kind`.
+    Convert a resource's properties, as the engine or the state has them, to the dataclass `kind`.
 
-    Floats become integers where the field is an `int`. Missing and None values get their default.
+    Floats become integers where the field is an `int`. A field whose value is missing or None gets
+    its default.
     """
     if isinstance(recorded, kind):
         return recorded

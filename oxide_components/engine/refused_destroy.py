@@ -1,8 +1,9 @@
 """
 Explains how to disable deletion protection when Pulumi rejects a destroy.
 
-Pulumi's own error does not mention Oxide's setting. While the engine plans a destroy, it only
-configures the provider, so the advice is logged at that point.
+Pulumi's own error about protected resources does not mention Oxide's `deletionProtection` setting.
+`Configure` is the only call that the plugin receives before the engine rejects the destroy, so the
+advice is logged from that call.
 """
 
 import os
@@ -13,7 +14,7 @@ from pathlib import Path
 from .orphans import processes
 from .progress import log_warning
 
-# The command comes first, because terminals truncate the line.
+# The advice starts with the command to run, because terminals cut off the end of the line.
 _ADVICE = (
     "`pulumi config set deletionProtection false && pulumi up` lets `pulumi destroy` delete this "
     "cluster. If a program sets deletionProtection, change it there, then run `pulumi up`"
@@ -26,10 +27,14 @@ _SWITCHES = {
     *("-e", "--emoji", "-Q", "--fully-qualify-stack-names", "--disable-integrity-checking"),
     *("--logflow", "--logtostderr", "--non-interactive"),
 }
-"""Pulumi's global options that take no value. All other global options take one."""
+"""
+Pulumi's global command-line options that take no value. Every other global option takes a value.
+"""
 
 _IN_PARTS = ("-t", "--target", "-x", "--exclude", "--ignore-protect")
-"""The prefixes of options that destroy only some resources or that ignore protection."""
+"""
+Prefixes of the `pulumi destroy` options that limit it to some resources or that ignore protection.
+"""
 
 
 def explain_protection() -> None:

@@ -17,33 +17,39 @@ from .own_plugin import warn_of_missing_plugin
 from .properties import inputs_of
 
 PACKAGE = "oxide"
-"""Name of the plugin."""
+"""The name of Oxide's Pulumi package and provider plugin."""
 
 TOKEN = "hcloud_token"
 ENDPOINT = "hcloud_endpoint"
 HCLOUD_PROVIDER = "hcloud_provider"
 """
-The provider property with the URN of the explicit hcloud provider that the token comes from. The
-`oxide` command reads it from the state.
+The key of a property of Oxide's provider. Its value is the URN of the explicit hcloud provider from
+which the Hetzner token was taken. The `oxide` command reads it from the state.
 """
 
 FOR_RESOURCES = "for_resources"
 """
-The provider property that makes the plugin receive secrets in plain text. The engine marks them as
-secret again in the results.
+The key of a property of Oxide's provider. If it is true, the engine passes secrets to the plugin as
+plain values, and marks them as secret again in the plugin's results.
 """
 
 PROTECTED = "deletion_protection"
-"""The provider property that makes the plugin explain why a destroy is rejected."""
+"""
+The key of a property of Oxide's provider. If it is true, deletion protection is enabled, and the
+plugin explains how to disable it when a user runs `pulumi destroy`.
+"""
 
 
 class Resource(pulumi.CustomResource, Generic[P]):
     """
-    The base class of Oxide's custom resources, whose handlers run in the plugin.
+    The base class of Oxide's custom resources, whose lifecycle handlers run in Oxide's provider
+    plugin.
 
     `class Node(Resource[NodeProps], life_cycle=NodeLifeCycle)` defines the type `oxide:index:Node`.
-    A resource depends only on the resources in its options, and not on the sources of its
-    properties, except for the properties in `keeps_dependencies`.
+
+    Unlike in ordinary Pulumi resources, an Output that is passed as a property creates no
+    dependency, unless the subclass lists that property in `keeps_dependencies`. Other dependencies
+    must be set in the resource options.
     """
 
     type_token: ClassVar[str]
@@ -63,9 +69,10 @@ class Resource(pulumi.CustomResource, Generic[P]):
         Register the type token and the lifecycle handler of a resource class.
 
         Args:
-            secret_outputs: The secret properties that the handler adds.
-            keeps_dependencies: The name prefixes of properties that keep their dependencies. Before
-                the engine replaces such a dependency, it calls `diff` with the property unknown.
+            secret_outputs: The names of the outputs that the handler adds and that must be secret.
+            keeps_dependencies: Name prefixes of the properties that create Pulumi dependencies as
+                usual. Before the engine replaces the resource that such a property comes from, it
+                calls this resource's `diff` with the property set to unknown.
         """
         super().__init_subclass__()
         cls.type_token, cls.life_cycle = f"{PACKAGE}:index:{cls.__name__}", life_cycle
@@ -102,14 +109,17 @@ class Provider(pulumi.ProviderResource):
             FOR_RESOURCES: True,
             PROTECTED: protected or None,
         }
-        # Set `protect` explicitly: it cannot be read from a parent that was declared in another
-        # language.
+        # Set `protect` explicitly, because the SDK cannot inherit it from a parent that was
+        # declared in another language.
         options = pulumi.ResourceOptions(parent=parent, protect=False)
         super().__init__(PACKAGE, f"{name}-{PACKAGE}", properties, options)
 
 
 def configured_account(values: Mapping[str, Any]) -> Account:
-    """Return the account in the configuration of a `Provider`."""
+    """
+    Return the Hetzner token and endpoint from the configuration of Oxide's `Provider`, with missing
+    values taken from the environment.
+    """
     token, endpoint, provider = (
         values.get(key) or "" for key in (TOKEN, ENDPOINT, HCLOUD_PROVIDER)
     )
@@ -117,17 +127,23 @@ def configured_account(values: Mapping[str, Any]) -> Account:
 
 
 _started: dict[str, Provider] = {}
-"""The providers from `start_plugin` that are not in use yet, by the name of their component."""
+"""
+The providers that `start_plugin` created ahead of their components, by component name.
+`with_own_provider` removes an entry when it assigns the provider to its component.
+"""
 
 
 def start_plugin(name: str, *, protected: bool) -> None:
     """
-    Start the plugin early for the component with this name, which is declared later.
+    Declare the provider of the component `name` ahead of the component, so that the engine starts
+    Oxide's plugin early.
 
-    Otherwise the plugin starts after the program has declared everything, which delays the run.
+    Otherwise the plugin starts only after the program has declared all resources, which delays the
+    run.
     """
     _started[name] = Provider(name, None, account_of(None), protected=protected)
-    # This private API is only an optimization, so it may be missing.
+    # `_sync_await` is private to the SDK and may disappear. It is only used as an optimization, so
+    # continue without it.
     with suppress(ImportError):
         from pulumi.runtime.sync_await import _sync_await
 
@@ -144,9 +160,11 @@ def with_own_provider(
     protected: bool = False,
 ) -> pulumi.ResourceOptions | None:
     """
-    Add a provider `<name>-oxide` to the options of a component whose resources need the plugin.
+    Return a component's resource options with an Oxide provider named `<name>-oxide` added.
 
-    A component inherits the provider of its parent, unless it has its own hcloud provider.
+    If the component's parent already has an Oxide provider, the component inherits it and the
+    options are returned unchanged. The exception is a component with its own hcloud provider, which
+    can have a different token and so gets its own Oxide provider.
     """
     parent = opts.parent if opts else None
     if parent and parent.get_provider(f"{PACKAGE}:index:Node") and not hcloud_provider(opts):
@@ -155,16 +173,17 @@ def with_own_provider(
     own = _started.pop(name, None) or Provider(
         name, parent, account or account_of(opts), protected=protected
     )
-    # First, so that a provider in the caller's options takes precedence.
+    # Merge `opts` last, so that a provider in the caller's options takes precedence.
     return pulumi.ResourceOptions.merge(pulumi.ResourceOptions(providers=[own]), opts)
 
 
 def _wait_in_turn() -> None:
     """
-    Make the SDK await its pending requests one by one at the end of the program.
+    Speed up the end of the program by adding a dummy entry to the Pulumi SDK's pending requests.
 
-    If no request is pending yet, the SDK rescans all outputs after each response. That takes a
-    fifth of the program's run time with five nodes, and most of it with a hundred.
+    With a request pending, the SDK awaits its requests one by one. If none is pending yet, it
+    instead rescans all Outputs after each response. That rescanning takes a fifth of the program's
+    run time with five nodes, and most of the run time with a hundred nodes.
     """
     with suppress(AttributeError):
         runtime._get_rpc_manager().rpcs.append(asyncio.ensure_future(asyncio.sleep(0)))

@@ -1,4 +1,7 @@
-"""The state that resources share during one run of Pulumi."""
+"""
+In-memory data that the lifecycle handlers of Oxide's resources share during one Pulumi operation,
+such as a preview or an update.
+"""
 
 import threading
 from dataclasses import dataclass, field
@@ -9,36 +12,52 @@ from oxide_components.facts.nodes import PlannedNode, WantedNode
 
 @dataclass
 class ClusterRun:
-    """The in-memory state that one cluster's resources share during a run."""
+    """
+    In-memory data that the resources of one cluster share during one Pulumi operation (a run).
+    """
 
     uid: str | None = None
-    """The value of the label `cluster-uid`, as soon as the run knows it."""
+    """
+    The cluster's unique ID, which is the value of the Hetzner label `cluster-uid`. None until it is
+    known in this run.
+    """
     replacing: set[str] = field(default_factory=set)
     """Names of the control planes whose servers this run replaces."""
     staying: list[PlannedNode] = field(default_factory=list)
     """
-    The nodes that should already exist and that this run does not remove. Each `Roster` (a list of
-    desired nodes) adds its own when the engine reaches it.
+    The nodes that should already exist and that this run does not remove. Each `Roster` resource,
+    which holds a list of desired nodes, adds its nodes when the engine processes it.
     """
     removed: set[str] = field(default_factory=set)
-    """Names of the nodes that the settings no longer have, with or without a server."""
+    """
+    Names of the nodes that were removed from the settings, whether or not their servers still
+    exist.
+    """
     wanted: dict[str, WantedNode] = field(default_factory=dict)
-    """The desired state of each node, by name. It is known before any node or server changes."""
+    """
+    The desired state of each node, by node name. It is filled in before the run changes any node or
+    server.
+    """
     older_records: dict[str, tuple[str, bool]] = field(default_factory=dict, repr=False)
-    """Each node's compressed config as Oxide 0.3 recorded it, and whether it was pending."""
+    """
+    Data for migrating a state from Oxide 0.3 or older, by node name: the compressed machine config
+    that was last applied, and whether that change was unfinished.
+    """
     turns: dict[str, threading.Lock] = field(default_factory=dict)
     """A lock for each node, held while the node is updated or repaired."""
     repair_ids: dict[str, str] = field(default_factory=dict)
     """
-    A random ID of each node's last repair, from this run or an earlier one. See
-    `RepairsProps.repair_ids`.
+    The random ID of each node's last repair, from this run or an earlier one, by node name. A
+    repair applies new settings to a node that is down. See `RepairsProps.repair_ids`.
     """
     rejected_types: dict[str, str] = field(default_factory=dict)
-    """Hetzner's reason for each type change that it rejected in this run, by node name."""
+    """
+    Hetzner's reason for each change of server type that it rejected in this run, by node name.
+    """
     repaired: set[str] = field(default_factory=set)
     """
-    The names of the nodes that were down, and so were updated before the healthy ones. A run tries
-    that only once for each node.
+    The names of the nodes that this run has tried to repair, by applying the new settings to them
+    before the rolling update because they were down. A run tries that only once for each node.
     """
     server_ids: set[str] = field(default_factory=set)
     """
@@ -48,41 +67,68 @@ class ClusterRun:
     with_server: set[str] = field(default_factory=set)
     """The names of the nodes that have a server. Filled together with `server_ids`."""
     declared: set[tuple[str, str]] = field(default_factory=set)
-    """Kind and name of each server and placement group that the program declares."""
+    """
+    The (kind, name) of each server and placement group that the program declares. The kind is
+    "server" or "placement group".
+    """
     recorded_ids: dict[tuple[str, str], str] = field(default_factory=dict)
     """
-    The Hetzner IDs of servers and placement groups by (kind, name), as recorded by the resources
-    that depend on them.
+    The Hetzner IDs of servers and placement groups by (kind, name), used to find them for deletion.
+    Each ID comes from the state of a resource that depends on the server or placement group.
     """
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")
-    """Monotonic time until which previews do not query server types, after Hetzner timed out."""
+    """
+    The `time.monotonic()` value until which a preview skips its server type checks. It is set when
+    a request to Hetzner times out.
+    """
     has_checked_conditions: bool = False
-    """Whether a preview has reported the conditions of `rollout.waitFor` that fail."""
+    """
+    Whether this preview has already checked the `rollout.waitFor` conditions and warned about the
+    unmet ones.
+    """
     is_api_silent: bool = False
-    """Whether the Kubernetes API did not answer a preview, which then stops querying it."""
+    """
+    Whether the Kubernetes API has failed to respond during this preview. If so, the rest of the
+    preview does not query it.
+    """
     is_talos_silent: bool = False
-    """Whether the Talos API did not answer a preview, which then stops querying it."""
+    """
+    Whether the Talos API has failed to respond during this preview. If so, the rest of the preview
+    does not query it.
+    """
 
 
 @dataclass
 class Run:
-    """One preview, update, refresh or destroy. Resources get it with their properties."""
+    """
+    In-memory data for one Pulumi preview, update, refresh or destroy. Lifecycle handlers access it
+    as `Properties.run`.
+    """
 
     account: Account = field(default_factory=Account)
-    """The Hetzner project of the provider. Each provider runs in its own process."""
+    """
+    The Hetzner token and endpoint that Oxide's provider was configured with. One is enough, because
+    Pulumi starts a separate plugin process for each provider.
+    """
     has_program: bool = False
-    """Whether a program declares resources. A destroy and a refresh have no program."""
+    """
+    Whether this operation runs the Pulumi program. A preview and an update do, but a destroy and a
+    refresh do not.
+    """
     has_roster: bool = False
     """
-    Whether this run includes a `Roster`, the resource that drains and resets removed nodes. With
-    `--target`, the engine can skip it.
+    Whether the engine has processed a `Roster` in this run. `Roster` is the resource that drains
+    and resets removed nodes. With `--target`, the engine can skip it.
     """
     departing: set[str] = field(default_factory=set)
-    """Names of removed nodes that are still in the cluster. Their servers must not be deleted."""
+    """
+    Names of the nodes that were removed from the settings but are still members of the cluster.
+    Their servers must not be deleted yet.
+    """
     _clusters: dict[str, ClusterRun] = field(default_factory=dict)
 
     def cluster(self, name: str) -> ClusterRun:
-        """Return the state of the cluster with this name."""
+        """Return this run's shared data for the cluster with this name."""
         return self._clusters.setdefault(name, ClusterRun())

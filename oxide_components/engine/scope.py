@@ -8,7 +8,10 @@ import pulumi
 
 @dataclass(frozen=True)
 class Scope:
-    """The parent and name prefix of resources, which keep two clusters in one program apart."""
+    """
+    The parent and the name prefix for a component's child resources. They keep the resources of two
+    clusters in one program from colliding.
+    """
 
     parent: pulumi.Resource
     prefix: str

@@ -28,26 +28,37 @@ from .run import Run
 from .shared_credentials import CREDENTIALS, NOT_RECORDED, SharedCredentials, expired
 
 THREADS: Final = 64
-"""The most concurrent handler calls. They run in threads, because each can block for minutes."""
+"""
+The maximum number of concurrent calls to lifecycle handlers. Each call runs in a thread, because it
+can block for minutes.
+"""
 
 _SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
 """The signature of a secret value in Pulumi's protocol."""
 
 
 class ComponentInputs(dict[str, Any]):
-    """The inputs of a component. Secrets and values with dependencies are Outputs."""
+    """
+    The inputs of a component that a program in another language declares. An input that is secret
+    or has dependencies is an Output.
+    """
 
     plain: dict[str, Any]
-    """The inputs as plain values, for those that are needed before the component is created."""
+    """
+    The same inputs as plain values instead of Outputs. Some values are needed before the component
+    is created, and cannot wait for an Output to resolve.
+    """
     secret_keys: frozenset[str]
     """Keys of inputs that hold secrets."""
 
 
 def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
     """
-    Decorate a gRPC method to run in a thread, with the lifecycle handler of the request.
+    Decorate a gRPC method so that it runs in a thread, and receives the lifecycle handler for the
+    resource type in the request.
 
-    An error reaches the user without a traceback. An UnfinishedError also updates the state.
+    An exception is reported to the user without a traceback. For an UnfinishedError, the engine
+    also saves the error's properties in the state.
     """
 
     def with_outcome(self: "Servicer", life_cycle: LifeCycle[Any], request: Any) -> Any:
@@ -77,10 +88,10 @@ def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
 
 class Servicer(ProviderServicer):
     """
-    The gRPC service that translates between Pulumi's protocol and the lifecycle handlers.
+    The gRPC service that translates between Pulumi's provider protocol and the lifecycle handlers.
 
-    A custom resource receives its secret inputs as plain values. The engine then marks each output
-    as secret if the input with the same name was one. A component receives its secret inputs as
+    A custom resource receives its secret inputs as plain values. The engine then marks an output as
+    secret if the input with the same name is secret. A component receives its secret inputs as
     secret Outputs.
     """
 
@@ -163,15 +174,17 @@ class Servicer(ProviderServicer):
 
     @_in_thread
     def Delete(self, life_cycle: LifeCycle[P], request: Any) -> Any:
-        # Prefer the inputs, which every run records: only they have renewed credentials.
+        # Let the recorded inputs override the outputs. Every run saves the inputs, so only the
+        # inputs contain renewed credentials.
         life_cycle.delete(self._loaded(life_cycle, request, request.properties, request.old_inputs))
         return empty_pb2.Empty()
 
     @_in_thread
     def Read(self, life_cycle: LifeCycle[P], request: Any) -> Any:
-        # Only an import has no properties yet.
+        # `request.properties` is empty only during an import. Use the inputs in that case.
         outputs = request.properties or request.inputs
-        # Prefer the inputs, which every run records and which are therefore newer.
+        # Let the recorded inputs override the outputs. Every run saves the inputs, so they are
+        # newer.
         known = self._loaded(life_cycle, request, outputs, request.inputs)
         self._credentials.find(known)
         if not life_cycle.reads_inputs:
@@ -198,7 +211,7 @@ class Servicer(ProviderServicer):
             await ProviderServicer._construct_inputs(inputs, input_dependencies)
         )
         raw = rpc.deserialize_properties(inputs, keep_unknowns=True)
-        # The SDK makes a whole input secret where anything inside of it is.
+        # The SDK marks a whole input as secret if any value inside it is secret.
         given.plain = {key: rpc.unwrap_rpc_secret(value) for key, value in raw.items()}
         given.secret_keys = frozenset(key for key, value in raw.items() if rpc.is_rpc_secret(value))
         return given
@@ -217,7 +230,8 @@ class Servicer(ProviderServicer):
 
     def _loaded(self, life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
         """
-        Merge raw property sets into the resource's typed properties. Later sets take precedence.
+        Merge the protobuf property maps in `recorded`, and convert the result to the resource's
+        `Properties` class. Later maps override earlier ones.
         """
         values: dict[str, Any] = {}
         for one in recorded:
@@ -227,7 +241,10 @@ class Servicer(ProviderServicer):
 
 
 def _credentials_in(inputs: Any) -> Any:
-    """Return only the credentials from the inputs, which are newer than those in the outputs."""
+    """
+    Return only the kubeconfig and talosconfig from a resource's inputs. They can be newer than the
+    copies in its outputs.
+    """
     given = {name: value for name, value in inputs.fields.items() if name in CREDENTIALS}
     return struct_pb2.Struct(fields={name: one for name, one in given.items() if one.string_value})
 
@@ -238,7 +255,10 @@ def _message(error: Exception) -> str:
 
 
 def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
-    """Serialize properties for the engine. Call it only in a thread: it runs its own event loop."""
+    """
+    Serialize properties for the engine. Call it only in a worker thread, because it starts its own
+    event loop.
+    """
     left_out = NOT_RECORDED if life_cycle.shares_credentials else ()
     values = {name: value for name, value in dump(properties).items() if name not in left_out}
     for name in filter(values.get, life_cycle.secret_outputs):

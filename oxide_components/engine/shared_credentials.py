@@ -1,9 +1,10 @@
 """
-Stores credentials in the state once per cluster instead of once per node.
+Stores the kubeconfig and talosconfig in the state once per cluster instead of once per node.
 
-The program passes the credentials to each node's resources in every run. In `Check`, the plugin
-caches them in memory and removes them from the inputs, so they are not saved. A refresh runs no
-program, so it takes the credentials from the state of the cluster-level resources.
+The program passes these credentials to each node's resources in every run. In `Check`, the plugin
+caches them in memory and removes them from the inputs, so they are not saved. A refresh does not
+run the program, so during a refresh the node resources get the credentials from the state of the
+cluster-level resources.
 """
 
 import threading
@@ -17,15 +18,19 @@ from .life_cycle import P
 from .properties import Properties
 
 CREDENTIALS: Final = frozenset({"kubeconfig", "talosconfig"})
-"""The names of the credential properties, which a refresh needs too."""
+"""
+The names of the properties that hold the cluster's credentials. Node resources need them even
+during a refresh.
+"""
 
 NOT_RECORDED: Final = CREDENTIALS | {"etcd_snapshot_bucket"}
 """The names of all secret properties that node resources receive but do not save in the state."""
 
 WAIT_TIMEOUT: Final = 10.0
 """
-The seconds that a refresh waits for another resource to supply the credentials. It reads resources
-in parallel, and with `--target` it may never read that resource.
+The number of seconds for which the refresh of a node resource waits for credentials from a
+cluster-level resource. The engine refreshes resources in parallel, so the credentials can arrive
+late. With `--target`, they may never arrive.
 """
 
 
@@ -50,7 +55,8 @@ class SharedCredentials:
 
     def find(self, recorded: Properties) -> None:
         """
-        Cache the unexpired credentials in a resource's state, for the cluster's other resources.
+        Cache the unexpired credentials from one resource's state, so that other resources of the
+        same cluster can use them during a refresh.
         """
         valid = CREDENTIALS - expired(recorded)
         known = {name: text for name in valid if (text := getattr(recorded, name, None))}
@@ -61,7 +67,10 @@ class SharedCredentials:
 
     def with_credentials(self, props: P, names: Set[str]) -> P:
         """
-        Return `props` with the named credentials from the cache, waiting up to `WAIT_TIMEOUT`.
+        Return `props` with the credentials in `names` filled in from the cache.
+
+        Wait up to `WAIT_TIMEOUT` seconds for another resource to supply them. A credential that
+        does not arrive in time is left unchanged.
         """
         with self._change:
             found = self._found.setdefault(getattr(props, "cluster_name", ""), {})

@@ -1,4 +1,7 @@
-"""Exits the plugin when its engine is gone, so that it cannot disturb the next run."""
+"""
+Exits the plugin process when the Pulumi engine that started it is gone, so that the plugin cannot
+interfere with the next run.
+"""
 
 import os
 import socket
@@ -18,16 +21,19 @@ def when_engine_is_gone(function: Callable[[], None]) -> Callable[[], None]:
 
 def watch_engine(address: str) -> None:
     """
-    Start a thread that exits this process once the engine's port is closed.
+    Start a thread that exits this process once the Pulumi engine's port is closed.
 
-    A killed engine cannot stop its plugins.
+    The engine normally stops its plugins, but it cannot do so if it is killed.
     """
     host, _, port = address.rpartition(":")
     threading.Thread(target=_watch, args=[(host, int(port))], daemon=True).start()
 
 
 def is_gone(engine: tuple[str, int]) -> bool:
-    """Return whether the engine's port refuses connections. A timeout does not count."""
+    """
+    Return whether the Pulumi engine has exited, judged by its port refusing connections. If the
+    connection only times out, return False.
+    """
     try:
         socket.create_connection(engine, timeout=2).close()
     except OSError as error:
