@@ -34,7 +34,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _run(given: argparse.Namespace) -> int:
-    """Run one command. Those that are slow to import are imported only when they run."""
+    """
+    Run the subcommand in the parsed arguments, and return its exit code. Modules that are slow to
+    import are imported only by the subcommand that needs them.
+    """
     if given.command == "move-in":
         from .move_in import move_in
 

@@ -22,23 +22,36 @@ from .rotated import current_outputs, keyring_of, with_keyrings
 from .stack import PulumiCli, PulumiError, for_stack, identities_of
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
-"""Maps each stack output to the environment variable that kubectl or talosctl reads."""
+"""
+Maps the stack outputs `kubeconfig` and `talosconfig` to the environment variables from which
+kubectl and talosctl read the paths of these files.
+"""
 
 NO_ACCESS = f"export {' '.join(f'{one}=/dev/null' for one in _FILES.values())}; false"
-"""Shell code to print on an error. It fails the `eval`, and stops kubectl and talosctl from using
-the previous cluster or ~/.kube/config.
+"""
+The shell code that `oxide access` prints if it fails.
+
+It makes `eval "$(oxide access)"` fail too. It also points kubectl and talosctl to /dev/null, so
+that they do not use the previously selected cluster or ~/.kube/config.
 """
 
 _BACKEND = "backend"
-"""Name of the file that identifies a stack's backend. Stack names are unique only per backend."""
+"""
+The name of the file under ~/.oxide that records which Pulumi backend a cluster's stack is stored
+in. Stacks in different backends can have the same name.
+"""
 
 
 def access(pulumi: PulumiCli) -> str:
-    """Write the kubeconfig and talosconfig to private files, and return `export` lines for them.
+    """
+    Write the kubeconfig and talosconfig to private files, and return `export` lines for them.
 
-    Each cluster gets its own directory under ~/.oxide, so a later call for another cluster does not
-    affect open terminals. The stack's directory also gets symlinks, as stable paths for scripts. If
-    stacks in several backends share the name, those paths hold an error message instead.
+    Each stack has a directory under ~/.oxide. The files go into a subdirectory named after the
+    cluster's UID, so a later call for another cluster does not affect open terminals.
+
+    The stack's directory gets symlinks to the two files, as stable paths for scripts. If stacks in
+    different Pulumi backends have the same name, the symlinks would be ambiguous, and are replaced
+    with configs that only cause an error message.
     """
     recorded, state = _credentials(pulumi), with_keyrings(pulumi)
     outputs = current_outputs(state, recorded)
@@ -67,7 +80,10 @@ def access(pulumi: PulumiCli) -> str:
 
 
 def _credentials(pulumi: PulumiCli) -> Mapping[str, Any]:
-    """Return the cluster's outputs, or the credentials in the state if the program exports none."""
+    """
+    Return the cluster's stack outputs, which include its kubeconfig and talosconfig. If the program
+    does not export them, read the two configs from the resources in the state.
+    """
     try:
         return pulumi.outputs(*_FILES)
     except PulumiError:
@@ -79,7 +95,10 @@ def _credentials(pulumi: PulumiCli) -> Mapping[str, Any]:
 
 
 def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
-    """Warn if credentials expire soon, and raise if all of them have expired."""
+    """
+    Print a warning if the kubeconfig or talosconfig expires soon. Raise OxideError if both have
+    expired.
+    """
     if notice := expiry_notice(**configs):
         text = f"the stack's {notice}; {for_stack(RENEWAL, stack)}"
         if all(map(has_expired, configs.values())):
@@ -88,7 +107,10 @@ def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
 
 
 def _identity(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> str:
-    """Return the cluster's UID, or a hash of its CA if an older release created it without one."""
+    """
+    Return the cluster's UID. A cluster from an older release of Oxide has no UID, so return a hash
+    of its Kubernetes CA certificate instead.
+    """
     cluster = (outputs.get("join") or {}).get("name")
     identities = (one.get("outputs") or {} for one in identities_of(state))
     uid = next((one.get("uid") for one in identities if one.get("cluster_name") == cluster), None)
@@ -96,7 +118,10 @@ def _identity(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> str:
 
 
 def _backend(pulumi: PulumiCli) -> str:
-    """Return a digest of the backend's URL, which can contain a password."""
+    """
+    Return a hash that identifies the stack's Pulumi backend. The backend's URL is not used
+    directly, because it can contain a password.
+    """
     url = pulumi.backend()
     scheme, path = url[:7], url[7:]
     # Pulumi resolves a relative file:// URL against the working directory.
@@ -105,20 +130,25 @@ def _backend(pulumi: PulumiCli) -> str:
 
 
 def _is_ambiguous(stack: Path, kubeconfig: str, backend: str) -> bool:
-    """Return whether a stack with the same name in another backend also has a cluster."""
+    """
+    Return whether the directory `stack` under ~/.oxide is also used for another cluster, whose
+    stack has the same name in a different Pulumi backend.
+    """
     known = stack / "kubeconfig"
     if known.exists() and not known.is_symlink():
-        # A regular file comes from an older release, or is the error file for an ambiguous name.
+        # If the kubeconfig is a regular file instead of a symlink, it was written by an older
+        # release, or it is the error-only config from `_refusals`.
         return _authority(known.read_text()) != _authority(kubeconfig)
     return any(one.read_text() != backend for one in stack.glob(f"*/{_BACKEND}"))
 
 
 def _refusals(stack: Path) -> dict[str, str]:
     """
-    Return a kubeconfig and a talosconfig that only make the client print an error message.
+    Return a kubeconfig and a talosconfig that only make kubectl and talosctl print an error
+    message.
 
-    They are written to paths that several clusters share, so that no command reaches the wrong
-    cluster.
+    They are written to the directory `stack` if several clusters share it, so that a script that
+    uses its paths cannot reach the wrong cluster.
     """
     reason = (
         f"use the path that `oxide access` prints: {stack} is shared by several clusters. If only "
@@ -140,7 +170,10 @@ def _digest(text: str) -> str:
 
 
 def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
-    """Return the machine secrets as Talos' secrets.yaml, or as a config patch for one role."""
+    """
+    Return the machine secrets in the format of Talos' secrets.yaml. If `patch_for` names a node
+    role, return them as a machine config patch for that role instead.
+    """
     outputs = pulumi.outputs("join")
     recorded = outputs["join"]["machine_secrets"]
     if keyring := keyring_of(with_keyrings(pulumi), outputs):
@@ -156,7 +189,10 @@ def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
 
 
 def _as_talos_writes(recorded: Any) -> Any:
-    """Convert the provider's secret keys to Talos' names: no underscores, and `crt` for `cert`."""
+    """
+    Rename the keys of the machine secrets from the spelling of Pulumi's Talos provider to that of
+    secrets.yaml: lowercase, without underscores, and `crt` instead of `cert`.
+    """
     if not isinstance(recorded, Mapping):
         return recorded
     return {

@@ -25,16 +25,21 @@ _SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1
 
 
 class Accounts:
-    """Finds the Hetzner account of each resource in a state exported with `--show-secrets`.
+    """
+    Finds the Hetzner token and endpoint (the `Account`) that each resource of a stack uses.
 
-    An explicit hcloud provider uses the token that the last run recorded. The default provider uses
-    the token in the stack's config, which can be newer.
+    The state must have been exported with `--show-secrets`. For a resource with an explicit hcloud
+    provider, the token is the one that the last run saved in the state. For a resource with the
+    default provider, it is the token in the stack's config, which can be newer.
     """
 
     def __init__(
         self, pulumi: PulumiCli, deployment: Mapping[str, Any], of_stack: Account | None = None
     ) -> None:
-        """Pass the result of `stack_account` as `of_stack` to avoid reading the config again."""
+        """
+        `deployment` is the exported state. A caller that has already called `stack_account` can
+        pass its result as `of_stack`, so that the stack's config is not read again.
+        """
         self._pulumi, self._resources, self._of_stack = pulumi, resources_of(deployment), of_stack
         self._providers = {
             one["urn"]: one for one in self._resources if one["type"] in (_HCLOUD, _OXIDE)
@@ -68,21 +73,27 @@ class Accounts:
     def view(
         self, account: Account, deployment: Mapping[str, Any], client: Client | None = None
     ) -> View:
-        """Return a comparison of an account's resources in the state with its Hetzner project."""
+        """
+        Return a `View`, which compares the resources in the state that use this account with the
+        objects that exist in the account's Hetzner project.
+        """
         resources = self.resources_in(account, resources_of(deployment))
         own = [one for one in resources if self.of(one).provider == account.provider]
         client = client or api.client(account)
-        # First check only this provider's resources. If the token belongs to another cluster's
-        # project, that cluster's resources would be found and hide the mistake.
+        # First check only the resources of this account's own provider. The token may have been set
+        # by mistake to that of another cluster in the stack. A check of all resources with that
+        # token would then find the other cluster's objects, and hide the mistake.
         if len(own) < len(resources) and (view := View(own, client)).is_elsewhere:
             return view
         return View(resources, client)
 
     def renew_tokens(self) -> bool:
-        """Write the current token into the providers in the state. Return whether any changed.
+        """
+        Write the current Hetzner token into the providers of the exported state, in place. Return
+        whether any provider was changed.
 
-        A refresh uses the token in the state. If that belongs to a different project, the refresh
-        finds nothing and removes the whole cluster from the state.
+        `pulumi refresh` uses the token in the state. If that token belongs to a different Hetzner
+        project, the refresh finds nothing and removes the whole cluster from the state.
         """
         renewed = False
         for provider in self._providers.values():
@@ -98,7 +109,7 @@ class Accounts:
     def _of_provider(self, provider: Resource | None) -> Account:
         if provider and provider["type"] == _OXIDE:
             provider = self._providers.get(_plain(provider, HCLOUD_PROVIDER))
-        # Pulumi reserves this prefix for default providers.
+        # Pulumi reserves names that start with "default" for default providers.
         if provider is None or provider["urn"].rpartition("::")[2].startswith("default"):
             return self.of_stack
         token, endpoint = _plain(provider, "token"), _plain(provider, "endpoint")
@@ -121,7 +132,12 @@ def token_source(account: Account) -> str:
 
 
 def token_fix(account: Account) -> str:
-    """Return advice for a token of the wrong Hetzner project, as a phrase that follows "set"."""
+    """
+    Return advice for a user whose token belongs to the wrong Hetzner project.
+
+    The result completes a sentence that starts with "Set", as in "Set the token of the cluster's
+    project ...".
+    """
     if not account.provider:
         return "the token of the cluster's project (`pulumi config set --secret hcloud:token`)"
     record = f"pulumi up --target {shlex.quote(account.provider)}"
@@ -129,7 +145,7 @@ def token_fix(account: Account) -> str:
 
 
 def _at_hetzner(resources: Iterable[Resource]) -> list[Resource]:
-    """Return the hcloud and Oxide resources that have a provider, which excludes components."""
+    """Return the custom resources of the hcloud and Oxide providers. Components are left out."""
     types = ("hcloud:", f"{PACKAGE}:index:")
     return [one for one in resources if one["type"].startswith(types) and one.get("custom", True)]
 

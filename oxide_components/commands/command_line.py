@@ -1,4 +1,4 @@
-"""The commands, flags and help texts of `oxide`. docs/cli.md describes the same."""
+"""The commands, flags and help texts of `oxide`. They are also documented in docs/cli.md."""
 
 import argparse
 from collections.abc import Callable
@@ -8,7 +8,10 @@ from pathlib import Path
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 
 _Add = Callable[..., argparse.ArgumentParser]
-"""Adds a command by its name, summary and details."""
+"""
+The type of the function that adds a subcommand to the parser, given the subcommand's name, one-line
+summary and longer description.
+"""
 
 _READ_ONLY = "Changes nothing. Exits with 1 if it finds a problem or cannot complete a check."
 _NO_PROMPTS = "do not ask for confirmation"

@@ -9,7 +9,10 @@ from oxide_components.talos.talosctl import NoAnswerError, Talosctl
 
 
 class TimedTalosctl(Talosctl):
-    """A talosctl client with an overall deadline. It caches the output of repeated commands."""
+    """
+    A talosctl client whose commands must all finish within `seconds` of its creation. If a command
+    is repeated, the cached output is returned.
+    """
 
     def __init__(self, talosconfig: str, seconds: float) -> None:
         super().__init__(talosconfig)
@@ -26,7 +29,10 @@ class TimedTalosctl(Talosctl):
 
 
 class TimedApi(KubernetesApi):
-    """A Kubernetes client with an overall deadline, optionally limited to some API servers."""
+    """
+    A Kubernetes client whose requests must all finish within `seconds` of its creation. If
+    `servers` is given, it contacts only those API servers.
+    """
 
     def __init__(self, kubeconfig: str, seconds: float, servers: Sequence[str] = ()) -> None:
         super().__init__(kubeconfig)

@@ -16,7 +16,10 @@ from .terminal import spans, wrapped
 
 
 def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
-    """Print the findings with their fixes. Return 0 if the cluster is known to be healthy."""
+    """
+    Print the cluster's problems and warnings, each with its fix. Return the exit code: 0 if the
+    cluster is known to be healthy, otherwise 1.
+    """
     survey = Survey(recorded_cluster(pulumi), THOROUGH_TIMEOUT)
     found = findings(survey)
     if as_json:
@@ -44,7 +47,10 @@ def _lines(survey: Survey, found: Sequence[Finding]) -> Iterator[str]:
 
 
 def grouped(found: Sequence[Finding]) -> Iterator[tuple[str, str]]:
-    """Yield the text and next step of each finding, merging identical ones across nodes."""
+    """
+    Yield (description, suggested next step) for each problem or warning. Findings that differ only
+    in the affected node or object are merged into one.
+    """
     subjects = defaultdict[tuple[str, str, Severity], list[str]](list)
     for one in found:
         subjects[one.problem, one.next_step, one.severity].append(one.subject)

@@ -9,7 +9,7 @@ class Severity(StrEnum):
     UNKNOWN = "unknown"
     """Something could not be checked. The cluster does not count as healthy."""
     WARNING = "warning"
-    """Worth attention, but the cluster still counts as healthy."""
+    """The finding deserves attention, but the cluster still counts as healthy."""
 
 
 @dataclass(frozen=True)

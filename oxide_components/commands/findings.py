@@ -1,7 +1,8 @@
 """
-Turns the collected cluster state (a `Survey`) into findings. It sends no requests.
+Derives problems and warnings (`Finding` objects) from the data that a `Survey` has collected about
+a cluster. This module sends no requests.
 
-Causes are listed before their consequences.
+Problems that are likely causes are listed before their consequences.
 """
 
 from collections.abc import Iterator, Mapping
@@ -48,7 +49,8 @@ A value of None matches any value.
 def findings(survey: Survey) -> list[Finding]:
     cluster, configs = survey.cluster, credentials_of(survey.cluster)
     found = [*_expiry(configs), *server_findings(survey)]
-    # Skip these checks if credentials have expired, which explains why nothing responds.
+    # Skip these checks if credentials have expired. They would only report that nothing responds,
+    # and the expired credentials are already reported as the cause.
     if not any(map(has_expired, configs.values())):
         found += access_findings(survey)
         for check in (
@@ -58,7 +60,8 @@ def findings(survey: Survey) -> list[Finding]:
             silent_findings,
             address_findings,
         ):
-            # Report only the first finding per subject: later ones are usually consequences.
+            # Skip a node or object that an earlier check has already reported, because further
+            # findings about it are usually consequences of the first.
             named = {one.subject for one in found}
             found += [one for one in check(survey) if one.subject not in named]
     with_other_secrets = {one.subject for one in secret_findings(survey)}
@@ -96,7 +99,7 @@ def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
     end = min(filter(None, map(authority_expiry, configs.values())), default=None)
     # Warn earlier than for client certificates, because replacing the CAs takes longer.
     if end and end < datetime.now(UTC) + 6 * NOTICE:
-        step = f"rotate them ({ROTATION_PAGE}), or move to a new cluster, which renews etcd's too"
+        step = f"rotate them ({ROTATION_PAGE}), or move to a new cluster to renew the etcd CA too"
         yield Finding("CAs", f"are valid until {end:%Y-%m-%d}", step, Severity.WARNING)
 
 
@@ -142,7 +145,9 @@ def _components(survey: Survey) -> Iterator[Finding]:
 def _restoring(component: Component, *, can_restore: bool) -> str:
     if can_restore or not component.release or component.kind == RELEASE:
         return "run `pulumi up --refresh`, which creates it again"
-    # The stack has no `ReleaseDrift`: it was last updated by an older Oxide, or has no `Cluster`.
+    # `pulumi up --refresh` restores objects of a Helm release only through the `ReleaseDrift`
+    # resource. This stack has none, because an older Oxide last updated it or because it has no
+    # `Cluster`.
     manifest = f"helm -n kube-system get manifest {component.release}"
     return f"run `{manifest} | kubectl -n kube-system apply -f -`"
 
@@ -171,9 +176,12 @@ def _budgets(survey: Survey) -> Iterator[Finding]:
 
 
 def _is_of_operator(metadata: Mapping[str, Any]) -> bool:
-    """Return whether an operator manages this PDB.
+    """
+    Return whether a Kubernetes operator manages the PodDisruptionBudget with this metadata.
 
-    Database operators protect their primary with a PDB, and switch over when its node is cordoned.
+    Database operators protect their primary pod with a PDB that allows no eviction. Such a PDB does
+    not block a drain for long, because the operator switches to a replica when the primary's node
+    is cordoned.
     """
     labels = (metadata.get("labels") or {}).items()
     is_known = any({(key, None), (key, value)} & _OPERATOR_LABELS for key, value in labels)
@@ -208,7 +216,7 @@ def _backups(survey: Survey) -> Iterator[Finding]:
 
 
 def _unchecked(survey: Survey) -> list[Finding]:
-    """Return a finding for each topic that could not be checked."""
+    """Return a `Finding` for each check (`Topic`) that could not be completed, with the reason."""
     return [
         Finding(
             topic,

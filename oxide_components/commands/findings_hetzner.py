@@ -1,4 +1,7 @@
-"""Findings about a cluster's servers and images, and about server type availability."""
+"""
+Detects problems with a cluster's servers and Talos images at Hetzner, and with the availability of
+its server types.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -68,7 +71,7 @@ def kind_of(survey: Survey, report: NodeReport) -> str:
         return "autoscaled"
     if report.name in survey.cluster.server_ids:
         return "removed"
-    # A node in an unknown pool may belong to another stack.
+    # A node whose pool this stack does not declare may belong to another stack.
     pools = {one.pool for one in survey.cluster.nodes}
     return "unrecorded" if labels.get(LABEL_POOL) in pools else "external"
 
@@ -112,7 +115,10 @@ def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
 
 
 def stock_findings(survey: Survey) -> Iterator[Finding]:
-    """Warn about sold-out server types, and about fallback types that are no longer needed."""
+    """
+    Yield a warning for each configured server type that is unavailable, and for each node that runs
+    on a fallback type although a cheaper preferred type is available again.
+    """
     if (catalogue := survey.catalogue) is None:
         return
     pools = defaultdict[tuple[tuple[str, ...], str], list[str]](list)
@@ -122,7 +128,8 @@ def stock_findings(survey: Survey) -> Iterator[Finding]:
             pools[types, report.server.location.name].append(wanted.pool)
             yield from _cheaper(catalogue, report, types, report.server.location.name)
     for pool in survey.cluster.inputs("AutoscaledPool"):
-        # Each `--nodes` value has the form min:max:type:location:name.
+        # Each option is a value of the cluster autoscaler's `--nodes` flag, in the form
+        # min:max:type:location:name.
         options = filter(None, (pool.get("option"), *(pool.get("fallback_options") or ())))
         if groups := [one.lower().split(":") for one in options]:
             pools[tuple(one[2] for one in groups), groups[0][3]].append(pool["pool"])

@@ -1,4 +1,4 @@
-"""Findings about access to the cluster, etcd and the nodes."""
+"""Detects problems with the nodes, with etcd, and with this machine's access to the cluster."""
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
@@ -56,7 +56,8 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
 
 def _lost_admin_cidrs(survey: Survey) -> list[str]:
     """
-    Return the CIDRs that the state allows to reach the Talos API, but the live firewall does not.
+    Return the CIDRs that may reach the Talos API according to the firewall rules in the state, but
+    that the actual firewall at Hetzner no longer allows.
     """
     recorded = {one.get("name"): one.get("rules") or () for one in survey.cluster.inputs(FIREWALL)}
     lost = set[str]()
@@ -107,7 +108,8 @@ def secret_findings(survey: Survey) -> Iterator[Finding]:
     secrets, cluster = survey.cluster.join.get("machine_secrets"), survey.cluster
     for one in survey.nodes:
         own, live = one.recorded, one.observed.config
-        # Skip the slow parsing if the config has no drift: its secrets are then correct.
+        # If the node's machine config equals the desired config, its secrets are correct too. Skip
+        # the comparison of secrets in that case, because parsing the config is slow.
         if not (secrets and own and live) or (own.wanted and "config" not in one.drift):
             continue
         # During a CA rotation, use the node's desired config: the secrets in the stack outputs can
@@ -133,7 +135,7 @@ def _health(report: NodeReport) -> Iterator[Finding]:
         step = f"run `{talosctl} service kubelet start`"
         yield Finding(name, f"Talos has stopped retrying the kubelet: {event}", step)
     elif seen.is_registered is False:
-        # A kubelet registers its node only at startup.
+        # Suggest a restart, because a kubelet creates its Node object only at startup.
         step = (
             f"run `{talosctl} service kubelet restart`, and look at `{talosctl} logs kubelet` if "
             "that does not help"
@@ -181,9 +183,9 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
 
 def encryption_findings(survey: Survey) -> Iterator[Finding]:
     """
-    Yield a warning for each node whose system disk is not encrypted as the settings require.
+    Yield a warning for each node whose system disk encryption differs from the settings.
 
-    A change of the encryption takes effect only when a node is reinstalled.
+    Enabling or disabling encryption takes effect only when a node is reinstalled.
     """
     for one in survey.nodes:
         wanted, live = one.recorded and one.recorded.wanted, one.observed.config
@@ -218,8 +220,8 @@ def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
     """
     Yield (address, (owner, advice)) for each Kubernetes API address that should be reachable.
 
-    The owner is a control plane or a load balancer. The advice is shown if the address does not
-    respond.
+    `owner` names the control plane or load balancer that has the address. `advice` is the next step
+    to suggest to the user if the address does not respond.
     """
     control_planes = survey.cluster.control_planes
     stopped = {one.name for one in survey.nodes if one.is_stopped}
@@ -234,8 +236,9 @@ def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
         )
         net = one.public_net
         addresses = [net.ipv4.ip, net.ipv6.ip] if net.enabled else []
-        # Check private IPs of a private-only load balancer only if the nodes are private too.
-        # Otherwise this machine may be outside that network.
+        # If the load balancer has no public interface, check its private IPs only if the control
+        # planes have no public IPs either. Otherwise this machine may be outside the private
+        # network.
         if net.enabled or not any(node.is_public for node in control_planes):
             addresses += [link.ip for link in one.private_net or ()]
         yield from ((address, (f"load balancer {one.name}", step)) for address in addresses)

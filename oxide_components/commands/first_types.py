@@ -1,4 +1,7 @@
-"""The last step of `bin/new`: offer other server types if the configured ones are unavailable."""
+"""
+Offers other server types if those configured for a new stack are unavailable at Hetzner. This is
+the last step of `bin/new`, the script that creates a project.
+"""
 
 import json
 import os
@@ -25,9 +28,11 @@ _SHOWN = 6
 
 
 def offer_types(pulumi: PulumiCli, *, may_ask: bool) -> None:
-    """Check that the stack's server types are available, and offer alternatives if not.
+    """
+    Check that the stack's server types are available, and offer alternatives if not.
 
-    A setting is changed only after the user has chosen one.
+    If `may_ask` is true, prompt the user for an alternative and save the choice in the stack's
+    config. Otherwise only print the alternatives.
     """
     settings, catalogue = _look(pulumi, may_ask=may_ask)
     if catalogue is None or settings.location not in catalogue.locations:
@@ -74,9 +79,10 @@ def _config(pulumi: PulumiCli, *, may_ask: bool) -> dict[str, str]:
 
 def _unavailable(settings: Settings, catalogue: Catalogue) -> dict[str, list[Group]]:
     """
-    Return the node groups for which no server type can be ordered, by their configured type.
+    Return the groups of nodes for which neither the configured server type nor a fallback type is
+    available. The result is keyed by the configured server type.
 
-    Only the control planes and the default pool are checked.
+    Only the control planes and the default worker pool are checked.
     """
     found: dict[str, list[Group]] = {}
     for group in groups(settings):
@@ -92,7 +98,12 @@ def _unavailable(settings: Settings, catalogue: Catalogue) -> dict[str, list[Gro
 def _offer(
     wanted: str, users: Sequence[Group], catalogue: Catalogue, fallback_path: str
 ) -> dict[str, list[tuple[str, str]]]:
-    """Print the available alternatives. Return the settings to change for each possible answer."""
+    """
+    Print the available alternatives to the server type `wanted`.
+
+    Return a mapping from each answer that the user can give (a server type or a location) to the
+    settings that it changes, as (config path, value) pairs.
+    """
     location = users[0].pool.location
     has_control_planes = any(one.pool.name == CONTROL_PLANE_POOL for one in users)
     types = sorted(
@@ -106,7 +117,8 @@ def _offer(
     )
     is_offered = catalogue.is_offered(wanted, location)
     stand_ins = [x for x in alternatives(wanted, types) if catalogue.can_stand_in(x, wanted)]
-    # Put the cheapest type with enough memory first: non-interactive runs use it as the example.
+    # Put the cheapest type with the same architecture and enough memory first, because a
+    # non-interactive run prints an example command for the first choice.
     shown = list(dict.fromkeys([*stand_ins[:1], *types]))[:_SHOWN]
     state = "is listed as sold out" if is_offered else "is not sold"
     print(f"\n{wanted} {state} in {location}. ", end="")
@@ -145,7 +157,10 @@ def _ask(wanted: str, choices: Container[str]) -> str:
 
 
 def main(arguments: Sequence[str]) -> None:
-    """Run the availability check. Errors are only printed, because the step is optional."""
+    """
+    Check that the stack's server types are available. Errors are printed instead of raised, because
+    `bin/new` does not depend on this check.
+    """
     try:
         offer_types(PulumiCli(None), may_ask="--ask" in arguments)
     except (*ERRORS, OxideError, InvalidSettingError) as error:

@@ -15,11 +15,17 @@ _MARKUP: Final = re.compile(
 )
 _BLOCK_MARKER: Final = re.compile(r"^([0-9]*)((?<=[0-9])[.)]|(?<![0-9])[-+#>\[])")
 _REFERENCE: Final = re.compile(r"(?<!\w)@(?=\w)|#(?=[0-9])")
-"""Matches @mentions and #123 references. Only a zero-width space stops GitHub linking them."""
+"""
+Matches the `@` of a mention and the `#` of an issue reference. GitHub turns these into links unless
+a zero-width space is inserted after the character.
+"""
 
 
 def inline(text: str) -> str:
-    """Escape text as one line of Markdown. Code spans are kept, because their content is inert."""
+    """
+    Escape text as one line of Markdown. Code spans are left unchanged, because Markdown does not
+    interpret their content.
+    """
     parts = _CODE_SPAN.split(" ".join(text.split()))
     parts[::2] = map(_escaped, parts[::2])
     return _BLOCK_MARKER.sub(r"\1\\\2", "".join(parts))

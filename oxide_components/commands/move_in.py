@@ -36,17 +36,21 @@ _NETWORKS: Final = {
     "kube-flannel": ("Flannel", "Cilium; Flannel is removed"),
     "": ("another one", "Cilium; remove the other one yourself"),
 }
-"""Maps the DaemonSet of each known CNI to its name and to what replaces it."""
+"""
+Maps the DaemonSet name of each known CNI to two cells of the comparison table: the old cluster's
+CNI, and what the new cluster uses instead. The empty key stands for any other CNI.
+"""
 
 _KEPT: Final = "the same"
 _AT_HETZNER: Final = "the same, in the same Hetzner project"
 
 
 def move_in(file: str, node: str | None) -> str:
-    """Save the old cluster's machine secrets and an etcd snapshot in the current directory.
+    """
+    Save the old cluster's machine secrets and an etcd snapshot in the current directory.
 
-    Both files get mode 0600. Return a shell script: comments that list what will differ, then the
-    commands that configure the new stack.
+    Both files get mode 0600. Return a shell script whose comments list the differences between the
+    old and the new cluster, and whose commands configure the new stack.
     """
     talosconfig, machine, endpoints = _read(file)
     with Talosctl(talosconfig) as talosctl:
@@ -80,7 +84,8 @@ def move_in(file: str, node: str | None) -> str:
         "# Run these commands in the project of the new stack. Then power off all old servers "
         "and run `pulumi up`.",
     ]
-    # Remove line breaks: one in a name from the old cluster would end the shell comment.
+    # Remove line breaks. A name from the old cluster could contain one, which would end the shell
+    # comment and turn the rest of the line into a command.
     lines = [" ".join(line.splitlines()) for line in lines]
     for key, value in {**settings, **backup}.items():
         lines.append(f"pulumi config set --path --plaintext {shlex.join([key, value])}")
@@ -88,9 +93,12 @@ def move_in(file: str, node: str | None) -> str:
 
 
 def _read(file: str) -> tuple[str, str, list[str]]:
-    """Read a talosconfig or a machine config file.
+    """
+    Read a file that is either a talosconfig or the machine config of a control plane.
 
-    Return a talosconfig, the machine config (or an empty string) and the file's endpoints.
+    Return (talosconfig, machine config, endpoints). For a talosconfig file, the machine config is
+    an empty string. For a machine config file, the talosconfig is generated from its secrets, and
+    the list of endpoints is empty.
     """
     try:
         text = Path(whole_path(file)).read_text("utf-8-sig", "replace")
@@ -163,7 +171,11 @@ def _keep_snapshot(talosctl: Talosctl, endpoint: Endpoint, name: str) -> str:
 
 
 class Difference(NamedTuple):
-    """One row of the old/new comparison, with the settings that preserve the old behaviour."""
+    """
+    One row of the table that compares the old cluster with the new one.
+
+    `settings` holds the Oxide settings that make the new cluster behave like the old one.
+    """
 
     subject: str
     old: str
@@ -252,7 +264,11 @@ def problems(settings: Mapping[str, str]) -> Sequence[str]:
 
 
 def _first(value: object, key: str) -> Any:
-    """Return the first value under `key` at any depth, as its path depends on the Talos version."""
+    """
+    Return the first value under `key` at any depth of a nested structure, or None.
+
+    A search is needed because the path of a machine config field depends on the Talos version.
+    """
     if isinstance(value, Mapping):
         if key in value:
             return value[key]

@@ -28,7 +28,10 @@ _MINUTES: Final = {
     Effect.SERVING: 0.2,
     Effect.WAITING: 0.0,
 }
-"""Estimated minutes for each kind of change at Hetzner, assuming that pods stop immediately."""
+"""
+The estimated duration in minutes of each kind of node change on Hetzner servers. The estimates
+assume that evicted pods stop immediately.
+"""
 _KUBERNETES_MINUTES: Final = 1.0
 """Estimated minutes for upgrading Kubernetes on one node."""
 
@@ -43,7 +46,7 @@ class NodeStep:
     change: str
     effect: Effect
     after: Sequence[str] = ()
-    """The nodes whose changes this one directly waits for."""
+    """The names of the nodes whose changes must finish directly before this change can start."""
     etcd: str = ""
     """How many etcd members vote during the step, such as "2 of 3". Empty if etcd is unaffected."""
     ends: float = 0
@@ -62,10 +65,14 @@ def node_steps(preview: Preview) -> list[NodeStep]:
 
     @cache
     def before(urn: str) -> frozenset[str]:
-        """Return the URNs of all node changes that must finish before this resource."""
+        """
+        Return the URNs of the resources that change a node and must finish before the resource
+        `urn` can start.
+        """
         near = preview.steps[urn].dependencies if urn in preview.steps else ()
         if urn in autoscaled:
-            # Autoscaled pools wait for all fixed nodes, without a Pulumi dependency on them.
+            # An autoscaled pool is updated after all non-autoscaled nodes of its cluster, although
+            # it has no Pulumi dependency on them.
             cluster = found[urn][0].cluster
             near = [one for one in found.keys() - autoscaled if found[one][0].cluster == cluster]
         return frozenset(near).intersection(found.keys() - waiting).union(*map(before, near))
@@ -79,7 +86,8 @@ def node_steps(preview: Preview) -> list[NodeStep]:
     ends: dict[str, float] = {}
     for urn, changes in found.items():
         is_new = changes[0].effect == Effect.CREATED
-        # New servers are created in parallel, so use the server's dependencies, not the node's.
+        # For a new node, use the dependencies of its server resource instead of those of the `Node`
+        # resource, because new servers are created in parallel.
         begun = before(preview.steps[urn].wanted["server_urn"] if is_new else urn)
         direct = begun.difference(*map(before, begun))
         after = [found[one][-1].node for one in found if one in direct]
@@ -94,7 +102,13 @@ def node_steps(preview: Preview) -> list[NodeStep]:
 
 
 def _votes(step: NodeStep, members: set[str]) -> str:
-    """Describe how many etcd members vote during a step, and update `members` accordingly."""
+    """
+    Return how many etcd members vote during a node change, such as "2 of 3", or "" if the change
+    does not affect etcd.
+
+    `members` holds the names of the etcd members. It is updated if the change adds or removes a
+    member.
+    """
     is_same = step.effect in (Effect.DRAINED, Effect.SERVING, Effect.WAITING)
     if not members or step.role != ROLE_CONTROL_PLANE or is_same:
         return ""
@@ -106,7 +120,12 @@ def _votes(step: NodeStep, members: set[str]) -> str:
 
 
 def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
-    """Yield a step for each removed node. Replaced workers come after their replacements."""
+    """
+    Yield a `NodeStep` for each node that the update removes from the cluster.
+
+    `step` belongs to one of two resources. `Roster` removes nodes at the start of the update.
+    `ReplacedWorkers` removes replaced workers later, once their replacements are Ready.
+    """
     is_late = step.kind == ReplacedWorkers.type_token
     for other in step.dependencies if is_late else (urn,):
         roster = preview.steps.get(other)
@@ -120,7 +139,8 @@ def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     olds, news = step.both(NodeProps)
     if news is None:
-        # Report the removed node here only if no `Roster` resource remains to report it.
+        # Removed nodes are normally reported for the `Roster` resource, which removes them. Report
+        # the node here only if the program no longer declares any `Roster`.
         if olds and not any(one.wanted for one in preview.of(Roster.type_token)):
             yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
     elif olds is None or olds.server_id != news.server_id:
@@ -140,14 +160,22 @@ def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 
 
 def _announced(preview: Preview, urn: str, node: NodeInputs) -> Iterator[NodeStep]:
-    """Yield the change to this node that a resource logged during the preview, if there is one."""
+    """
+    Yield the `NodeStep` that the resource `urn` logged for `oxide plan` during the preview, applied
+    to `node`. Yield nothing if the resource logged no change.
+    """
     if (found := preview.facts.get(urn)) is not None:
         effect = Effect(found["effect"])
         yield NodeStep(node.cluster_name, node.node_name, node.role, found["change"], effect)
 
 
 def _autoscaled(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
-    """Yield a step for each outdated autoscaled node. These are known only from Hetzner."""
+    """
+    Yield a `NodeStep` for each autoscaled node that has an outdated config.
+
+    Autoscaled nodes are not in the state. The `AutoscaledPool` resource looks them up at Hetzner,
+    and logs their names during the preview.
+    """
     _, news = step.both(AutoscaledPoolProps)
     if news:
         change = f"has an old config{news.held and f'; waits ({news.held})'}"
@@ -163,6 +191,9 @@ READERS: Final[Mapping[str, Callable[[Preview, str, Step], Iterator[NodeStep]]]]
     KubernetesVersion.type_token: _kubernetes,
     AutoscaledPool.type_token: _autoscaled,
 }
-"""Maps each resource type that changes nodes to the function that extracts its steps."""
+"""
+Maps each resource type that changes nodes to the function that converts a preview step of that type
+to `NodeStep` objects.
+"""
 
 _GONE: Final = "removed from the cluster"

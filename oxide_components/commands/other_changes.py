@@ -1,4 +1,7 @@
-"""Descriptions of the changes in a preview that do not concern a node, in the user's terms."""
+"""
+Describes, for `oxide plan`, the planned changes to resources other than nodes, such as firewalls
+and Helm releases.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -29,13 +32,19 @@ _NOUNS: Final = {
     "hcloud:index/rdns:Rdns": "reverse DNS record",
     "hcloud:index/networkSubnet:NetworkSubnet": "subnet",
 }
-"""Display names by resource type. Oxide's other resources only order and guard changes."""
+"""
+The names that `oxide plan` shows for resource types. Most Oxide resource types are not listed and
+get no name, because they only sequence or validate other changes.
+"""
 
 _REPLACEMENTS: Final = ("create-replacement", "delete-replaced")
 
 
 def other_changes(changed: Mapping[str, Step]) -> list[str]:
-    """Describe steps, given by URN, as phrases such as "update firewall prod-worker"."""
+    """
+    Return a phrase such as "update firewall prod-worker" for each preview step in `changed`, which
+    is keyed by URN. Servers and Oxide's internal resources are left out.
+    """
     return list(dict.fromkeys(_phrases(changed)))
 
 
@@ -53,7 +62,10 @@ def _phrases(changed: Mapping[str, Step]) -> Iterator[str]:
 
 
 def _noun(kind: str) -> str:
-    """Return the noun for a resource type, or "" if the plan leaves the type out."""
+    """
+    Return the display name of a resource type, or "" if `oxide plan` does not list changes to
+    resources of that type.
+    """
     package, _, name = kind.split(":")
     if kind in _NOUNS:
         return _NOUNS[kind]
@@ -63,7 +75,12 @@ def _noun(kind: str) -> str:
 
 
 def _name(urn: str, step: Step) -> str:
-    """Return the object's name at Hetzner or in Kubernetes, or the user's name for it."""
+    """
+    Return the name that a resource has at Hetzner or in Kubernetes.
+
+    If that name is missing or unknown, return the Pulumi name for a resource that the user
+    declared, and "" for a resource inside an Oxide component.
+    """
     values = step.wanted or step.recorded
     metadata = values.get("metadata")
     name = metadata.get("name") if isinstance(metadata, Mapping) else values.get("name")

@@ -39,7 +39,10 @@ UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, the same as for `terraform plan -detailed-exitcode`."""
 
 _COMPANIONS: Final = {one.type_token for one in (Deletion, NodeConfig, Repairs, ServerTypes)}
-"""Resource types that only change together with a node or server, and so are not counted."""
+"""
+Oxide's helper resource types, which only change together with a node or server. The plan does not
+count their steps as changes.
+"""
 
 _IMAGE_MINUTES: Final = 2
 """Estimated minutes for building a Talos image."""
@@ -62,12 +65,21 @@ class Plan:
     others: Sequence[str] = ()
     """Changes to resources other than nodes."""
     monthly_price: Sequence[float | None] = ()
-    """The monthly cost now, and the lowest after the update, without VAT. None if unknown."""
+    """
+    Two monthly costs without VAT: the current cost, and the lowest possible cost after the update.
+    Each is None if unknown.
+    """
     highest_monthly_price: float | None = None
-    """The monthly cost with the most expensive fallback types and all autoscaled pools full."""
+    """
+    The highest possible monthly cost after the update: with the most expensive fallback server
+    types, and all autoscaled pools at their maximum size.
+    """
     currency: str = ""
     versions: Sequence[str] = ()
-    """Each cluster's configured versions, and the end of support for its Kubernetes version."""
+    """
+    One line per cluster with its configured Talos, Cilium and Kubernetes versions, and the date
+    when support for that Kubernetes version ends.
+    """
     notes: Sequence[str] = ()
     unknown: Sequence[str] = ()
     """Parts of the cluster that a refresh could not check, and that may have drifted."""
@@ -102,9 +114,11 @@ def plan_of(preview: Preview) -> Plan:
 
 
 def _is_change(step: Step) -> bool:
-    """Return whether a step is a change that users care about.
+    """
+    Return whether the plan counts a preview step as a change.
 
-    Updates of `ApiGate` and `Bootstrap` that only select another control plane are not.
+    An update of the `ApiGate` or `Bootstrap` resource usually only selects another control plane to
+    contact, so it counts only if a restore from an etcd snapshot is configured.
     """
     if step.op == "update" and step.kind in (ApiGate.type_token, Bootstrap.type_token):
         return bool(step.wanted.get("restore_from"))
@@ -134,9 +148,10 @@ def _amounts(
 
     def extra(node: NodeProps | None) -> float:
         """
-        Return the price of a node that the cost from the settings does not include.
+        Return the monthly price of a node that is not included in `costs`, or 0 for any other node.
 
-        Such a node is being removed, or belongs to a separate `WorkerPool`.
+        `costs` covers only the nodes in each cluster's settings. It omits nodes that are being
+        removed, and nodes of a separately declared `WorkerPool`.
         """
         if node is None or node.node_name in counted:
             return 0
@@ -208,7 +223,12 @@ def _rows(steps: Sequence[NodeStep]) -> Iterator[Sequence[str]]:
 def plan(
     pulumi: PulumiCli, *, markdown: bool, as_json: bool, detailed: bool, refresh: bool = False
 ) -> int:
-    """Print the plan. Return 1 if it failed or is incomplete, and 2 for changes if `detailed`."""
+    """
+    Print the plan, and return the exit code.
+
+    The code is 1 if the update would be rejected, or if `refresh` is set and a part of the cluster
+    could not be checked. It is 2 if there are changes and `detailed` is set. Otherwise it is 0.
+    """
     found = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
     if found.has_changes or not (found.refused or found.unknown):
         found = replace(found, obstacles=[*_obstacles(pulumi, found.nodes)])
@@ -220,10 +240,11 @@ def plan(
 
 def _refreshed(pulumi: PulumiCli) -> Plan:
     """
-    Return the plan after a refresh, and list the parts of the cluster that could not be checked.
+    Return the plan for `pulumi up --refresh`. Its field `unknown` lists the parts of the cluster
+    that could not be checked for drift.
 
-    A refresh treats an unreachable node as unchanged, so the cluster is also queried directly to
-    find such gaps.
+    A refresh silently treats an unreachable node as unchanged, so the cluster is also queried
+    directly to find out what is unreachable.
     """
     unknown, can_refresh = [], True
     for cluster in recorded_clusters(pulumi):
@@ -239,7 +260,10 @@ def _refreshed(pulumi: PulumiCli) -> Plan:
 
 
 def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
-    """Yield problems that a preview misses: another running update, PDBs and unmovable pods."""
+    """
+    Yield a message for each problem that a Pulumi preview does not detect: another update in
+    progress, PDBs that block a drain, and pods that cannot move to another node.
+    """
     try:
         state = exported(pulumi, "--show-secrets")
     except PulumiError as error:
@@ -265,8 +289,8 @@ def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Itera
     """
     Yield a message for each PDB that currently blocks the drain of some nodes.
 
-    `comes_back` maps the name of each drained node to true if it restarts, or to false if it is
-    removed.
+    `comes_back` has an entry for each node that the update drains. The value is true if the node is
+    then rebooted, and false if it is deleted or only drained.
     """
     budgets = api.items("/apis/policy/v1/poddisruptionbudgets") if comes_back else ()
     used_up = [one for one in budgets if not one.get("status", {}).get("disruptionsAllowed")]
@@ -282,7 +306,11 @@ def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Itera
 
 
 def _disrupted_pods(api: KubernetesApi, nodes: Iterable[str]) -> Iterator[str]:
-    """Yield messages about pods that are down during their node's restart, or are lost in it."""
+    """
+    Yield warnings about the pods on `nodes` that a reboot disrupts: pods that stay down during the
+    reboot because no other node can run them, and pods that are lost because they have no
+    controller.
+    """
     found = [placement(api, {node}, comes_back=True) for node in nodes]
     if pods := [str(pod) for one in found for pod in one.verdicts if pod.stays or pod.needs]:
         yield f"Down while their node restarts, because no other node can run them: {listed(pods)}"

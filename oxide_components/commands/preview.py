@@ -29,14 +29,16 @@ class Step:
     kind: str
     dependencies: Sequence[str]
     recorded: Mapping[str, Any]
-    """Properties in the state; empty for a new resource."""
+    """The resource's inputs and outputs in the state. Empty for a new resource."""
     wanted: Mapping[str, Any]
     """Inputs from the program. Empty for a resource that is being deleted."""
 
     def both(self, kind: type[_P]) -> tuple[_P | None, _P | None]:
-        """Return the old and new properties as instances of `kind`, or None where there are none.
+        """
+        Return the resource's old and new properties as instances of the dataclass `kind`.
 
-        The new properties can contain unknown values.
+        The old properties are None for a new resource, and the new properties are None for a
+        deleted one. The new properties can contain unknown values.
         """
         old, new = (load(kind, one) if one else None for one in (self.recorded, self.wanted))
         return old, new
@@ -51,11 +53,14 @@ class Preview:
     refusals: Sequence[str]
     """The preview's errors. If there are any, `steps` is incomplete."""
     said: Sequence[tuple[str, str]]
-    """The other diagnostics, as (URN, text). The URN may be empty."""
+    """The diagnostics that are not errors, as (URN, text). The URN may be empty."""
     warnings: Collection[str]
     """The texts of the diagnostics that are warnings."""
     facts: Mapping[str, Mapping[str, Any]]
-    """Extra plan data that resources logged, by URN. See `fact_text`."""
+    """
+    The structured data that Oxide's resources logged for `oxide plan` during the preview, by URN.
+    See `engine.progress.fact_text`.
+    """
 
     def of(self, kind: str) -> list[Step]:
         """Return the steps of all resources with the given type token."""
@@ -77,7 +82,8 @@ def read(text: str) -> Preview:
     """Parse the output of `pulumi preview --json`."""
     digest = json.loads(text)
     steps, refusals, said, warnings, facts = {}, [], [], set(), {}
-    # Sort deletions first, so that a replacement with the same URN overwrites them.
+    # A replaced resource has a delete step and a create step with the same URN. Process deletions
+    # first, so that the create step is the one that stays in `steps`.
     for one in sorted(digest.get("steps") or (), key=lambda one: "newState" in one):
         old, new = one.get("oldState") or {}, one.get("newState") or {}
         state = new or old
@@ -100,9 +106,12 @@ def read(text: str) -> Preview:
 
 
 def _moves_current(step: Step) -> bool:
-    """Return whether a firewall update only changes the IP for `adminCidrs: current`.
+    """
+    Return whether a step is a firewall update that only changes the IP address behind the entry
+    `current` in `adminCidrs`.
 
-    That is not counted as a change.
+    That entry stands for the public IP address of the machine that runs Pulumi. The plan does not
+    count such an update as a change.
     """
 
     def fixed(firewall: Mapping[str, Any]) -> object:

@@ -28,7 +28,7 @@ _SECRET_MARK: Final = "4dabf18193072939515e22adb298388d"
 
 @dataclass(frozen=True, kw_only=True)
 class RecordedNode:
-    """A node that the stack declares, as the state describes it."""
+    """One of the nodes that the stack declares, as read from the Pulumi state."""
 
     name: str
     role: str
@@ -38,12 +38,12 @@ class RecordedNode:
     has_server: bool
     """Whether the node's server is in the state."""
     wanted: WantedNode | None
-    """The node's desired state. None if no run has reached this node yet."""
+    """The node's desired state. None if no update has got as far as recording it in the state."""
     kubernetes_version: str
     held: Mapping[str, str]
     """
-    Maps a kind of drift, such as a Talos version, to the setting that pauses its correction, such
-    as `rollout.pause`.
+    The kinds of drift that are deliberately not corrected on this node, each mapped to the setting
+    that is responsible. An example is `{"Talos": "rollout.pause"}`.
     """
 
     @property
@@ -52,9 +52,11 @@ class RecordedNode:
 
 
 class RecordedCluster:
-    """One cluster as the stack's state describes it.
+    """
+    One cluster, as read from the stack's Pulumi state.
 
-    After a failed run, the stack outputs can be older than the resources.
+    The data comes from the resources as well as from the stack outputs, because a failed run
+    updates some resources but leaves the stack outputs unchanged.
     """
 
     def __init__(self, outputs: Mapping[str, Any], state: "_State") -> None:
@@ -63,7 +65,10 @@ class RecordedCluster:
         self.join: Mapping[str, Any] = outputs.get("join") or {}
         self.name: str = self.join.get("name") or next(iter(state.names), "")
         self.keyring = keyring_of(state.deployment, outputs)
-        """The cluster's rotated CAs. None if it has never rotated them."""
+        """
+        The CAs that resulted from the cluster's latest CA rotation, and the old CAs while they are
+        still in use. None if the cluster's CAs were never rotated.
+        """
         self._resources = list(_of_cluster(state, self.name))
         self.identity: Mapping[str, Any] = next(
             iter(self._properties("ClusterIdentity", "outputs")), {}
@@ -81,8 +86,10 @@ class RecordedCluster:
     @property
     def control_planes(self) -> list[Endpoint]:
         """
-        The control planes. If the stack has only a `WorkerPool`, they come from its `join`
-        argument.
+        The names and IP addresses of the control planes.
+
+        A stack that has only a `WorkerPool` declares no control planes. They are then taken from
+        the pool's `join` argument, which describes the cluster that the pool joins.
         """
         joined = (way for one in self.inputs("Roster") for way in one.get("control_planes") or ())
         return [
@@ -98,8 +105,8 @@ class RecordedCluster:
     @property
     def wait_conditions(self) -> list[WaitCondition]:
         """
-        The `rollout.waitFor` conditions. They come from the `Roster` resource, which a run updates
-        before any node.
+        The conditions of the `rollout.waitFor` setting. They are read from the `Roster` resource,
+        which has the newest value because a run updates it before any node.
         """
         rosters = self.inputs("Roster")[:1]
         return [
@@ -107,7 +114,10 @@ class RecordedCluster:
         ]
 
     def inputs(self, kind: str) -> list[dict[str, Any]]:
-        """Return the inputs of all resources of a type. Omit `oxide:index:` for Oxide's types."""
+        """
+        Return the inputs of each of this cluster's resources that has the type token `kind`. For
+        Oxide's own types, `kind` can omit the prefix `oxide:index:`.
+        """
         return self._properties(kind, "inputs")
 
     @property
@@ -176,8 +186,8 @@ class RecordedCluster:
             server_type=given["server_type"],
             fallback_types=given.get("fallback_types") or (),
             config=unpack(given.get("machine_configuration") or ""),
-            # Prefer the version in `ClusterIdentity`: after a failed run, the nodes that it did not
-            # reach still record the old version.
+            # Prefer the cluster-wide version in the `ClusterIdentity` resource. If a run failed
+            # before it updated this node, the node's own resource still has the old version.
             talos_version=self.identity.get("talos_version") or given["talos_version"],
             schematic_id=schematic,
             needs_schematic=schematic != (reached.get("schematic_id") or schematic),
@@ -189,7 +199,8 @@ class _State:
     """A stack's exported state, with secrets in plain text."""
 
     def __init__(self, pulumi: PulumiCli) -> None:
-        # Run both `pulumi` commands in parallel, because each can take a second.
+        # Read the stack's config and export its state in parallel, because each `pulumi` command
+        # can take a second.
         with ThreadPoolExecutor() as threads:
             account = threads.submit(stack_account, pulumi)
             self.deployment = exported(pulumi, "--show-secrets")
@@ -209,9 +220,10 @@ class _State:
 
     def unexported(self, name: str) -> RecordedCluster | None:
         """
-        Build a cluster from its resources, for a stack that does not export its outputs.
+        Build the `RecordedCluster` with this name from the resources in the state alone, without
+        using the stack outputs.
 
-        Return None if the resources have no credentials.
+        Return None if the resources do not contain both a kubeconfig and a talosconfig.
         """
         own = [one for one in self._ways_in if one["cluster_name"] == name]
         found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}
@@ -233,7 +245,9 @@ def recorded_cluster(pulumi: PulumiCli) -> RecordedCluster:
 
 
 def recorded_clusters(pulumi: PulumiCli) -> list[RecordedCluster]:
-    """Return all clusters in which the stack has nodes, whether or not it exports them."""
+    """
+    Return all clusters in which the stack has nodes, including clusters that have no stack outputs.
+    """
     state = _State(pulumi)
     return list(filter(None, map(state.unexported, state.names)))
 
@@ -247,7 +261,8 @@ def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
         if one.get("parent") in inside:
             inside.add(one["urn"])
         if _OWN in one["urn"] and not one.get("delete"):
-            # Also match by name: a separately declared pool is not a child of its cluster.
+            # Also match by the cluster name in the inputs or labels, because a separately declared
+            # worker pool is not a child of its cluster's component.
             label = (unwrapped(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
             is_named = name in (inputs.get("cluster_name"), label)
             if len(state.names) <= 1 or one["urn"] in inside or is_named:

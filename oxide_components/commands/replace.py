@@ -65,7 +65,8 @@ def _replace(pulumi: PulumiCli, request: Request) -> int:
         raise OxideError(f"The new server of {name} has not joined yet. Run `oxide recover`")
     if request.new_server:
         _refuse_sold_out(project, server.location.name, wanted, request)
-        # Preview first: after deleting the server, it is too late to find that the update fails.
+        # Run a preview before deleting the server. If the update that creates the new server would
+        # fail, the node must keep its old server.
         if pulumi.show("preview"):
             raise OxideError(f"The preview has failed, so {name} keeps its server")
     with on_terminal(), props.locked() as talosctl:

@@ -1,6 +1,8 @@
-"""Read a cluster's current credentials from the state during or after a CA rotation.
+"""
+Read a cluster's current credentials from the state during or after a CA rotation.
 
-The stack outputs are not enough, because a failed run does not update them.
+The credentials in the stack outputs can be outdated, because a run that fails during the rotation
+does not update the outputs.
 """
 
 import json
@@ -15,14 +17,21 @@ AUTHORITIES = "oxide:index:Authorities"
 
 
 def with_keyrings(pulumi: PulumiCli) -> dict[str, Any]:
-    """Export the stack's state. If a cluster has rotated its CAs, secrets are in plain text."""
+    """
+    Export the stack's state for use with `keyring_of`.
+
+    Secrets are decrypted only if a cluster in the stack has started a CA rotation, because only
+    then does the state hold rotated CAs to read.
+    """
     state = exported(pulumi)
     has_rotated = any(one["type"] == AUTHORITIES for one in resources_of(state))
     return exported(pulumi, "--show-secrets") if has_rotated else state
 
 
 def keyring_of(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Keyring | None:
-    """Return the rotated CAs of the cluster with these outputs, or None if it has none.
+    """
+    Return the `Keyring` of the cluster that has these stack outputs: its old and new CAs and client
+    certificates. Return None if the cluster's CAs were never rotated.
 
     The state must have been exported with `--show-secrets`.
     """
@@ -36,8 +45,10 @@ def keyring_of(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Keyring 
 
 def current_outputs(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> Mapping[str, Any]:
     """
-    Return a cluster's outputs, with a kubeconfig and talosconfig for the current step of its CA
-    rotation.
+    Return a cluster's stack outputs, with the kubeconfig and talosconfig updated to the
+    certificates that are valid at the current stage of its CA rotation.
+
+    If the cluster's CAs were never rotated, the outputs are returned unchanged.
     """
     if (keyring := keyring_of(state, outputs)) is None:
         return outputs

@@ -41,11 +41,11 @@ class PulumiCli:
 
     def show(self, *args: str) -> int:
         """Run `up`, `preview` or `refresh` in the user's terminal and return its exit code."""
-        # Ignore Ctrl-C here. Pulumi receives it too and exits cleanly, while `subprocess.run` would
-        # kill it and leave the stack locked.
+        # Ignore Ctrl-C in this process. Pulumi receives the signal too and exits cleanly. On a
+        # KeyboardInterrupt, `subprocess.run` would kill Pulumi and leave the stack locked.
         before = signal.signal(signal.SIGINT, lambda *_: None)
-        # Suppress the outputs: Pulumi prints them after the errors, and `nodes` can fill the
-        # screen.
+        # Suppress the stack outputs. Pulumi prints them after the errors, and the `nodes` output
+        # can push the errors off the screen.
         command = [self._executable, *args, "--suppress-outputs", *self._stack]
         try:
             return subprocess.run(command, check=False).returncode
@@ -90,7 +90,10 @@ class PulumiCli:
 
 
 def for_stack(advice: str, stack: str | None) -> str:
-    """Add `--stack` to the commands in a message, so that they act on this stack when pasted."""
+    """
+    Add `--stack <stack>` to the `pulumi` and `oxide` commands that the message `advice` suggests,
+    so that they act on the right stack when a user copies them.
+    """
     commands = r"(`pulumi config set|`pulumi up|`oxide recover|`oxide replace|`oxide diagnose|\$\(bin/oxide access)"
     return re.sub(commands, rf"\1 --stack {stack}", advice) if stack else advice
 
@@ -98,9 +101,12 @@ def for_stack(advice: str, stack: str | None) -> str:
 def outputs_of(
     exported: Mapping[str, Any], cluster: str | None, needed: Sequence[str]
 ) -> dict[str, Any]:
-    """Return one cluster's outputs, whether exported at the top level or under a name.
+    """
+    Return one cluster's outputs from `exported`, which holds all outputs of the stack.
 
-    `cluster` is the export's name or the cluster's name. If None, the stack must have only one.
+    A program can export a cluster's outputs at the top level, or as a mapping under one name. They
+    are recognized by having all keys in `needed`. `cluster` selects a cluster by the name of that
+    export or by the cluster's name. If it is None, the stack must have only one cluster.
     """
     missing = [name for name in needed if name not in exported]
     alone = [] if missing else [exported]
@@ -146,7 +152,10 @@ def resources_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 
 def identities_of(deployment: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Return the `ClusterIdentity` resource of each cluster in an exported state."""
+    """
+    Return the `ClusterIdentity` resources in an exported state. Each of them records the UID,
+    versions and immutable settings of one cluster.
+    """
     return [one for one in resources_of(deployment) if one["type"] == "oxide:index:ClusterIdentity"]
 
 

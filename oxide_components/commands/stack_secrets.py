@@ -1,4 +1,4 @@
-"""The values that a stack's configuration stores as secrets."""
+"""Reads the secret values in a stack's configuration, so that `oxide config` can mask them."""
 
 import json
 import re
@@ -15,21 +15,25 @@ from .stack import PulumiCli
 
 @dataclass(frozen=True, repr=False)
 class StackSecrets:
-    """The string values of those config keys that contain at least one secret."""
+    """
+    The strings in the secret keys of a stack's configuration, split into encrypted and unencrypted
+    ones. A key with an object value counts as secret if any value inside it is encrypted.
+    """
 
     encrypted: frozenset[str]
     plain: frozenset[str]
     """
-    The unencrypted strings under those keys. A program cannot tell them from the encrypted ones,
-    because Pulumi marks only whole keys as secret.
+    The unencrypted strings inside config objects that also contain encrypted values. A Pulumi
+    program cannot tell the two apart, because Pulumi marks only whole config keys as secret.
     """
 
     def with_marked(self, marked: Iterable[str]) -> frozenset[str]:
         """
-        Return the encrypted strings, plus the strings in `marked` that are not stored in plain
-        text.
+        Return all strings that must be masked.
 
-        `marked` are the strings that the program treats as secret.
+        `marked` holds the strings that the program treats as secret. They are added to the
+        encrypted strings, except for those that the stack's configuration stores unencrypted
+        anyway.
         """
         plain = {*self.plain, *map(patch_text, self.plain)}
         return self.encrypted.union(one for one in marked if one not in plain)
@@ -41,7 +45,8 @@ def stack_secrets(pulumi: PulumiCli) -> StackSecrets:
     secret = {key: entry for key, entry in entries.items() if entry.get("secret")}
     objects = {key: entry["objectValue"] for key, entry in secret.items() if "objectValue" in entry}
     encrypted = {entry["value"] for key, entry in secret.items() if key not in objects}
-    # The JSON form does not say which values of an object are encrypted. The table masks them.
+    # `pulumi config --json` does not say which values inside an object are encrypted. The table
+    # that plain `pulumi config` prints masks exactly those values, so compare the two.
     table = pulumi.read("config") if objects else ""
     for key, value in objects.items():
         encrypted.update(_differing(value, _row(table, key)))
@@ -49,11 +54,14 @@ def stack_secrets(pulumi: PulumiCli) -> StackSecrets:
 
 
 def _row(table: str, key: str) -> Any:
-    """Parse an object from the `pulumi config` table, where its secrets are masked.
-
-    Return None if it is not found. All its values are then treated as secret.
     """
-    # The table leaves out the namespace of the project.
+    Return the object value of `key`, parsed from the table that `pulumi config` prints. Encrypted
+    values inside the object are masked there.
+
+    Return None if the table has no such object. The caller then treats all values of the object as
+    secret.
+    """
+    # The table shows the project's own keys without the `<project>:` prefix.
     for name in (key, key.partition(":")[2]):
         if row := re.search(rf"^{re.escape(name)} +(.*)$", table, re.MULTILINE):
             with suppress(ValueError):

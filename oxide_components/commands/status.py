@@ -27,7 +27,10 @@ _NOT_APPLICABLE: Final = "-"
 
 
 def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
-    """Print the status. Return 0 if the cluster is known to be healthy."""
+    """
+    Print the cluster's status. Return the exit code: 0 if the cluster is known to be healthy,
+    otherwise 1.
+    """
     cluster = recorded_cluster(pulumi)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     found = findings(survey)
@@ -37,7 +40,10 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
 
 
 def _data(survey: Survey, found: list[Finding]) -> dict[str, Any]:
-    """Return the status in the form that `--json` prints. None means unknown."""
+    """
+    Return the cluster's status as the dictionary that `--json` prints. A value of None in it means
+    that the value is unknown.
+    """
     cluster, components = survey.cluster, survey.components
     configs = credentials_of(cluster)
     ends = {name: client_expiry(config) for name, config in configs.items()}
@@ -64,7 +70,8 @@ def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
     seen, own, server, node = report.observed, report.recorded, report.server, report.observed.node
     prices = survey.catalogue.prices if survey.catalogue else {}
     is_compared = report.steps is not None and seen.is_registered is not None
-    # For nodes that the stack does not declare, use the kubelet's report: Talos is not queried.
+    # For a node that the stack does not declare, take the Talos version from its Kubernetes Node
+    # object, because its Talos API is not queried while it is Ready.
     reported = node.talos_version if node and not own else None
     return {
         "name": report.name,
@@ -96,9 +103,11 @@ def _cost(catalogue: Catalogue | None) -> dict[str, Any] | None:
 
 
 def _support(survey: Survey) -> dict[str, Any]:
-    """Return the oldest running Kubernetes minor version and the date when its support ends.
+    """
+    Return the oldest Kubernetes minor version that a kubelet runs, and the date when its support
+    ends.
 
-    If no node is known, use the desired version.
+    If no Node object could be read, use the desired Kubernetes version from the state.
     """
     running = [one.observed.node.kubelet_version[1:] for one in survey.nodes if one.observed.node]
     texts = running or [survey.cluster.identity.get("kubernetes_version", "")]

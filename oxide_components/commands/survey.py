@@ -40,7 +40,10 @@ _AFTER_ANSWER: Final = 10.0
 
 
 class Topic(StrEnum):
-    """The subjects that are checked in a cluster, in addition to the stack's state."""
+    """
+    The aspects of a running cluster that `Survey` checks. The values are the names that users see
+    in the lists of completed and failed checks.
+    """
 
     SERVERS = "servers"
     PRICES = "prices and stock"
@@ -60,10 +63,12 @@ def brief_timeout(nodes: int) -> float:
 
 
 class Survey:
-    """A read-only snapshot of a cluster, collected from Hetzner, Kubernetes, Talos and etcd.
+    """
+    A read-only snapshot of a cluster, collected from Hetzner, Kubernetes, Talos and etcd.
 
-    All sources are queried in parallel. If one does not respond within `timeout` seconds, its
-    attribute is None and `unknown` has the reason.
+    The constructor queries all these sources in parallel. If a source does not respond within
+    `timeout` seconds, the attributes that depend on it stay None, and `unknown` maps each affected
+    `Topic` to the reason.
     """
 
     def __init__(self, cluster: RecordedCluster, timeout: float) -> None:
@@ -73,7 +78,10 @@ class Survey:
         self.catalogue: Catalogue | None = None
         self.hetzner_error: Exception | None = None
         self.api_errors: dict[str, str | None] = {}
-        """The error of each Kubernetes API endpoint, or None for one that is ready."""
+        """
+        Maps the URL of each Kubernetes API endpoint to the reason why it is not ready, or to None
+        if it is ready.
+        """
         self.components: list[Component] | None = None
         self.budgets: list[dict[str, Any]] | None = None
         self.backups: Backups | None = None
@@ -82,7 +90,10 @@ class Survey:
         self.topics = [one for one in Topic if one != Topic.CONDITIONS or self._conditions]
         self.may_have_etcd_data = True
         self.refused_address: str | None = None
-        """This machine's IP address, if the cluster is unreachable and `adminCidrs` lacks it."""
+        """
+        This machine's public IP address, if the cluster is unreachable and `adminCidrs` does not
+        include that address. Otherwise None.
+        """
         self.nodes: list[NodeReport] = []
         self._probes: list[Future[str]] = []
         self._calls: list[Future[Any]] = []
@@ -96,8 +107,8 @@ class Survey:
         """
         Whether this machine can reach a control plane or node directly.
 
-        A response from the load balancer does not count, because it may be open to all IP
-        addresses.
+        A response from the API load balancer does not count. The load balancer may be open to all
+        IP addresses, so it does not show that the nodes' firewall allows this machine.
         """
         own = {one.public_address for one in self.cluster.control_planes}
         serving = (server for server, error in list(self.api_errors.items()) if not error)
@@ -117,7 +128,9 @@ class Survey:
             TimedTalosctl(talosconfig, self._left()) as patient,
         ):
             kubernetes = self._submit(self._ask_kubernetes)
-            # Wait briefly for Hetzner and Kubernetes, to learn which nodes are worth querying.
+            # Wait briefly for Hetzner and Kubernetes. Their responses show which nodes are stopped
+            # and need not be queried through Talos, and which are Ready and can be queried
+            # together.
             hints: list[Future[Any]] = [servers, kubernetes]
             wait(hints, self._timeout / 3)
             self._list_nodes(*(_if_done(one) for one in hints))
@@ -170,7 +183,13 @@ class Survey:
         return servers
 
     def _ask_kubernetes(self) -> tuple[KubernetesApi, list[KubeNode]] | None:
-        """List the nodes through the first ready API server, and start all other requests."""
+        """
+        Return a client for the first API server that is ready, and the Node objects. Return None if
+        they cannot be listed.
+
+        Also start the queries for workloads, PDBs, backups and `rollout.waitFor` conditions in the
+        background.
+        """
         kubeconfig = self.cluster.outputs["kubeconfig"]
         quick = TimedApi(kubeconfig, self._timeout)
 
@@ -212,7 +231,10 @@ class Survey:
     def _list_nodes(
         self, servers: Servers | None, kubernetes: tuple[KubernetesApi, list[KubeNode]] | None
     ) -> None:
-        """Create or update a report for each node in the state, at Hetzner or in Kubernetes."""
+        """
+        Create or update a `NodeReport` for each node that is in the state, has a server at Hetzner,
+        or has a Node object in Kubernetes.
+        """
         recorded = {one.name: one for one in self.cluster.nodes}
         at_hetzner = servers.by_node if servers and not servers.is_elsewhere else None
         objects = {one.name: one for one in kubernetes[1]} if kubernetes else None
@@ -222,7 +244,8 @@ class Survey:
             seen = Observed(name=name, is_control_plane=bool(own and own.is_control_plane))
             report = reports.setdefault(name, NodeReport(observed=seen, recorded=own))
             report.server = at_hetzner.get(name) if at_hetzner else None
-            # An undeclared node without a server is not marked as gone: it may run outside Hetzner.
+            # Mark a missing server as gone only if the stack declares the node. Any other node may
+            # run outside Hetzner.
             if report.server or (own and at_hetzner is not None):
                 report.observed = report.observed.with_server(report.server)
             if report.is_stopped and seen.is_control_plane:

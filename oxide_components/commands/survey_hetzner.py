@@ -49,7 +49,7 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
         by_node={
             name: one
             for name, one in servers.result().items()
-            # Filter by cluster, because the view covers all clusters of the stack.
+            # `view` has the servers of all clusters in the stack. Keep only those of this cluster.
             if name in cluster.server_ids or one.labels.get(LABEL_CLUSTER) == cluster.name
         },
         images={key: one.status if one else "gone" for key, one in zip(ids, images, strict=True)},

@@ -27,18 +27,30 @@ _PROCESSES: Final = 16
 
 @dataclass(kw_only=True)
 class NodeReport:
-    """The collected state of one node or server."""
+    """
+    Everything that the state, Hetzner, Kubernetes and Talos report about one node. It can also
+    describe a server that has not joined the cluster.
+    """
 
     observed: Observed
     recorded: RecordedNode | None = None
-    """The node in the state. None for autoscaled and removed nodes, and those of other stacks."""
+    """
+    The node as the Pulumi state describes it. None if the stack does not declare the node, because
+    it is autoscaled, was removed from the settings, or belongs to another stack.
+    """
     server: Any | None = None
     unhealthy: str | None = None
-    """The reason why the node fails the health check of rolling updates, if it does."""
+    """
+    The reason why the node fails the health check that rolling updates use. None if it passes or
+    was not checked.
+    """
     is_healthy: bool | None = None
     etcd_reason: str = ""
     given_up: dict[str, str] = field(default_factory=dict)
-    """The last event of each service that Talos has stopped retrying, by service name."""
+    """
+    The Talos services on the node that have failed and that Talos no longer restarts. Maps each
+    service name to the service's last event message.
+    """
 
     @property
     def name(self) -> str:
@@ -70,7 +82,10 @@ class NodeReport:
 
     @cached_property
     def drift(self) -> dict[str, str]:
-        """A description of each known difference from the desired state, by kind of drift."""
+        """
+        The known differences between the node and its desired state. Maps the kind of difference,
+        such as "Talos" or "config", to a description for the user.
+        """
         seen, wanted, found = self.observed, self.recorded and self.recorded.wanted, {}
         if not (self.recorded and wanted):
             return {}
@@ -95,22 +110,33 @@ class NodeReport:
 @dataclass(frozen=True, kw_only=True)
 class NodeSurvey:
     """
-    Adds data from Talos and etcd to node reports. It uses three talosctl clients with different
-    deadlines.
+    Queries Talos and etcd on the nodes, and adds the results to their `NodeReport` objects. It uses
+    three talosctl clients with different deadlines.
     """
 
     quick: Talosctl
-    """The client for the first call to a node, which may be down or blocked by a firewall."""
+    """
+    The client with the shortest deadline. It makes the first call to each node, which may be down
+    or blocked by a firewall.
+    """
     retry: Talosctl
-    """The client for retrying a Ready node on its own, after a call to several nodes has failed."""
+    """
+    The client with a longer deadline that queries Ready nodes one by one, after a single call to a
+    group of them has failed.
+    """
     patient: Talosctl
-    """The client for further calls to a node that has already responded."""
+    """
+    The client for further calls to a node that has already responded. Its deadline leaves extra
+    time for these calls.
+    """
     control_planes: Sequence[Endpoint]
 
     def ask_talos(self, reports: Sequence[NodeReport], *, is_reachable: bool) -> None:
-        """Query Talos on all running nodes, and update their reports.
+        """
+        Query the Talos API of the running nodes, and update their `reports` in place.
 
-        Set `is_reachable` if the firewall is known to allow this machine.
+        Pass `is_reachable=True` if the firewall is known to allow this machine. Ready nodes are
+        then queried in groups instead of one by one.
         """
         asked = [one for one in reports if one.address and not one.is_stopped]
         ready = [one for one in asked if one.is_ready and one.recorded and is_reachable]
@@ -169,9 +195,12 @@ class NodeSurvey:
 
 
 def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collection[str]) -> None:
-    """Run the rolling update's health check on each node, and update its report.
+    """
+    Run the health check that rolling updates use on each node, and store the result in the node's
+    report.
 
-    `skipped` names the control planes whose API server is not ready.
+    `skipped` names the control planes whose API server is not ready. They are not checked while
+    their Node objects are Ready.
     """
 
     def check(report: NodeReport) -> None:

@@ -16,13 +16,21 @@ RELEASE: Final = "Helm release"
 
 @dataclass(frozen=True, kw_only=True)
 class Component:
-    """The status of a workload of Cilium or an add-on, or a missing object of their releases."""
+    """
+    The status of one Kubernetes workload that belongs to Cilium or an add-on, such as a DaemonSet.
+
+    With `exists` set to false, it instead describes a missing Helm release or a missing object of
+    any kind.
+    """
 
     kind: str
     name: str
     namespace: str = NAMESPACE
     release: str = ""
-    """The Helm release. Empty for an object that Pulumi manages directly."""
+    """
+    The name of the Helm release that the object belongs to. Empty for an object that Pulumi manages
+    directly.
+    """
     exists: bool = False
     ready: int = 0
     desired: int = 0
@@ -97,7 +105,8 @@ def _failure(jobs: Sequence[Mapping[str, Any]], pods: Sequence[Mapping[str, Any]
     if last is None or last["status"].get("succeeded"):
         return ""
     reasons = [condition.get("message", "") for condition in last["status"].get("conditions", ())]
-    # Check the conditions too: a job that exceeded its deadline has no pod left.
+    # The Job's conditions also count as a sign of failure, because a Job that exceeded its deadline
+    # has no failed pod left.
     if not last["status"].get("failed") and not reasons:
         return ""
     for pod in pods:

@@ -22,7 +22,10 @@ def wrapped(text: str, indent: int = 2) -> str:
 
 
 def columns(rows: Sequence[Sequence[str]], width: int | None = None) -> Iterator[str]:
-    """Yield the lines of a table. If it is too wide, the cells of the widest columns wrap."""
+    """
+    Yield the lines of a table with aligned columns. If the table is wider than `width`, or by
+    default the terminal, the text in its widest columns is wrapped.
+    """
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     while sum(widths) + 2 * (len(widths) - 1) > max(width or _terminal_width(), _NARROWEST):
         widths[widths.index(max(widths))] -= 1

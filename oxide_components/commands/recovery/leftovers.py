@@ -17,7 +17,10 @@ from oxide_components.settings.schema.settings import BackupSettings
 
 
 def remove_leftovers(deployment: Mapping[str, Any], *, quietly: bool = False) -> None:
-    """Delete the temporary files of earlier runs. `deployment` has its secrets in plain text."""
+    """
+    Delete the temporary files that earlier runs have left on this machine. `deployment` is the
+    stack's state, exported with `--show-secrets`.
+    """
     inputs = (one.get("inputs") or {} for one in resources_of(deployment))
     named = (one.get("etcd_snapshot_directory") for one in inputs)
     parents = {tempfile.gettempdir(), ".", BackupSettings().directory}
@@ -31,9 +34,12 @@ def remove_leftovers(deployment: Mapping[str, Any], *, quietly: bool = False) ->
 
 
 def _remove_credentials(state: str) -> list[Path]:
-    """Delete the temporary credential files of this stack's clusters.
+    """
+    Delete the temporary kubeconfig and talosconfig files of this stack's clusters, and return their
+    paths. `state` is the exported state as JSON.
 
-    Files of other clusters are kept: they have no lock, and may be in use.
+    Files of other clusters are kept. These files are not locked while in use, so a run on another
+    stack may still need them.
     """
     temporary, removed = Path(tempfile.gettempdir()), []
     # Pulumi's Kubernetes provider leaves a kubeconfig file behind in each run.
@@ -42,7 +48,7 @@ def _remove_credentials(state: str) -> list[Path]:
             if re.fullmatch("kubeconfig[0-9]{6,}", file.name) and _belongs_to(state, file):
                 file.unlink()
                 removed.append(file)
-    # Releases up to 0.3.0 left these when they were killed.
+    # Oxide 0.3.0 and older left these directories behind when a run was killed.
     for file in temporary.glob(f"oxide-{'[a-z0-9_]' * 8}/talosconfig"):
         with suppress(OSError):
             names = os.listdir(file.parent)

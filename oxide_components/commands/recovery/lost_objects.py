@@ -39,8 +39,13 @@ class View:
 
     @cached_property
     def is_elsewhere(self) -> bool:
-        """Whether the project has none of the state's resources, which suggests a wrong token."""
-        # Match by ID, because labels can be removed. The first listing nearly always has a match.
+        """
+        Whether none of the resources in the state exist in the Hetzner project. That suggests that
+        the token belongs to a different project.
+        """
+        # Match by ID, because users can remove labels. The search stops at the first match, which
+        # is nearly always among the first resource type, so it rarely needs to list the other
+        # types.
         return bool(self._expected) and self._expected.isdisjoint(key for key, _ in self._listed())
 
     @cached_property
@@ -51,7 +56,8 @@ class View:
     @cached_property
     def _labelled(self) -> dict[Key, Any]:
         """
-        The resources with the cluster's label, except for autoscaled servers and image builders.
+        The Hetzner resources that have the cluster's label, except for autoscaled servers and the
+        temporary servers that build Talos images.
         """
         more = f"!{naming.NODE_GROUP_LABEL},!{naming.LABEL_IMAGE}"
         selectors = (f"{LABEL_CLUSTER}={name},{more}" for name in self._names)
@@ -65,18 +71,20 @@ class View:
     @property
     def unrecorded(self) -> dict[Key, Any]:
         """
-        The resources with the cluster's label that are not in the state.
+        The Hetzner resources that have the cluster's label but are not in the state.
 
-        They may belong to a pool in another program.
+        They may belong to a worker pool that another Pulumi program manages.
         """
         return {key: found for key, found in self._labelled.items() if key not in self._recorded}
 
     def lost(self, planned: Sequence[PendingCreate]) -> dict[str, str]:
         """
-        Return the IDs, by URN, of planned resources that already exist and belong to this cluster.
+        Find out which of the resources that Pulumi plans to create already exist at Hetzner and
+        belong to this cluster. Return their IDs by URN.
 
-        Another cluster may have the same name, so a resource must have the cluster's uid. One from
-        an earlier release has no uid, and must be connected to a resource in the state instead.
+        Another cluster may have the same name, so an existing resource must have this cluster's
+        `cluster-uid` label. Resources from earlier releases of Oxide lack that label. They must
+        instead be attached, directly or indirectly, to a resource that is in the state.
         """
         ours = self._connected()
 
@@ -99,16 +107,20 @@ class View:
 
     def public_net_for(self, inputs: Mapping[str, Any]) -> Any | None:
         """
-        Return the `public_net` of the server that a primary IP belongs to, given the IP's inputs.
+        Given the inputs of a `PrimaryIp` resource, return the current public network settings
+        (`public_net`) of the control plane server for which the IP was created.
 
-        The IP's labels identify a control plane. Return None if the state has no server for it, or
-        if the server has no primary IPv4 address.
+        The control plane is identified by the labels in `inputs`. Return None if its server is not
+        in the state, or has no primary IPv4 address.
         """
         server = self._recorded_server(naming.node_name("", inputs.get("labels") or {}))
         return server.public_net if server and server.public_net.primary_ipv4 else None
 
     def moved_addresses(self) -> dict[str, str]:
-        """Map each control plane's recorded public IP address to its current one, if it changed."""
+        """
+        Return a mapping from old to new public IP address, for each control plane whose address at
+        Hetzner differs from the one in the state.
+        """
         moved = {}
         for node in self._nodes:
             server = self._recorded_server(node.get("node_name", ""))
@@ -128,8 +140,11 @@ class View:
 
     def _connected(self) -> set[Key]:
         """
-        Return the resources that are in the state and have the cluster's label, plus all that are
-        attached to them, directly or indirectly.
+        Return the (type, ID) of each Hetzner resource that is known to belong to this cluster.
+
+        These are the resources that are in the state and have the cluster's label, plus all
+        resources that are attached to them directly or indirectly, as a server is attached to its
+        network and firewalls.
         """
         groups = [{key, *_needs(*key, found)} for key, found in self._labelled.items()]
         ours = self._expected & self._labelled.keys()
@@ -146,7 +161,8 @@ def _recorded_servers(
     """Return the server IDs in the state, by node name."""
     ids = {one.get("urn"): str(one["id"]) for one in resources if one["type"] == SERVER}
     return {
-        # Prefer the server resource's ID: an interrupted run may have replaced the node's server.
+        # Prefer the ID of the hcloud server resource to the ID that the `Node` resource recorded.
+        # An interrupted run may have replaced the server without updating the `Node`.
         str(node["node_name"]): ids.get(node.get("server_urn", ""), str(node.get("server_id")))
         for node in nodes
         if node.get("node_name")

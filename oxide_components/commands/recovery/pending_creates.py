@@ -40,10 +40,16 @@ _ROLE: Final = (
     LABEL_INDEX,
     naming.LABEL_GENERATION,
 )
-"""The labels that identify a resource within its cluster."""
+"""
+The keys of the Hetzner labels that together identify a resource: its cluster, role, pool, index and
+pool generation (the `g2` in the server name `prod-worker-g2-1`).
+"""
 
 SAFE_TO_RECREATE: Final = frozenset({"hcloud:index/rdns:Rdns"})
-"""The Pulumi types that are safe to create again, because their creation only sets a value."""
+"""
+The Pulumi resource types that need no import after an interrupted create. Creating such a resource
+only sets a value at Hetzner, so it is safe to repeat.
+"""
 
 
 def pending_resources(deployment: Mapping[str, Any]) -> list[Mapping[str, Any]]:
@@ -56,11 +62,16 @@ def existing_ids(
     pending: Sequence[PendingCreate], client: Client, recorded: Collection[Key] = ()
 ) -> dict[str, str]:
     """
-    Return the provider IDs, by URN, of the pending resources that exist at Hetzner.
+    Find out which of the interrupted creates in `pending` did create a resource at Hetzner. Return
+    the IDs of those resources by URN.
 
-    A named resource must have its planned uid label, or the cluster label if an earlier release
-    created it. Resources of other clusters, and those already `recorded` in the state, are never
-    adopted. A sub-resource, such as a subnet, belongs to the cluster that owns its parent.
+    A top-level resource, such as a server, must have the `cluster-uid` label from its inputs. If
+    its inputs come from an earlier release and have no such label, it must have the cluster name
+    label instead. Resources of other clusters are never returned, nor are those in `recorded`,
+    which are already in the state.
+
+    A sub-resource, such as a subnet, is looked up in its parent, and belongs to the cluster that
+    owns the parent.
     """
     parts = {one.urn: _part_id(one, client) for one in pending if one.type in PARTS}
     wholes, found = [], dict[Key, Any]()
@@ -81,10 +92,12 @@ def matched(
     is_own: Callable[[PendingCreate, Key], bool] = lambda *_: True,
 ) -> dict[str, str]:
     """
-    Match planned resources with existing ones, and return the IDs by URN.
+    Match the `planned` resources with the existing Hetzner resources in `found`. Return the Hetzner
+    IDs by URN.
 
-    Users can rename resources, so the labels must agree. The name decides only between resources
-    with the same labels, such as a pool's placement groups.
+    Resources are matched by their labels, because users can rename them. The name decides only
+    between resources with the same labels, such as a pool's placement groups. `is_own` can reject a
+    match.
     """
     left, result = dict(found), dict[str, str]()
     for fits in (_is_named, _is_alike):
@@ -101,7 +114,10 @@ def matched(
 
 
 def _is_named(one: PendingCreate, found: Any) -> bool:
-    """Return whether a resource has the planned name and no conflicting label."""
+    """
+    Return whether the Hetzner resource `found` has the name that `one` was to be created with, and
+    none of its identifying labels has a different value.
+    """
     wanted, labels = one.labels, found.labels or {}
     return found.name == one.inputs.get("name") and all(
         labels.get(key) in (None, wanted.get(key)) for key in _ROLE
@@ -110,7 +126,8 @@ def _is_named(one: PendingCreate, found: Any) -> bool:
 
 def _is_alike(one: PendingCreate, found: Any) -> bool:
     wanted, labels = one.labels, found.labels or {}
-    # Without an index label, a server could be any member of its pool.
+    # Match a server by labels only if they include its index. The other labels are the same for all
+    # servers of a pool.
     return (one.type != SERVER or LABEL_INDEX in wanted) and all(
         labels.get(key) == wanted.get(key) for key in _ROLE
     )
@@ -146,8 +163,9 @@ def _load_balancer_network(balancer: Any, inputs: Mapping[str, Any]) -> str | No
     network_id = int(str(inputs.get("networkId") or inputs["subnetId"]).split("-")[0])
     if network_id not in [net.network.id for net in balancer.private_net or [] if net.network]:
         return None
-    # Enable or disable the public interface here. The provider does that only when it creates the
-    # attachment, and the run may have been killed in between.
+    # Enable or disable the load balancer's public interface here. The hcloud provider does that
+    # only while it creates the network attachment, and the run may have been killed after the
+    # attachment but before that step.
     wanted = inputs.get("enablePublicInterface", True)
     if balancer.public_net and balancer.public_net.enabled != wanted:
         switch = balancer.enable_public_interface if wanted else balancer.disable_public_interface
@@ -175,6 +193,9 @@ PARTS: Final[Mapping[str, Callable[[Any, Mapping[str, Any]], str | None]]] = {
     "hcloud:index/loadBalancerTarget:LoadBalancerTarget": _load_balancer_target,
 }
 """
-Lookup functions for sub-resources, such as subnets, by Pulumi type. Each returns the sub-resource's
-ID if it exists in its parent, in the format of terraform-provider-hcloud.
+Lookup functions for sub-resources, such as subnets, by Pulumi type.
+
+Each function takes the parent network or load balancer, and the sub-resource's inputs. It returns
+the sub-resource's ID in the format that terraform-provider-hcloud uses, or None if the sub-resource
+does not exist.
 """

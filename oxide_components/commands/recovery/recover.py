@@ -1,10 +1,14 @@
-"""`oxide recover`: repair the state after a killed `pulumi up`, and import lost objects.
+"""
+`oxide recover`: repair the state after a killed `pulumi up`, and import Hetzner objects that are
+missing from it.
 
-A killed run leaves a lock and pending creates in the state. Their objects may exist at Hetzner, so
-a plain `pulumi up` would fail on duplicate names. The same happens after `pulumi state delete`, or
-a refresh that did not see them. This command stops orphaned provider plugins, releases the lock,
-imports the objects that exist, drops the other pending creates, and runs `pulumi refresh` and
-`pulumi up`.
+A killed run leaves the stack locked, and leaves pending create operations in the state. The objects
+that it was creating may exist at Hetzner, so a plain `pulumi up` would fail on duplicate names. The
+same failure occurs if `pulumi state delete` or a refresh has removed existing objects from the
+state.
+
+This command stops orphaned provider plugins, releases the lock, imports the objects that exist,
+drops the remaining pending creates, and runs `pulumi refresh` and `pulumi up`.
 """
 
 import contextlib
@@ -41,7 +45,10 @@ from .lost_objects import View
 from .pending_creates import SAFE_TO_RECREATE, PendingCreate, existing_ids, pending_resources
 
 RESTART_TIMEOUT = 600.0
-"""Seconds to wait for a control plane that a killed run restarted, including image pulls."""
+"""
+Seconds to wait for the Kubernetes API after a killed run. The run may have restarted a control
+plane, which then also has to pull images.
+"""
 
 API_TIMEOUT = 20.0
 """Seconds to wait for the Kubernetes API if the state shows no interrupted operation."""
@@ -49,7 +56,10 @@ API_TIMEOUT = 20.0
 _HCLOUD_PREFIX = "hcloud:index/"
 
 _NEVER_RETURNED = frozenset({"userData", "sshKeys"})
-"""Inputs that Hetzner never returns. Importing them would cause a diff that replaces the server."""
+"""
+The server inputs that the Hetzner API never returns. They are left out of an imported server,
+because they would cause a diff that replaces it.
+"""
 
 _IPV4 = re.compile(r"\d+(?:\.\d+){3}")
 
@@ -82,8 +92,8 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     # `pulumi cancel` fails if there is no lock, which is fine.
     with contextlib.suppress(OxideError):
         pulumi.read("cancel", "--yes")
-    # Export secrets in plain text to read the tokens and kubeconfig. The import encrypts them
-    # again.
+    # Export the state with secrets in plain text, to read the tokens and the kubeconfig.
+    # `pulumi stack import` encrypts them again.
     deployment = exported(pulumi, "--show-secrets")
     remove_leftovers(deployment)
     accounts = Accounts(pulumi, deployment)
@@ -100,8 +110,8 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
     yes = ["--yes"] if confirmed else []
     unseen = ["--skip-preview"] if confirmed else []
     code = pulumi.show("refresh", *yes, *unseen, "--clear-pending-creates", *left_out)
-    # Do not skip this preview: it rejects unsafe changes, such as new control planes for an etcd
-    # without quorum.
+    # Never skip the preview of this update. It rejects unsafe changes, such as adding control
+    # planes while etcd has no quorum.
     code = code or pulumi.show("up", *yes)
     # The refresh and the update have left temporary kubeconfig files too.
     remove_leftovers(deployment, quietly=True)
@@ -115,7 +125,11 @@ def recover(pulumi: PulumiCli, *, confirmed: bool) -> int:
 
 
 def _refuse_other_projects(pulumi: PulumiCli) -> None:
-    """Raise if a token belongs to another project, because a refresh would empty the state."""
+    """
+    Raise OxideError if a Hetzner token seems to belong to a different project than the stack's
+    resources. A refresh with that token would find none of them, and remove them all from the
+    state.
+    """
     deployment = exported(pulumi, "--show-secrets")
     accounts = Accounts(pulumi, deployment)
     for account in accounts.by_provider:
@@ -135,8 +149,9 @@ def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) 
     resources = accounts.resources_in(account, pending_resources(deployment))
     for resource in resources:
         if resource["type"] == ServerTypes.type_token:
-            # Delete the temporary servers with which this resource tested the stock. They are not
-            # in the state, and the user may have removed the pool since.
+            # `ServerTypes` creates temporary servers to test which server types are available.
+            # Delete them now: they are not in the state, and if the user has since removed the
+            # pool, no later run would delete them.
             props = load(ServerTypesProps, {**resource["inputs"], "run": Run(account=account)})
             ServerTypesLifeCycle().delete(props)
     pending = [PendingCreate.of(one) for one in resources]
@@ -155,8 +170,8 @@ def _with_addresses(
     text = json.dumps(deployment)
     view = accounts.view(account, deployment)
     if moved := view.moved_addresses():
-        # Replace them everywhere: the credentials in the state contain them too, and a refresh uses
-        # those.
+        # Replace the old IPs throughout the state. They also occur in the kubeconfig and
+        # talosconfig, which the refresh uses.
         text = _IPV4.sub(lambda one: moved.get(one[0], one[0]), text)
     current: dict[str, Any] = json.loads(text)
     for resource in resources_of(current):
@@ -169,8 +184,8 @@ def _with_addresses(
             if found and str(found.primary_ipv4.id) != before:
                 _tell(resource["urn"], f"is {found.ipv4.ip} at Hetzner now: imported")
                 with contextlib.suppress(APIException):
-                    # Rename the old primary IP, if it still exists, to free its name. A warning at
-                    # the end lists it.
+                    # If the old primary IP still exists, rename it so that its name can be reused.
+                    # At the end, `recover` warns that this IP is not in the state.
                     left = api.client(account).primary_ips.get_by_id(int(before))
                     left.update(name=f"{left.name}-{before}")
                 resource.update(_with_id(resource, str(found.primary_ipv4.id)))
@@ -178,7 +193,10 @@ def _with_addresses(
 
 
 def _find_lost(pulumi: PulumiCli, accounts: Accounts, deployment: Mapping[str, Any]) -> None:
-    """Import the objects that the program declares and Hetzner has, but the state has lost."""
+    """
+    Import the Hetzner objects that the program declares and that exist at Hetzner, but that are
+    missing from the state.
+    """
     is_over = False
     while not is_over:
         unmade, is_all = _unmade(pulumi)
@@ -205,7 +223,10 @@ def _find_lost(pulumi: PulumiCli, accounts: Accounts, deployment: Mapping[str, A
 
 
 def _taken_names(view: View, planned: Sequence[PendingCreate]) -> list[str]:
-    """Return a warning for each planned name that is taken, and would cause `uniqueness_error`."""
+    """
+    Return a warning for each Hetzner object that is not in the state but has the name of a resource
+    that Pulumi plans to create. That create would fail with Hetzner's `uniqueness_error`.
+    """
     wanted = {(one.type, one.inputs.get("name")) for one in planned}
     return [
         f"{label} {found.name} (id {id_}) has a name that this program needs, and nothing shows "
@@ -221,8 +242,10 @@ def _tell(urn: str, fate: str) -> None:
 
 
 def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
-    """Return the Hetzner resources that an update would create, and whether that list is
-    complete.
+    """
+    Run a preview, and return the Hetzner resources that an update would create.
+
+    The second value is false if the preview failed, in which case the list may be incomplete.
     """
     is_all = True
     try:
@@ -235,8 +258,8 @@ def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
     try:
         steps = json.loads(text)["steps"]
     except (ValueError, KeyError):
-        # Nothing to create, or the program failed early. In that case the next `pulumi up` reports
-        # the error.
+        # The output has no steps: there is nothing to create, or the program failed early. If it
+        # failed, the `pulumi up` at the end of the recovery reports the error.
         return [], is_all
     created = [_recordable(step["newState"]) for step in steps if step["op"] == "create"]
     return [one for one in created if one["type"].startswith(_HCLOUD_PREFIX)], is_all
@@ -249,13 +272,16 @@ def _is_clear(resource: Mapping[str, Any]) -> bool:
 
 
 def _recordable(resource: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a planned resource without the inputs that are unknown or that Hetzner never
-    returns.
+    """
+    Prepare a resource from the preview for import into the state.
+
+    Return a copy without the inputs that Hetzner never returns, and without labels whose values are
+    unknown. An unknown server image is replaced with a placeholder.
     """
     inputs = {k: v for k, v in (resource.get("inputs") or {}).items() if k not in _NEVER_RETURNED}
     if resource["type"] == SERVER and inputs.get("image") in (None, UNKNOWN):
-        # Record a placeholder. A refresh updates only existing inputs, and a missing image would
-        # replace the server.
+        # Set a placeholder, which the refresh replaces with the real image. A refresh updates only
+        # inputs that are present, and without an `image` input Pulumi would replace the server.
         inputs["image"] = "0"
     if labels := inputs.get("labels"):
         inputs["labels"] = {
@@ -265,9 +291,12 @@ def _recordable(resource: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[str, Any]:
-    """Return the state with the `found` pending creates (IDs by URN) turned into resources.
+    """
+    Return a copy of the state in which the pending create operations in `found` have become
+    ordinary resources.
 
-    A refresh then fills in their outputs.
+    `found` maps their URNs to the IDs of the objects at Hetzner. A later refresh fills in their
+    outputs.
     """
     inner = deployment["deployment"]
     made, pending = {}, []
@@ -277,7 +306,8 @@ def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[
             made[resource["urn"]] = _with_id(resource, found[resource["urn"]])
         else:
             pending.append(operation)
-    # Put a replacement in its predecessor's position, so that it stays ahead of its dependents.
+    # If the new resource replaces an old one, put it at the old one's position. In the state, a
+    # resource must be listed before the resources that depend on it.
     resources = [
         made.pop(one["urn"], one) if one.get("pendingReplacement") else one
         for one in resources_of(deployment)
@@ -287,7 +317,10 @@ def taken_over(deployment: Mapping[str, Any], found: Mapping[str, str]) -> dict[
 
 
 def _with_id(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:
-    """Return a state entry with the given ID, which the provider also expects in the outputs."""
+    """
+    Return a copy of a resource's state entry with its ID set to `id_`. The ID is also added to the
+    outputs, where the hcloud provider expects it.
+    """
     inputs = {k: v for k, v in resource["inputs"].items() if k not in _NEVER_RETURNED}
     return {**resource, "id": id_, "inputs": inputs, "outputs": {**inputs, "id": id_}}
 
@@ -295,13 +328,18 @@ def _with_id(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:
 def with_lost(
     deployment: Mapping[str, Any], wanted: Iterable[Mapping[str, Any]], found: Mapping[str, str]
 ) -> dict[str, Any]:
-    """Return the state plus the `wanted` resources that were `found` (IDs by URN)."""
+    """
+    Return a copy of the state with existing Hetzner objects added as resources.
+
+    `wanted` holds the resources that a preview plans to create. Only those in `found`, which maps
+    URNs to Hetzner IDs, are added.
+    """
     resources = list(resources_of(deployment))
     known = {resource["urn"] for resource in resources}
     for resource in wanted:
         if resource["urn"] in found:
-            # Keep only references to resources that are in the state. The next update records the
-            # rest.
+            # Keep the parent and the dependencies only if they are in the state. The next update
+            # records the missing references.
             parent = {"parent": resource["parent"]} if resource.get("parent") in known else {}
             depends = [urn for urn in resource.get("dependencies") or () if urn in known]
             kept = {key: resource[key] for key in ("urn", "custom", "type", "provider", "inputs")}
@@ -312,9 +350,11 @@ def with_lost(
 
 
 def wait_for_api(deployment: Mapping[str, Any]) -> bool:
-    """Wait for each cluster's API, and return whether Kubernetes objects can be refreshed.
+    """
+    Wait for each cluster's Kubernetes API, and return whether Kubernetes objects can be refreshed.
 
-    All control planes must be ready, because a provider uses only one and fails if it is down.
+    They can be refreshed only if the API servers of all control planes are ready. Pulumi's
+    Kubernetes provider connects to just one API server, and fails if that one is down.
     """
     was_killed = bool(deployment.get("deployment", {}).get("pending_operations"))
     seconds = RESTART_TIMEOUT if was_killed else API_TIMEOUT
