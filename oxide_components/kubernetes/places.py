@@ -470,8 +470,10 @@ def _not_located(places: Iterable[Place]) -> list[Place]:
 def _autoscaled(api: KubernetesApi, ended: Collection[str | None]) -> list[Place]:
     """
     Return one `Place` for each node group of the cluster autoscaler, which represents the nodes
-    that the group could add. Groups in `ended` are left out.
+    that the group could add. Groups in `ended` are left out, and so are the groups of their
+    fallback server types, whose names have the group's name as a prefix.
     """
+    prefixes = tuple(f"{group}-" for group in ended if group)
     options = [
         word.removeprefix("--nodes=").split(":")
         for deployment in api.items(_AUTOSCALER)
@@ -479,4 +481,8 @@ def _autoscaled(api: KubernetesApi, ended: Collection[str | None]) -> list[Place
         for word in container.get("command") or ()
         if word.startswith("--nodes=")
     ]
-    return [Place.planned(where) for _, _, _, where, group in options if group not in ended]
+    return [
+        Place.planned(where)
+        for _, _, _, where, group in options
+        if not f"{group}-".startswith(prefixes)
+    ]

@@ -247,6 +247,25 @@ def test_an_empty_autoscaled_pool_is_a_place() -> None:
     assert placement(api, [OLD], Change(ended_groups=["demo-burst-1a2b"])).pods(Answer.NEVER)
 
 
+@pytest.mark.parametrize(
+    "change",
+    [
+        Change(ended_groups=["demo-burst-1a2b"]),
+        Change(coming=[Place(labels={NODE_GROUP_LABEL: "demo-burst-1a2b"})]),
+    ],
+    ids=["removed", "relabelled"],
+)
+def test_the_fallback_groups_of_a_pool_share_its_change(change: Change) -> None:
+    api: Any = Api([_pod(nodeSelector={"disk": "fast"})], [_node("demo-worker-1")])
+    api.groups = [
+        "--nodes=0:3:cx33:nbg1:demo-burst-1a2b",
+        "--nodes=0:3:cpx32:nbg1:demo-burst-1a2b-cpx32",
+    ]
+
+    assert not placement(api, [OLD]).pods(Answer.NEVER)
+    assert placement(api, [OLD], change).pods(Answer.NEVER)
+
+
 def test_the_advised_drain_works_beside_a_pod_without_a_controller() -> None:
     lone = _pod("lone")
     del lone["metadata"]["ownerReferences"]
