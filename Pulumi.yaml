@@ -35,13 +35,13 @@ config:
     description: Number of workers in the default pool, which is named worker.
   workersWithout:
     default: []
-    description: 'Numbers of the nodes to remove from the default pool. For example, workers: 3 with [2] keeps workers 1 and 3.'
+    description: 'Workers to remove from the default pool, by the number at the end of their names. For example, workers: 3 with [2] in this setting keeps workers 1 and 3.'
   workerServerType:
     default: cx33
     description: Hetzner server type of the default pool, and default type of the other pools. A change drains the nodes.
   fallbackServerTypes:
     default: []
-    description: Server types to try, in order, if the type of a new server is sold out, such as [cpx32]. Each pool uses only the types with the same architecture and at least as much memory as its own. A node that has a listed type keeps it.
+    description: Server types to try, in order, if the type of a new server is sold out, such as [cpx32]. Each pool uses only the types with the same architecture as its own type and at least as much memory. A node keeps its fallback type as long as that type is in this list.
   workerPools:
     default: []
     description: Additional worker pools.
@@ -98,4 +98,4 @@ config:
     description: 'Backup and restore of etcd. Its keys: directory, bucket, schedule, restoreFrom, ageKeyFile, secretsFile, movedFrom.'
   credentials:
     default: {}
-    description: 'The CAs of the cluster. Its keys: generation.'
+    description: 'Rotation of the cluster''s certificate authorities (CAs). Its keys: generation.'

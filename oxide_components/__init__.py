@@ -9,7 +9,7 @@ Create a cluster with one component:
     cluster = oxide.Cluster("prod", {"workers": 3})
     pulumi.export("prod", cluster.outputs)
 
-Or compose the same cluster of its parts:
+Or build the same cluster from separate components:
 
     parts = {
         "network": oxide.Network("network", {}),
@@ -164,17 +164,19 @@ _MODULES = (
     "settings.schema.charts",
     "settings.schema.settings",
 )
-"""Where `__getattr__` looks for the names above."""
+"""The modules in which `__getattr__` searches for the names in `__all__`."""
 
-# Type checkers would accept any name from a module with `__getattr__`.
+# Hide `__getattr__` from type checkers. Otherwise they would accept any name, even a misspelled
+# one, as an attribute of this package.
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> Any:
         """
         Import an exported name on first use.
 
-        Pulumi starts the plugin in every run. It is part of this package, and would otherwise wait
-        for the provider SDKs, which only programs need.
+        Pulumi starts Oxide's provider plugin, a module of this package, in every run. With eager
+        imports here, the plugin would have to import the SDKs of the other providers, which only
+        Pulumi programs need.
         """
         for module in _MODULES if name in __all__ else ():
             if hasattr(imported := import_module(f".{module}", __name__), name):

@@ -13,7 +13,10 @@ import yaml
 _PLAIN_TEXT = re.compile(r"[\w./:@=,+-]+")
 _SHOWN_LENGTH = 80
 _SEARCHED_LENGTH = 8000
-"""How many leading characters of a value are searched for credentials before it is truncated."""
+"""
+The number of leading characters of a value that `show` searches for credentials. The search happens
+before the value is shortened for the message.
+"""
 
 _CREDENTIAL = re.compile(r"\b(?![0-9a-f]{64})[A-Za-z0-9]{64}\b|(?i:AGE-SECRET-KEY-1\w*)")
 """Matches Hetzner tokens and private age keys, which users may paste into the wrong setting."""
@@ -22,8 +25,10 @@ _KEY = re.compile(r"[a-z_][a-z0-9_-]*", re.IGNORECASE)
 _HUMP = re.compile(r"(?<=[a-z0-9])([A-Z])")
 _OWN_NAMES = re.compile(r"^.*?(?= |\.(?:labels|annotations|values)\b|$)")
 """
-Matches the part of a setting's path whose names Oxide defines. It ends before keys that come from
-the user, from Talos or from a Helm chart.
+Matches the beginning of a setting's path, as far as it consists of names that Oxide defines.
+
+The match ends before label and annotation keys, Helm values, and paths inside a Talos patch. For
+example, it matches `workerPools[0]` in `workerPools[0].labels.myLabel`.
 """
 
 _UNKNOWN_KEYS = re.compile(r"(?<=unknown keys found) during decoding:")
@@ -49,7 +54,9 @@ class OxideError(Exception):
 
 
 class UntouchedError(OxideError):
-    """An operation was aborted before it changed anything, so the state is still accurate."""
+    """
+    An operation was aborted before it changed anything, so the Pulumi state is still accurate.
+    """
 
 
 class ConfigError(OxideError):
@@ -77,8 +84,11 @@ Correction = tuple[str, str]
 
 Level = Literal["refused", "refused in new clusters", "warned of"]
 """
-The severity of a problem. `ONLY_NEW` is an error for new clusters, but a warning for existing ones,
-which may have had the setting before the check was added.
+The severity of a `Problem`.
+
+"refused" is always an error, and `WARNING` is always a warning. `ONLY_NEW` is an error for a new
+cluster but a warning for an existing one, because that cluster may have had the value before Oxide
+began to check it.
 """
 
 ONLY_NEW: Final = "refused in new clusters"
@@ -98,24 +108,39 @@ class Problem:
     fix: str = "remove it"
     """The fix, as an instruction to the user."""
     correction: Correction | None = None
-    """The setting and value that fix the problem. If set, the message ends with that command."""
+    """
+    The setting and value that fix the problem. If set, the message ends with the
+    `pulumi config set` command for them.
+    """
     level: Level = "refused"
     remove: str = ""
     """
-    A setting to remove before the correction, because Pulumi cannot set a key inside a scalar.
+    A setting that the user must remove before applying `correction`, or "" if there is none. For
+    example, Pulumi cannot set a key inside a setting whose current value is `true`.
     """
     namespace: str = ""
     """The config namespace of the key, if it differs from that of the cluster's settings."""
     is_erasable: bool = False
     """
-    Whether the mistake is visible only in the stack file's original spelling, such as `1.20`. Any
-    `pulumi config set` rewrites the file, and so would hide it.
+    Whether any `pulumi config set` would erase the evidence of this problem.
+
+    That command rewrites the whole stack file. For example, it turns an unquoted `1.20` into `1.2`,
+    and Oxide can then no longer detect the mistake.
     """
     replacement: str = ""
-    """The corrected value, which follows the fix. It is left out for a secret setting."""
+    """
+    A corrected value to show at the end of the message, in place of a `pulumi config set` command.
+    It is not shown if the setting is a secret.
+    """
 
     def as_argument(self, *, in_python: bool = True) -> Self:
-        """Return this problem for a component's argument: with its Python name and no command."""
+        """
+        Return a copy of this problem that refers to a component's argument instead of a stack
+        setting.
+
+        The copy suggests no `pulumi config set` command. If `in_python` is true, the setting's name
+        is converted to snake_case.
+        """
         name = _OWN_NAMES.sub(lambda own: _HUMP.sub(r"_\1", own[0]).lower(), self.setting)
         return replace(self, setting=name if in_python else self.setting, correction=None)
 
@@ -124,7 +149,8 @@ class Problem:
         first = f"{remove_command(self.remove)}, then " if self.remove else ""
         command = f": {first}{set_command(*self.correction)}" if self.correction else ""
         command = command or (self.replacement and f": {self.replacement}")
-        # Omit a command that would need escapes or redaction: it would set a different value.
+        # Omit the command if it has unprintable characters or credentials. Once these are escaped
+        # or redacted, the command would set the wrong value.
         if not command.isprintable() or without_credentials(command) != command:
             command = ""
         setting = without_credentials(self.setting)
@@ -164,14 +190,16 @@ def remove_command(path: str, *, whole: bool = False) -> str:
     """
     Return the `pulumi config rm` command for a setting, in backticks.
 
-    Set `whole` if the dots in `path` are part of a top-level key's name.
+    Set `whole` if `path` is one top-level key whose name contains dots or brackets. The command
+    then has no `--path` flag.
     """
     return f"`pulumi config rm {' '.join(_as_words(path, whole=whole))}`"
 
 
 def _as_words(path: str, *, whole: bool = False) -> list[str]:
     """
-    Return the shell-quoted arguments that select a setting. `path` can contain any user input.
+    Return the shell-quoted arguments that name a setting in a `pulumi config` command, including
+    `--path` if it is needed. `path` may be arbitrary user input.
     """
     word, end_of_options = shlex.quote(path), ["--"] * path.startswith("-")
     # Without --path, Pulumi treats dots and brackets as part of the key.
@@ -202,10 +230,11 @@ def without_credentials(text: str) -> str:
 
 def redacted(text: str, values: Collection[str]) -> str:
     """
-    Replace these secret values, and fragments of them, with `[secret]` in a message.
+    Replace the secret `values`, and fragments of them, with `[secret]` in the message `text`.
 
-    Go programs print a value whole or in part, often in quotes. An unquoted fragment that consists
-    only of letters is kept, because it looks like an ordinary word of the message.
+    Fragments are replaced because Go programs, such as Talos, may print only a part of a value,
+    often in quotes. An unquoted fragment that consists only of letters is kept, because it looks
+    like an ordinary word of the message.
     """
 
     def is_part(part: str) -> bool:
@@ -230,14 +259,16 @@ def without_values(text: str, values: Collection[str] = ()) -> str:
     """
     Reduce a Talos error about a machine config to one line that shows keys but no values.
 
-    Pass the config's `values` (see `go_yaml.values`) if they are known. Without them, a value is
-    only recognized where Talos' decoder quotes it.
+    Pass the machine config's values (see `go_yaml.values`) as `values` if they are known.
+    Otherwise, this function can only recognize the values that Talos' YAML decoder quotes in its
+    error.
     """
     said = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)[0]
     said = _QUOTED_VALUE.sub(rf"\1 {SECRET_TEXT}", said)
     said = without_credentials(redacted(said, [*values, *_UNPARSED_URL.findall(said)]))
     line = " ".join(said.split())
-    # Hide a key without a value: it may be the rest of a secret that has an unquoted comma.
+    # Hide the name of a key that has no value. YAML splits an unquoted secret at a comma, so the
+    # "key" may be the second half of a secret.
     keys = {
         ".".join(path if value is not None else (*path[:-1], SECRET_TEXT))
         for path, value in unknown_keys(text)
@@ -248,7 +279,8 @@ def without_values(text: str, values: Collection[str] = ()) -> str:
 def unknown_keys(text: str) -> list[tuple[tuple[str, ...], Any]]:
     """Return the path and value of each key that a Talos error lists as unknown."""
     _, *quoted = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)
-    # Parsing fails if other text follows the quoted config.
+    # The error quotes the unknown keys as YAML. That YAML cannot be parsed if other text follows
+    # it.
     with suppress(yaml.YAMLError, ValueError):
         if quoted and isinstance(config := yaml.safe_load(quoted[0]), dict) and config:
             return list(_leaves(config, ()))
@@ -267,7 +299,11 @@ def _leaves(value: Any, above: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...
 
 
 def refuse(title: str, problems: Iterable[Problem]) -> None:
-    """Raise ConfigError for the problems of a component's arguments, ignoring warnings."""
+    """
+    Raise one ConfigError that lists the problems of a component's arguments, if there are any.
+
+    Warnings are ignored. `title` names the component at the start of each line.
+    """
     lines = [one.as_argument().text(title) for one in problems if one.level != WARNING]
     if lines:
         raise ConfigError(dict.fromkeys(lines))

@@ -39,7 +39,10 @@ class WorkerPoolDict(TypedDict, total=False):
     count: int | None
     """Number of nodes, which can be 0. Required unless the pool has `autoscale`."""
     without: Sequence[int] | None
-    """Numbers of the nodes to remove. For example, `count: 3` with `[2]` keeps nodes 1 and 3."""
+    """
+    Nodes to remove from the pool, by the number at the end of their names. For example, `count: 3`
+    with `without: [2]` keeps nodes 1 and 3.
+    """
     autoscale: AutoscaleDict | None
     """
     Lets the cluster autoscaler create and delete the pool's nodes. Requires
@@ -59,14 +62,14 @@ class WorkerPoolDict(TypedDict, total=False):
     """
     generation: int | None
     """
-    Generation of the pool's servers, 1 to 999. Raise it to get new servers. A change replaces the
-    nodes. Default: `1`.
+    Counter for replacing all servers of the pool, 1 to 999. Increase it to create new servers and
+    then drain and delete the old ones. A change replaces the nodes. Default: `1`.
     """
     labels: Mapping[str, str] | None
     """
-    Kubernetes labels of the nodes. Kubelets are not allowed to set labels in `kubernetes.io` and
-    `k8s.io`, except for those in `node.kubernetes.io` and `kubelet.kubernetes.io` and the
-    well-known topology labels.
+    Kubernetes labels of the nodes. Labels with a prefix in the domains `kubernetes.io` and `k8s.io`
+    are rejected, because kubelets may not set them. The exceptions are `node.kubernetes.io`,
+    `kubelet.kubernetes.io` and the well-known topology labels.
     """
     taints: Sequence[TaintDict] | None
     """
@@ -109,8 +112,9 @@ class CsiDict(ChartDict, total=False):
 
     encrypted_storage_class: bool | None
     """
-    Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS. A
-    destroy deletes the passphrase. Default: `false`.
+    Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS.
+    `pulumi destroy` deletes the LUKS passphrase, so save it first if you keep the volumes. Default:
+    `false`.
     """
     default_storage_class: str | None
     """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
@@ -132,8 +136,8 @@ class AddonsDict(TypedDict, total=False):
     """Hetzner's CSI driver, which provisions volumes for PVCs."""
     metrics_server: bool | MetricsServerDict | None
     """
-    metrics-server, for `kubectl top` and pod autoscaling (HPA). Includes an approver for the
-    kubelets' serving certificates.
+    Installs metrics-server, for `kubectl top` and pod autoscaling (HPA). Also installs a controller
+    that approves the kubelets' requests for serving certificates.
     """
 
 
@@ -203,8 +207,9 @@ class NetworkDict(TypedDict, total=False):
 
     id: int | None
     """
-    ID of an existing Hetzner network in which to create the two subnets. Its CIDR must equal
-    `network.cidr`. A destroy does not delete it. Default: a new network. Cannot be changed later.
+    ID of an existing Hetzner network in which to create the control plane and worker subnets. Its
+    CIDR must equal `network.cidr`. `pulumi destroy` does not delete this network. Default: a new
+    network. Cannot be changed later.
     """
     cidr: str | None
     """
@@ -224,8 +229,9 @@ class NetworkDict(TypedDict, total=False):
     """
     node_cidr_mask_size: int | None
     """
-    Prefix length of each node's block of `pod_cidr`. 25 gives a node 126 IP addresses, enough for
-    the kubelet's default of 110 pods. Cannot be changed later. Default: `25`.
+    Prefix length of the CIDR that each node gets from `pod_cidr` for its pods. A /25 gives a node
+    126 IP addresses, enough for the kubelet's default of 110 pods. Cannot be changed later.
+    Default: `25`.
     """
     public_nodes: Literal["all", "controlPlanes", "none"] | None
     """
@@ -331,8 +337,9 @@ class TalosDict(TypedDict, total=False):
 
     image: str | int | None
     """
-    Your own Talos snapshot: its Hetzner ID, or a label selector such as `os=talos`, which selects
-    the newest snapshot of each architecture. Default: Oxide creates a snapshot. For new nodes only.
+    Your own Hetzner snapshot with Talos, from which servers boot: its ID, or a label selector such
+    as `os=talos`, which selects the newest matching snapshot of each architecture. Default: Oxide
+    creates a snapshot. For new nodes only.
     """
     extensions: Sequence[str] | None
     """
@@ -341,18 +348,19 @@ class TalosDict(TypedDict, total=False):
     """
     schematic_id: str | None
     """
-    ID of the Talos Image Factory schematic for the nodes' images. Default: the schematic of
-    `talos.extensions`. A change drains the nodes.
+    ID of the Talos Image Factory schematic for the nodes' images. Default: the ID of a schematic
+    that contains `talos.extensions`. A change drains the nodes.
     """
     disk_encryption: bool | None
     """
-    Encrypts the partitions STATE and EPHEMERAL, with a key from the server's UUID. An existing node
-    follows with `oxide replace`. For new nodes only. Default: `false`.
+    Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
+    UUID. To encrypt an existing node, replace it with `oxide replace`. For new nodes only. Default:
+    `false`.
     """
     workload_isolation: bool | None
     """
-    Runs the kubelet and all pods in their own PID and mount namespaces, apart from Talos' services.
-    Needs Talos 1.14. A change drains the nodes. Default: `false`.
+    Runs the kubelet and all pods in PID and mount namespaces that are separate from those of Talos'
+    own services. Requires Talos 1.14. A change drains the nodes. Default: `false`.
     """
     filesystem_trim: bool | None
     """
@@ -361,8 +369,9 @@ class TalosDict(TypedDict, total=False):
     """
     signed_kubelet_certificates: bool | None
     """
-    Gives kubelets serving certificates from the cluster's CA, and installs an approver for them.
-    `addons.metrics_server` implies it. Default: `false`.
+    Gives kubelets serving certificates that are signed by the cluster's CA, and installs a
+    controller that approves their certificate requests. Always enabled with
+    `addons.metrics_server`. Default: `false`.
     """
     patches: PatchDict | None
     """Strategic merge patches for the Talos machine configs."""
@@ -380,19 +389,20 @@ class WaitConditionDict(TypedDict, total=False):
     selector: str | None
     """Label selector, such as `app=db`. Default: all objects."""
     json_path: Required[str]
-    """Required. The field to compare, such as `.status.phase`."""
+    """Required. JSONPath of the field to compare with `value`, such as `.status.phase`."""
     value: Required[str]
-    """Required. The value that the field must have in every object."""
+    """Required. The value that the field at `json_path` must have in every selected object."""
     other_values: Sequence[str] | None
     """Additional values that satisfy the condition."""
     stable_for: int | None
     """
-    Seconds for which the condition must hold continuously, because a status can lag behind a
-    reboot. Default: `30`.
+    Seconds for which the condition must hold without interruption. This matters because an object
+    can still report its old status for a while after a node has rebooted. Default: `30`.
     """
     timeout: int | None
     """
-    Timeout in seconds for the wait before each node, in addition to `stable_for`. Default: `3600`.
+    Seconds to wait for the condition before each node is drained, in addition to `stable_for`.
+    Default: `3600`.
     """
 
 
@@ -412,7 +422,7 @@ class RolloutDict(TypedDict, total=False):
     canary: Sequence[str] | None
     """
     Nodes and pools (`cp` for the control planes) that get a new `talos_version` first. The other
-    nodes, and Kubernetes upgrades, wait until you remove this setting.
+    nodes keep their Talos version, and Kubernetes is not upgraded, until you remove this setting.
     """
     pause: bool | None
     """
@@ -425,8 +435,8 @@ class RolloutDict(TypedDict, total=False):
     """Timeout in seconds for a new or updated node to become healthy. Default: `900`."""
     wait_for: Sequence[WaitConditionDict] | None
     """
-    Conditions that must be met before each drain. Use them for storage and databases that take
-    longer to recover than their node.
+    Conditions on Kubernetes objects that must be met before each node is drained. Use them for
+    storage systems and databases that are still recovering when a restarted node is Ready again.
     """
     untested_versions: bool | None
     """
@@ -435,8 +445,8 @@ class RolloutDict(TypedDict, total=False):
     """
     workers_generation: int | None
     """
-    Generation of the default pool's servers, 1 to 999, like `worker_pools[].generation`. A change
-    replaces the nodes. Default: `1`.
+    Counter for replacing all servers of the default pool, 1 to 999. Increase it to create new
+    servers and then drain and delete the old ones. A change replaces the nodes. Default: `1`.
     """
 
 
@@ -500,23 +510,26 @@ class BackupDict(TypedDict, total=False):
     """
     secrets_file: str | None
     """
-    Path, relative to the project, of the machine secrets that `oxide secrets` or `oxide move-in`
-    saved. Remove the setting once the cluster exists. For new clusters only.
+    Path, relative to the project, of a file with the Talos machine secrets that the new cluster
+    will use. `oxide secrets` and `oxide move-in` write such a file. Remove the setting once the
+    cluster exists. For new clusters only.
     """
     moved_from: Sequence[str] | None
     """
-    IP addresses or hostnames of the old control planes, as printed by `oxide move-in`. The restore
-    is blocked while one of them is running. Remove the setting after the migration.
+    IP addresses or hostnames of the control planes of the cluster that you are migrating from, as
+    printed by `oxide move-in`. The etcd snapshot is not restored while one of them is running.
+    Remove the setting after the migration.
     """
 
 
 class CredentialDict(TypedDict, total=False):
-    """The CAs of the cluster."""
+    """Rotation of the cluster's certificate authorities (CAs)."""
 
     generation: int | None
     """
-    Generation of the Talos and Kubernetes CAs, 1 to 999. A higher number rotates them in the next
-    three updates. It cannot be lowered or removed. Default: `1`.
+    Counter for rotating the Talos and Kubernetes CAs, 1 to 999. Increase it to start a rotation,
+    which takes three runs of `pulumi up`. The number cannot be lowered or removed afterwards.
+    Default: `1`.
     """
 
 
@@ -553,8 +566,8 @@ class ClusterDict(TypedDict, total=False):
     """Number of workers in the default pool, which is named `worker`. Default: `2`."""
     workers_without: Sequence[int] | None
     """
-    Numbers of the nodes to remove from the default pool. For example, `workers: 3` with `[2]` keeps
-    workers 1 and 3.
+    Workers to remove from the default pool, by the number at the end of their names. For example,
+    `workers: 3` with `[2]` in this setting keeps workers 1 and 3.
     """
     worker_server_type: str | None
     """
@@ -564,8 +577,8 @@ class ClusterDict(TypedDict, total=False):
     fallback_server_types: Sequence[str] | None
     """
     Server types to try, in order, if the type of a new server is sold out, such as `[cpx32]`. Each
-    pool uses only the types with the same architecture and at least as much memory as its own. A
-    node that has a listed type keeps it.
+    pool uses only the types with the same architecture as its own type and at least as much memory.
+    A node keeps its fallback type as long as that type is in this list.
     """
     worker_pools: Sequence[WorkerPoolDict] | None
     """Additional worker pools."""
@@ -635,4 +648,4 @@ class ClusterDict(TypedDict, total=False):
     backup: BackupDict | None
     """Backup and restore of etcd."""
     credentials: CredentialDict | None
-    """The CAs of the cluster."""
+    """Rotation of the cluster's certificate authorities (CAs)."""

@@ -124,8 +124,8 @@ class ControlPlaneSettings(TypedDict, total=False):
     fallback_server_types: Sequence[str] | None
     """
     Server types to try, in order, if the type of a new server is sold out, such as `[cpx32]`. Each
-    pool uses only the types with the same architecture and at least as much memory as its own. A
-    node that has a listed type keeps it. Default: none.
+    pool uses only the types with the same architecture as its own type and at least as much memory.
+    A node keeps its fallback type as long as that type is in this list. Default: none.
     """
     placement_groups: bool | None
     """
@@ -168,13 +168,14 @@ class ControlPlaneSettings(TypedDict, total=False):
     """Hetzner type of the API load balancer. Default: `lb11`."""
     disk_encryption: bool | None
     """
-    Encrypts the partitions STATE and EPHEMERAL, with a key from the server's UUID. An existing node
-    follows with `oxide replace`. For new nodes only. Default: `false`.
+    Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
+    UUID. To encrypt an existing node, replace it with `oxide replace`. For new nodes only. Default:
+    `false`.
     """
     workload_isolation: bool | None
     """
-    Runs the kubelet and all pods in their own PID and mount namespaces, apart from Talos' services.
-    Needs Talos 1.14. A change drains the nodes. Default: `false`.
+    Runs the kubelet and all pods in PID and mount namespaces that are separate from those of Talos'
+    own services. Requires Talos 1.14. A change drains the nodes. Default: `false`.
     """
     filesystem_trim: bool | None
     """
@@ -183,8 +184,9 @@ class ControlPlaneSettings(TypedDict, total=False):
     """
     signed_kubelet_certificates: bool | None
     """
-    Gives kubelets serving certificates from the cluster's CA, and installs an approver for them.
-    `addons.metrics_server` implies it. Default: `false`.
+    Gives kubelets serving certificates that are signed by the cluster's CA, and installs a
+    controller that approves their certificate requests. Always enabled with
+    `addons.metrics_server`. Default: `false`.
     """
     cluster_config_patches: Sequence[str | Mapping[str, Any]] | None
     """Machine config patches for all nodes. A change may drain the nodes. Default: none."""
@@ -203,7 +205,7 @@ class ControlPlaneSettings(TypedDict, total=False):
     backup: BackupDict | None
     """Backup and restore of etcd. Default: the default of each key."""
     credentials: CredentialDict | None
-    """The CAs of the cluster. Default: the default of each key."""
+    """Rotation of the cluster's certificate authorities (CAs). Default: the default of each key."""
 
 
 class FirewallSpec(TypedDict, total=False):
@@ -239,8 +241,9 @@ class ImageSpec(TypedDict, total=False):
     """
     snapshot: str | int | None
     """
-    Your own Talos snapshot: its Hetzner ID, or a label selector such as `os=talos`, which selects
-    the newest snapshot of each architecture. Default: Oxide creates a snapshot. For new nodes only.
+    Your own Hetzner snapshot with Talos, from which servers boot: its ID, or a label selector such
+    as `os=talos`, which selects the newest matching snapshot of each architecture. Default: Oxide
+    creates a snapshot. For new nodes only.
     """
     extensions: Sequence[str] | None
     """
@@ -249,8 +252,8 @@ class ImageSpec(TypedDict, total=False):
     """
     schematic_id: str | None
     """
-    ID of the Talos Image Factory schematic for the nodes' images. Default: the schematic of
-    `extensions`. A change drains the nodes.
+    ID of the Talos Image Factory schematic for the nodes' images. Default: the ID of a schematic
+    that contains `extensions`. A change drains the nodes.
     """
 
 
@@ -266,8 +269,9 @@ class NetworkSpec(TypedDict, total=False):
     """
     network_id: int | None
     """
-    ID of an existing Hetzner network in which to create the two subnets. Its CIDR must equal
-    `cidr`. A destroy does not delete it. Default: a new network. Cannot be changed later.
+    ID of an existing Hetzner network in which to create the control plane and worker subnets. Its
+    CIDR must equal `cidr`. `pulumi destroy` does not delete this network. Default: a new network.
+    Cannot be changed later.
     """
     cidr: str | None
     """
@@ -287,8 +291,9 @@ class NetworkSpec(TypedDict, total=False):
     """
     node_cidr_mask_size: int | None
     """
-    Prefix length of each node's block of `pod_cidr`. 25 gives a node 126 IP addresses, enough for
-    the kubelet's default of 110 pods. Cannot be changed later. Default: `25`.
+    Prefix length of the CIDR that each node gets from `pod_cidr` for its pods. A /25 gives a node
+    126 IP addresses, enough for the kubelet's default of 110 pods. Cannot be changed later.
+    Default: `25`.
     """
     public_nodes: Literal["all", "controlPlanes", "none"] | None
     """
@@ -317,8 +322,9 @@ class TalosSecretsSpec(TypedDict, total=False):
 
     secrets_file: str | None
     """
-    Path, relative to the project, of the machine secrets that `oxide secrets` or `oxide move-in`
-    saved. Remove the setting once the cluster exists. For new clusters only. Default: none.
+    Path, relative to the project, of a file with the Talos machine secrets that the new cluster
+    will use. `oxide secrets` and `oxide move-in` write such a file. Remove the setting once the
+    cluster exists. For new clusters only. Default: none.
     """
 
 
@@ -334,8 +340,8 @@ class WorkerPoolSettings(TypedDict, total=False):
     """Number of nodes, which can be 0. Required unless the pool has `autoscale`. Default: none."""
     without: Sequence[int] | None
     """
-    Numbers of the nodes to remove. For example, `count: 3` with `[2]` keeps nodes 1 and 3. Default:
-    none.
+    Nodes to remove from the pool, by the number at the end of their names. For example, `count: 3`
+    with `without: [2]` keeps nodes 1 and 3. Default: none.
     """
     autoscale: AutoscaleDict | None
     """
@@ -356,14 +362,14 @@ class WorkerPoolSettings(TypedDict, total=False):
     """
     generation: int | None
     """
-    Generation of the pool's servers, 1 to 999. Raise it to get new servers. A change replaces the
-    nodes. Default: `1`.
+    Counter for replacing all servers of the pool, 1 to 999. Increase it to create new servers and
+    then drain and delete the old ones. A change replaces the nodes. Default: `1`.
     """
     labels: Mapping[str, str] | None
     """
-    Kubernetes labels of the nodes. Kubelets are not allowed to set labels in `kubernetes.io` and
-    `k8s.io`, except for those in `node.kubernetes.io` and `kubelet.kubernetes.io` and the
-    well-known topology labels. Default: none.
+    Kubernetes labels of the nodes. Labels with a prefix in the domains `kubernetes.io` and `k8s.io`
+    are rejected, because kubelets may not set them. The exceptions are `node.kubernetes.io`,
+    `kubelet.kubernetes.io` and the well-known topology labels. Default: none.
     """
     taints: Sequence[TaintDict] | None
     """

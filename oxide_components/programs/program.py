@@ -1,4 +1,8 @@
-"""Runs Oxide as a Pulumi program: no traceback on Ctrl-C, and one error for invalid settings."""
+"""
+Runs Oxide as a Pulumi program that is configured by the settings of its stack.
+
+Invalid settings are reported together in one error, and Ctrl-C exits without a traceback.
+"""
 
 import atexit
 import gc
@@ -20,15 +24,15 @@ if TYPE_CHECKING:
 
 def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
     """
-    Read and validate the stack's settings, as the arguments of a `Cluster`.
+    Read and validate the stack's settings, and return them as the arguments for a `Cluster`.
 
     If the cluster has its own hcloud provider, pass the cluster's `opts`.
 
-    If settings are invalid, this reports all problems and exits the program. It also makes Ctrl-C
-    exit the program without a traceback.
+    If settings are invalid, this function reports all problems and exits the program. Calling it
+    also makes Ctrl-C exit the program without a traceback.
     """
     exit_on_interrupt()
-    # Skip the garbage collection at exit, which takes a tenth of a run without changes.
+    # Skip the garbage collection at exit. In a run without changes, it takes a tenth of the time.
     atexit.register(gc.freeze)
     drop_hidden_debug_messages()
     try:
@@ -39,10 +43,15 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
 
 
 def cluster_of_stack(name: str) -> "Cluster":
-    """Declare the cluster of the stack's settings. `name` is the prefix of its resource names."""
+    """
+    Declare the cluster that the stack's settings describe.
+
+    `name` is the prefix of the names of the cluster's Pulumi resources.
+    """
     config = load_config()
     start_plugin(name, protected=config.deletion_protection)
-    # Import the components while the plugin starts. Both take about the same time.
+    # Import the components here, while the plugin starts in parallel. The import takes about as
+    # long as the plugin's start.
     from oxide_components.components.cluster import Cluster
 
     return Cluster(name, config)

@@ -13,15 +13,24 @@ IPSEC_SECRET: Final = "cilium-ipsec-keys"
 """The name of the kube-system Secret with the IPsec keys. It is the chart's default."""
 
 _CERTIFICATE_JOB: Final = Minor(1, 19)
-"""The first Cilium version whose certificate job does not deadlock with Hubble Relay."""
+"""
+The first Cilium version in which a job can create Hubble's TLS certificates.
+
+In older charts, Helm waits for Hubble Relay before it starts the job, while the relay waits for the
+job's certificates.
+"""
 
 HUBBLE_SECRETS: Final = {
-    # Not kept, so that the job creates a new CA that is valid for three years.
+    # Helm deletes this Secret, so that the certificate job creates a new CA that is valid for three
+    # years.
     "cilium-ca": False,
     "hubble-server-certs": True,
     "hubble-relay-client-certs": True,
 }
-"""Hubble's TLS Secrets, and whether each is kept when the certificate job replaces Helm."""
+"""
+The names of Hubble's TLS Secrets, each with whether Helm must keep the Secret when Cilium's
+certificate job takes over issuing the certificates from Helm.
+"""
 
 _ENCRYPTION: Final[Mapping[Encryption, Mapping[str, Any]]] = {
     "none": {"enabled": False},
@@ -61,10 +70,11 @@ def cilium_values(
     Return the Helm values for the Cilium chart.
 
     Args:
-        worker_count: The number of untainted workers, on which the operator can run.
-        network_cidr: The Hetzner network, which is not masqueraded under native routing.
-        pod_cidr: The pod CIDR, which is not masqueraded in tunnel mode.
-        user_values: Deep-merged into the result. Lists are replaced.
+        worker_count: The number of untainted workers, on which Cilium's operator can run.
+        network_cidr: The CIDR of the Hetzner network. With native routing, traffic to it is not
+            masqueraded.
+        pod_cidr: The pod CIDR. In tunnel mode, traffic to it is not masqueraded.
+        user_values: Helm values to deep-merge into the result. Lists are replaced, not merged.
     """
     native = modes.routing_mode == "native"
     values: dict[str, Any] = {
@@ -83,7 +93,8 @@ def cilium_values(
         },
         # Native acceleration fails where the network card lacks XDP.
         "loadBalancer": {"acceleration": "best-effort"},
-        # Talos mounts cgroups itself. It also denies SYS_MODULE, so the list below omits it.
+        # Talos mounts cgroups itself. It also denies the capability SYS_MODULE, so the capabilities
+        # below omit it.
         "cgroup": {"autoMount": {"enabled": False}, "hostRoot": "/sys/fs/cgroup"},
         "securityContext": {
             "capabilities": {
@@ -111,7 +122,7 @@ def cilium_values(
         },
         "prometheus": {"enabled": True},
         "envoy": {"rollOutPods": True},
-        # Agents read their configuration at start only.
+        # Restart the agents when their configuration changes, because they read it only at startup.
         "rollOutCiliumPods": True,
         "routingMode": modes.routing_mode,
         # Hetzner networks are layer 3: nodes reach each other only through the gateway.
@@ -156,11 +167,12 @@ def _hubble(hubble: Hubble) -> Mapping[str, Any]:
 
 def _renewal(hubble: Hubble, version: str) -> Mapping[str, Any]:
     """
-    Return the Helm values that renew Hubble's TLS certificates every four months.
+    Return the Helm values for a CronJob that renews Hubble's TLS certificates every four months.
 
-    By default, the chart creates them once and they expire after a year. Before Cilium 1.19 the
-    result is empty, because Helm waited for the relay before it started the job that creates the
-    relay's certificates.
+    By default, the chart creates the certificates once, and they expire after a year. The result is
+    empty if Hubble Relay is disabled. It is also empty before Cilium 1.19, where the installation
+    would deadlock: Helm waits for the relay before it starts the job that creates the relay's
+    certificates.
     """
     chart = parse(version)
     if hubble not in ("relay", "ui") or chart is None or chart.series < _CERTIFICATE_JOB:

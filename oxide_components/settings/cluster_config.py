@@ -45,21 +45,37 @@ class ClusterConfig(Settings):
     network_zone: str
     """The Hetzner network zone of `location`, which all nodes share."""
     secret_keys: frozenset[str] = frozenset()
-    """The keys that are stored as secrets. Values derived from them must be secret too."""
+    """
+    The top-level settings that are stored as secrets. Values derived from them must be secret too.
+    """
     warnings: tuple[str, ...] = ()
     """The validation warnings, one line each."""
     cost: str = ""
-    """The preview's message about the cost; empty if no servers are ordered."""
+    """
+    The message that a preview shows about new servers and the monthly cost. Empty if the update
+    creates no server and changes no server type.
+    """
     monthly_cost: MonthlyCost | None = None
     prices: Mapping[str, float] = field(default_factory=dict)
-    """The monthly price of a worker with its IPv4 address, by keys such as `cx33 fsn1`."""
+    """
+    The monthly price of a worker, including its public IPv4 address. Each key is a server type and
+    a location, such as `cx33 fsn1`.
+    """
     unused_addresses: Mapping[str, str] = field(default_factory=dict)
-    """The location of each unassigned primary IP, by the name of its control plane."""
+    """
+    The location of each primary IP that is left over from a control plane without a server, by the
+    name of that control plane.
+    """
     memory: Mapping[str, float] = field(default_factory=dict)
     """Memory of each server type, in GB; empty if Hetzner did not answer."""
 
     def stored(self, key: str, address: str) -> "pulumi.Input[str]":
-        """Return a URL from the setting `key`, as a Pulumi secret if it may contain credentials."""
+        """
+        Return `address` as a resource input, wrapped in a Pulumi secret if it may contain
+        credentials.
+
+        `address` is a chart name or a URL, and `key` is the top-level setting that it comes from.
+        """
         from pulumi import Output
 
         is_secret = key in self.secret_keys and "://" in address and address not in OFFICIAL
@@ -77,7 +93,8 @@ class ClusterConfig(Settings):
 
         foreign_keys = _runtime_keys("oxide")[0] & SETTINGS_BY_KEY.keys()
         if foreign_keys and source.name != "oxide":
-            # The keys have the prefix of Oxide's own project, which other projects do not read.
+            # The stack file has keys with the prefix `oxide:`, but this project has another name,
+            # so it would ignore them.
             raise ConfigError(
                 f"oxide:{key}: is ignored, because this project is named {source.name}; rename it "
                 f"to {source.name}:{key} in the stack file"
@@ -93,7 +110,8 @@ class ClusterConfig(Settings):
             secret_keys=secret_keys,
             texts=file.texts,
             file=file,
-            # Skip this check for a custom namespace: the program may read several.
+            # Report misplaced keys only if the settings use the project's namespace. A program with
+            # a custom namespace may read other namespaces on purpose.
             misplaced=list(misplaced) if source.name == get_project() else (),
             others=_plain_token(),
             stack=get_stack(),
@@ -113,9 +131,13 @@ class ClusterConfig(Settings):
         """
         Validate settings that a program passes as arguments, with snake_case or camelCase keys.
 
-        `name` is the default of `cluster_name`. If `secret_keys` is None, every setting that may be
-        a secret is treated as one, although messages still show its value. `told` rewrites each
-        problem for a program whose arguments have other names, or drops it by returning None.
+        Args:
+            name: The default of `cluster_name`.
+            secret_keys: The settings that are secrets. If None, every setting that is allowed to be
+                a secret is stored as one, but messages still show its value.
+            told: A function that rewrites each problem before it is reported, for components whose
+                arguments are named differently from the settings. It returns None to drop a
+                problem.
 
         Raises one ConfigError that lists all problems.
         """
@@ -162,8 +184,8 @@ class ClusterConfig(Settings):
             others: Problems found elsewhere in the stack config, to report with these.
             stack: The name of the stack, which is the default of `clusterName`.
             hetzner: If given, the settings are also validated against this account.
-            told: Rewrites a problem for a program's arguments. None if the values come from a
-                stack.
+            told: A function that rewrites each problem to refer to a component's arguments, or
+                returns None to drop it. Omit it if the values come from a stack file.
 
         Raises one ConfigError that lists all problems.
         """
@@ -191,8 +213,8 @@ class ClusterConfig(Settings):
         if refused:
             raise ConfigError(refused)
         cost = monthly_cost(settings, catalogue) if catalogue else None
-        # None means that the operator's public IP is detected later. Without public nodes, no
-        # firewall needs admin CIDRs.
+        # If `admin_cidrs` is None, the user's public IP address is detected later. If no node has a
+        # public IP address, no firewall needs admin CIDRs.
         current = (CURRENT,) if settings.allows_current else ()
         admin_cidrs = settings.admin_cidrs and (*normalise(settings.fixed_admin_cidrs), *current)
         if not settings.network.public_control_planes:
@@ -211,16 +233,21 @@ class ClusterConfig(Settings):
 
 
 def _hetzner(account: Account | None) -> Hetzner | None:
-    """Return the given account, or the stack's by default. Return None if it has no token."""
+    """
+    Return `account`, or by default the stack's Hetzner account, for validating the settings.
+
+    Return None if the account has no API token.
+    """
     account = (account or account_of(None)).with_environment()
     return Hetzner(token=account.token, endpoint=account.endpoint) if account.token else None
 
 
 def _ignored(misplaced: Sequence[Misplaced], lost: Collection[str]) -> Iterator[Problem]:
     """
-    Yield the problems of misplaced settings.
+    Yield a problem for each setting that is ignored because it is misplaced in the stack file.
 
-    They become errors if ignoring the settings would delete nodes, whose names are in `lost`.
+    `lost` has the names of the nodes that would be deleted because these settings are ignored. If
+    there are any, the problems are errors even for an existing cluster.
     """
     for one in misplaced:
         if lost:

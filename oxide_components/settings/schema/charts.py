@@ -125,8 +125,9 @@ class CsiAddon(Chart):
     chart: Path = "hcloud-csi"
     encrypted_storage_class: bool = False
     """
-    Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS. A
-    destroy deletes the passphrase (docs/operations.md, Destroying).
+    Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS.
+    `pulumi destroy` deletes the LUKS passphrase, so save it first if you keep the volumes
+    (docs/operations.md, Destroying).
     """
     default_storage_class: StorageClass = VOLUMES
     """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
@@ -169,7 +170,7 @@ class CiliumSettings(CiliumModes, Chart):
 
 
 OFFICIAL: Final = frozenset({_HCLOUD_CHARTS, MetricsServer.official, CiliumSettings.official})
-"""The official Helm repositories."""
+"""The URLs of the official Helm repositories of Cilium and the add-ons."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -185,6 +186,6 @@ class Addons(Part):
     """Hetzner's CSI driver, which provisions volumes for PVCs."""
     metrics_server: Annotated[MetricsServer | None, BOOL_OR_MAPPING] = None
     """
-    metrics-server, for `kubectl top` and pod autoscaling (HPA). Includes an approver for the
-    kubelets' serving certificates.
+    Installs metrics-server, for `kubectl top` and pod autoscaling (HPA). Also installs a controller
+    that approves the kubelets' requests for serving certificates.
     """

@@ -32,14 +32,15 @@ class Format(NamedTuple):
     fix: str = ""
     suggest: Callable[[str], str | None] | None = None
     """
-    Returns the likely intended value of an invalid string, or None. The error message then includes
-    the command that sets this value.
+    Takes an invalid string, and returns the value that the user probably meant, or None. If there
+    is such a value, the error message includes the command that sets it.
     """
 
 
 SECRET: Final = "secret"
 """
-Marks a setting that may be stored as a secret. All others appear in names, plans and messages.
+Marks a setting that may be stored as a Pulumi secret. Other settings are rejected as secrets,
+because their values appear in resource names, plans and messages.
 """
 
 NEVER_SHOWN: Final = "never shown"
@@ -56,11 +57,14 @@ ANY_TYPE: Final = "any type"
 
 NUMBER: Final = "number"
 """
-Marks a string that may be given as a number, because no digits are lost or it is checked later.
+Marks a string setting that also accepts an unquoted YAML number.
+
+Use it only if YAML cannot drop digits from the value, as with a port, or if the setting's `Format`
+rejects a value that has lost digits, as with a version.
 """
 
 UNIQUE: Final = "unique"
-"""Marks list entries whose duplicates are dropped."""
+"""Marks the item type of a list from which duplicate items are silently removed."""
 
 MAY_BE_EMPTY: Final = "may be empty"
 """Marks a string setting for which an empty string is a valid value that overrides the default."""
@@ -104,7 +108,10 @@ class Setting(NamedTuple):
 
     @property
     def choices(self) -> str:
-        """The fix for an error message: the valid range of a number, or the values of an enum."""
+        """
+        The advice for an error message that states the allowed values, such as "use 1 to 10" for an
+        integer or "use in or out" for an enum.
+        """
         if self.type is int:
             return f"use {self.bounds.least} to {self.bounds.most}"
         *first, last = get_args(self.type)
@@ -176,7 +183,11 @@ def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _written(value: Any) -> Any:
-    """Convert an object to a JSON-serializable value, or raise OxideError if there is none."""
+    """
+    Convert an object that `json.dumps` does not support to a value that it does support.
+
+    Raises OxideError if the object has no such representation.
+    """
     if is_dataclass(value):
         return {name: inner for name, inner in vars(value).items() if inner is not None}
     if isinstance(value, Mapping):
@@ -192,7 +203,10 @@ def _written(value: Any) -> Any:
 
 
 def without_pages(meaning: str) -> str:
-    """Remove the references to docs/ from a description. The installed package has no docs."""
+    """
+    Remove references such as "(docs/scaling.md)" from a setting's description, because the
+    installed package does not include these pages.
+    """
     return re.sub(r" \(docs/[^)]*\)", "", meaning)
 
 

@@ -54,7 +54,10 @@ class WorkerPoolConfig(Part):
     count: kinds.Count | None = None
     """Number of nodes, which can be 0. Required unless the pool has `autoscale`."""
     without: tuple[kinds.NodeNumber, ...] = ()
-    """Numbers of the nodes to remove. For example, `count: 3` with `[2]` keeps nodes 1 and 3."""
+    """
+    Nodes to remove from the pool, by the number at the end of their names. For example, `count: 3`
+    with `without: [2]` keeps nodes 1 and 3.
+    """
     autoscale: Autoscale | None = None
     """
     Lets the cluster autoscaler create and delete the pool's nodes (docs/scaling.md). Requires
@@ -74,14 +77,14 @@ class WorkerPoolConfig(Part):
     """
     generation: kinds.Generation = 1
     """
-    Generation of the pool's servers, 1 to 999. Raise it to get new servers. A change replaces the
-    nodes.
+    Counter for replacing all servers of the pool, 1 to 999. Increase it to create new servers and
+    then drain and delete the old ones. A change replaces the nodes.
     """
     labels: Mapping[str, kinds.LabelValue] = field(default_factory=dict)
     """
-    Kubernetes labels of the nodes. Kubelets are not allowed to set labels in `kubernetes.io` and
-    `k8s.io`, except for those in `node.kubernetes.io` and `kubelet.kubernetes.io` and the
-    well-known topology labels.
+    Kubernetes labels of the nodes. Labels with a prefix in the domains `kubernetes.io` and `k8s.io`
+    are rejected, because kubelets may not set them. The exceptions are `node.kubernetes.io`,
+    `kubelet.kubernetes.io` and the well-known topology labels.
     """
     taints: tuple[Taint, ...] = ()
     """
@@ -97,7 +100,10 @@ class WorkerPoolConfig(Part):
 
     @property
     def numbers(self) -> list[int]:
-        """The numbers at the end of the nodes' names. Empty for an autoscaled pool."""
+        """
+        The number at the end of each node's name, such as 2 for `prod-worker-2`. Empty for an
+        autoscaled pool.
+        """
         if self.count is None and self.autoscale is None:
             raise InvalidSettingError("count")
         return [one for one in range(1, (self.count or 0) + 1) if one not in self.without]
@@ -118,7 +124,9 @@ class WorkerPoolConfig(Part):
 
     @property
     def fallback_types(self) -> tuple[str, ...]:
-        """The fallback server types that have the architecture of the pool."""
+        """
+        The fallback server types that have the same CPU architecture as the pool's server type.
+        """
         return hetzner_limits.alternatives(self.server_type, self.fallback_server_types or ())
 
     @property

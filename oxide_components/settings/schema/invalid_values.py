@@ -24,7 +24,11 @@ class InvalidSettingError(Exception):
 
 
 class Part:
-    """The base class of settings groups. Accessing an unparsed field raises InvalidSettingError."""
+    """
+    The base class of the dataclasses that declare settings.
+
+    Reading a field whose value could not be parsed raises InvalidSettingError.
+    """
 
     def __getattribute__(self, name: str) -> Any:
         value = super().__getattribute__(name)
@@ -41,12 +45,19 @@ class Part:
         return vars(self)[name]
 
     def but(self, **changes: Any) -> Self:
-        """Return a copy with some fields changed. Unlike `dataclasses.replace`, allow `INVALID`."""
+        """
+        Return a copy with some fields changed.
+
+        Unlike `dataclasses.replace`, this also works if a field holds the placeholder `INVALID`.
+        """
         return type(self)(**{**vars(self), **changes})
 
 
 def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:
-    """Return `value()`, or `otherwise` if it accesses a setting that could not be parsed."""
+    """
+    Call `value` and return its result. Return `otherwise` instead if the call reads a setting that
+    could not be parsed.
+    """
     try:
         return value()
     except InvalidSettingError:
@@ -54,7 +65,10 @@ def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:
 
 
 def check(found_by: Callable[_Asked, Iterator[Problem]]) -> Callable[_Asked, Iterator[Problem]]:
-    """Decorate a check so that it stops silently when it accesses an unparsed setting."""
+    """
+    Decorate a validation check, so that it stops without an error when it reads a setting that
+    could not be parsed.
+    """
 
     @wraps(found_by)
     def until_invalid(*args: _Asked.args, **options: _Asked.kwargs) -> Iterator[Problem]:

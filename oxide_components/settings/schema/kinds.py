@@ -1,7 +1,8 @@
 """
 Defines the value types of settings, such as server types, CIDRs, ports and versions.
 
-Each parser takes a cleaned-up string and returns its canonical form, or None if it is invalid.
+Most types have a parser. It takes a string without surrounding whitespace and quotes, and returns
+the canonical form of the value, or None if the value is invalid.
 """
 
 import re
@@ -90,7 +91,12 @@ def _dns_label(text: str) -> str | None:
 
 @_form("is not a valid CIDR", "write one like 203.0.113.7/32 or 2001:db8::/64")
 def _ip_range(text: str) -> str | None:
-    """Normalize a CIDR. Return one with host bits unchanged, for a later check to reject."""
+    """
+    Normalize a CIDR, or return None if it is invalid.
+
+    A CIDR with host bits set is returned unchanged, so that the firewall checks can reject it with
+    a more specific message.
+    """
     text = re.sub(r"\s*/\s*", "/", text)
     with suppress(ValueError):
         return str(ip_network(text))
@@ -139,9 +145,10 @@ def _direction(text: str) -> str:
 
 def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Format, str]:
     """
-    Return the annotations of a version setting, with a `v` prefix if `example` has one.
+    Return the `Annotated` metadata for a setting that holds a version.
 
-    `releases` maps each minor version to its newest release, for suggestions.
+    Parsed versions get a `v` prefix if `example` has one. `releases` maps each minor version to its
+    newest release, which error messages suggest if the patch number is missing.
     """
     mark = "v" * example.startswith("v")
 
@@ -194,7 +201,10 @@ _EFFECT: Final = Format(
 Count = Annotated[int, Between(0, MAX_SERVERS_PER_NETWORK)]
 NodeNumber = Annotated[int, Between(1, MAX_SERVERS_PER_NETWORK), UNIQUE]
 Generation = Annotated[int, Between(1, 999)]
-"""A pool's generation. It is bounded because it becomes part of server names."""
+"""
+A counter that users increase to replace a pool's servers or to rotate the cluster's CAs. It has an
+upper bound because a pool's generation becomes part of its server names.
+"""
 Id = Annotated[int, Between(1, 2**53)]
 DURATION: Final = Format(_seconds)
 Seconds = Annotated[int, Between(1, 86400), DURATION]

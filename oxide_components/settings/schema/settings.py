@@ -33,12 +33,15 @@ from .kinds import Role as Role
 from .wait_conditions import WaitCondition
 
 MAX_CONTROL_PLANES: Final = 9
-"""The most control planes of a cluster. Each additional etcd member slows down writes."""
+"""The maximum number of control planes. Each additional etcd member slows down writes."""
 
 MAX_UNAVAILABLE: Final = 10
 """
-The most workers that can be updated at once. Each one needs a talosctl process and connections on
-the machine that runs Pulumi. To replace more at once, raise the pool's `generation`.
+The upper limit of `rollout.maxUnavailable`, the number of a pool's workers that are updated at
+once.
+
+Each node update needs a talosctl process and connections on the machine that runs Pulumi. To
+replace more workers at once, raise the pool's `generation`.
 """
 
 
@@ -80,8 +83,9 @@ class NetworkSettings(Part):
 
     id: kinds.Id | None = None
     """
-    ID of an existing Hetzner network in which to create the two subnets. Its CIDR must equal
-    `network.cidr`. A destroy does not delete it. Default: a new network. Cannot be changed later.
+    ID of an existing Hetzner network in which to create the control plane and worker subnets. Its
+    CIDR must equal `network.cidr`. `pulumi destroy` does not delete this network. Default: a new
+    network. Cannot be changed later.
     """
     cidr: IPv4Network = IPv4Network("10.0.0.0/21")
     """
@@ -101,8 +105,8 @@ class NetworkSettings(Part):
     """
     node_cidr_mask_size: Annotated[int, Between(1, 32)] = 25
     """
-    Prefix length of each node's block of `podCidr`. 25 gives a node 126 IP addresses, enough for
-    the kubelet's default of 110 pods. Cannot be changed later.
+    Prefix length of the CIDR that each node gets from `podCidr` for its pods. A /25 gives a node
+    126 IP addresses, enough for the kubelet's default of 110 pods. Cannot be changed later.
     """
     public_nodes: Literal["all", "controlPlanes", "none"] = "all"
     """
@@ -188,8 +192,9 @@ class TalosSettings(Part):
 
     image: kinds.ImageReference | None = None
     """
-    Your own Talos snapshot: its Hetzner ID, or a label selector such as `os=talos`, which selects
-    the newest snapshot of each architecture. Default: Oxide creates a snapshot. For new nodes only.
+    Your own Hetzner snapshot with Talos, from which servers boot: its ID, or a label selector such
+    as `os=talos`, which selects the newest matching snapshot of each architecture. Default: Oxide
+    creates a snapshot. For new nodes only.
     """
     extensions: tuple[kinds.Extension, ...] = ()
     """
@@ -198,18 +203,19 @@ class TalosSettings(Part):
     """
     schematic_id: kinds.Schematic = ""
     """
-    ID of the Talos Image Factory schematic for the nodes' images. Default: the schematic of
-    `talos.extensions`. A change drains the nodes.
+    ID of the Talos Image Factory schematic for the nodes' images. Default: the ID of a schematic
+    that contains `talos.extensions`. A change drains the nodes.
     """
     disk_encryption: bool = False
     """
-    Encrypts the partitions STATE and EPHEMERAL, with a key from the server's UUID. An existing node
-    follows with `oxide replace` (docs/talos.md). For new nodes only.
+    Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
+    UUID. To encrypt an existing node, replace it with `oxide replace` (docs/talos.md). For new
+    nodes only.
     """
     workload_isolation: bool = False
     """
-    Runs the kubelet and all pods in their own PID and mount namespaces, apart from Talos' services.
-    Needs Talos 1.14. A change drains the nodes.
+    Runs the kubelet and all pods in PID and mount namespaces that are separate from those of Talos'
+    own services. Requires Talos 1.14. A change drains the nodes.
     """
     filesystem_trim: bool = False
     """
@@ -218,8 +224,8 @@ class TalosSettings(Part):
     """
     signed_kubelet_certificates: bool = False
     """
-    Gives kubelets serving certificates from the cluster's CA, and installs an approver for them.
-    `addons.metricsServer` implies it.
+    Gives kubelets serving certificates that are signed by the cluster's CA, and installs a
+    controller that approves their certificate requests. Always enabled with `addons.metricsServer`.
     """
     patches: PatchSettings = PatchSettings()
     """Strategic merge patches for the Talos machine configs."""
@@ -247,7 +253,7 @@ class RolloutSettings(Part):
     canary: tuple[kinds.NodeName, ...] = ()
     """
     Nodes and pools (`cp` for the control planes) that get a new `talosVersion` first. The other
-    nodes, and Kubernetes upgrades, wait until you remove this setting.
+    nodes keep their Talos version, and Kubernetes is not upgraded, until you remove this setting.
     """
     pause: bool = False
     """Pauses Talos and Kubernetes upgrades on all nodes, including those in `rollout.canary`."""
@@ -257,8 +263,9 @@ class RolloutSettings(Part):
     """Timeout in seconds for a new or updated node to become healthy."""
     wait_for: tuple[WaitCondition, ...] = ()
     """
-    Conditions that must be met before each drain. Use them for storage and databases that take
-    longer to recover than their node (docs/upgrades.md).
+    Conditions on Kubernetes objects that must be met before each node is drained. Use them for
+    storage systems and databases that are still recovering when a restarted node is Ready again
+    (docs/upgrades.md).
     """
     untested_versions: bool = False
     """
@@ -267,8 +274,8 @@ class RolloutSettings(Part):
     """
     workers_generation: kinds.Generation = 1
     """
-    Generation of the default pool's servers, 1 to 999, like `workerPools[].generation`. A change
-    replaces the nodes.
+    Counter for replacing all servers of the default pool, 1 to 999. Increase it to create new
+    servers and then drain and delete the old ones. A change replaces the nodes.
     """
 
 
@@ -302,24 +309,28 @@ class BackupSettings(Part):
     """
     secrets_file: kinds.Path | None = None
     """
-    Path, relative to the project, of the machine secrets that `oxide secrets` (docs/backups.md) or
-    `oxide move-in` saved. Remove the setting once the cluster exists. For new clusters only.
+    Path, relative to the project, of a file with the Talos machine secrets that the new cluster
+    will use. `oxide secrets` (docs/backups.md) and `oxide move-in` write such a file. Remove the
+    setting once the cluster exists. For new clusters only.
     """
     moved_from: tuple[kinds.Host, ...] = ()
     """
-    IP addresses or hostnames of the old control planes, as printed by `oxide move-in`
-    (docs/move-in.md). The restore is blocked while one of them is running. Remove the setting after
-    the migration.
+    IP addresses or hostnames of the control planes of the cluster that you are migrating from, as
+    printed by `oxide move-in` (docs/move-in.md). The etcd snapshot is not restored while one of
+    them is running. Remove the setting after the migration.
     """
 
 
 @dataclass(frozen=True, kw_only=True)
 class CredentialSettings(Part):
-    """The CAs of the cluster."""
+    """Rotation of the cluster's certificate authorities (CAs)."""
 
     generation: kinds.Generation = 1
-    """Generation of the Talos and Kubernetes CAs, 1 to 999. A higher number rotates them in the
-    next three updates (docs/rotation.md). It cannot be lowered or removed."""
+    """
+    Counter for rotating the Talos and Kubernetes CAs, 1 to 999. Increase it to start a rotation,
+    which takes three runs of `pulumi up` (docs/rotation.md). The number cannot be lowered or
+    removed afterwards.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -361,8 +372,8 @@ class Settings(Part):
     """Number of workers in the default pool, which is named `worker`."""
     workers_without: tuple[kinds.NodeNumber, ...] = ()
     """
-    Numbers of the nodes to remove from the default pool. For example, `workers: 3` with `[2]` keeps
-    workers 1 and 3.
+    Workers to remove from the default pool, by the number at the end of their names. For example,
+    `workers: 3` with `[2]` in this setting keeps workers 1 and 3.
     """
     worker_server_type: kinds.ServerType = "cx33"
     """
@@ -372,8 +383,8 @@ class Settings(Part):
     fallback_server_types: tuple[kinds.FallbackType, ...] = ()
     """
     Server types to try, in order, if the type of a new server is sold out, such as `[cpx32]`. Each
-    pool uses only the types with the same architecture and at least as much memory as its own. A
-    node that has a listed type keeps it.
+    pool uses only the types with the same architecture as its own type and at least as much memory.
+    A node keeps its fallback type as long as that type is in this list.
     """
     worker_pools: Annotated[tuple[WorkerPoolConfig, ...], SECRET] = ()
     """Additional worker pools."""
@@ -440,7 +451,7 @@ class Settings(Part):
     backup: Annotated[BackupSettings, SECRET] = BackupSettings()
     """Backup and restore of etcd."""
     credentials: CredentialSettings = CredentialSettings()
-    """The CAs of the cluster."""
+    """Rotation of the cluster's certificate authorities (CAs)."""
 
     @property
     def pools(self) -> tuple[WorkerPoolConfig, ...]:
@@ -475,7 +486,7 @@ class Settings(Part):
 
     @property
     def control_plane_fallback_types(self) -> tuple[str, ...]:
-        """The fallback server types that have the architecture of the control planes."""
+        """The fallback server types that have the same CPU architecture as the control planes."""
         return alternatives(self.control_plane_server_type, self.fallback_server_types)
 
     @property
@@ -527,8 +538,8 @@ class Settings(Part):
         """
         The CPU architectures that need a Talos image.
 
-        An empty pool in `workerPools` counts, so that a `WorkerPool` of another program can use its
-        image.
+        The architecture of an empty pool in `workerPools` is included, so that a `WorkerPool` in
+        another Pulumi program can use the image for that architecture.
         """
         found = {self.control_plane_architecture}
         for pool in self.pools:

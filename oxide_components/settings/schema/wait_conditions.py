@@ -42,18 +42,18 @@ class WaitCondition(Part):
     selector: str = ""
     """Label selector, such as `app=db`. Default: all objects."""
     json_path: Annotated[str, _JSON_PATH] = ""
-    """Required. The field to compare, such as `.status.phase`."""
+    """Required. JSONPath of the field to compare with `value`, such as `.status.phase`."""
     value: kinds.AnyText = ""
-    """Required. The value that the field must have in every object."""
+    """Required. The value that the field at `jsonPath` must have in every selected object."""
     other_values: tuple[kinds.AnyText, ...] = ()
     """Additional values that satisfy the condition."""
     stable_for: Annotated[int, Between(0, 86400), kinds.DURATION] = 30
     """
-    Seconds for which the condition must hold continuously, because a status can lag behind a
-    reboot.
+    Seconds for which the condition must hold without interruption. This matters because an object
+    can still report its old status for a while after a node has rebooted.
     """
     timeout: kinds.Seconds = 3600
-    """Timeout in seconds for the wait before each node, in addition to `stableFor`."""
+    """Seconds to wait for the condition before each node is drained, in addition to `stableFor`."""
 
 
 def condition_problems(
