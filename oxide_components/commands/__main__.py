@@ -10,7 +10,7 @@ from oxide_components.errors import OxideError
 from .access import NO_ACCESS, access, secrets
 from .command_line import command_line
 from .recovery.recover import recover
-from .stack import PulumiCli
+from .stack import PulumiCli, for_stack
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -53,14 +53,18 @@ def _run(given: argparse.Namespace) -> int:
         "recover": _recover,
         "replace": _replace,
     }
-    return commands[given.command](PulumiCli(given.stack, getattr(given, "cluster", None)), given)
+    pulumi = PulumiCli(given.stack, getattr(given, "cluster", None))
+    try:
+        return commands[given.command](pulumi, given)
+    except OxideError as error:
+        raise OxideError(for_stack(str(error), given.stack)) from None
 
 
-def _access(pulumi: PulumiCli, _given: argparse.Namespace) -> int:
+def _access(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     print(access(pulumi))
     if sys.stdout.isatty():
         hint = '# To run these lines in this shell: eval "$(bin/oxide access)"'
-        print(hint, file=sys.stderr)
+        print(for_stack(hint, given.stack), file=sys.stderr)
     return 0
 
 

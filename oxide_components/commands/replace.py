@@ -20,7 +20,7 @@ from oxide_components.rollout.replacement import Replacement
 
 from .accounts import Accounts
 from .recorded_cluster import unwrapped
-from .stack import PulumiCli, exported, for_stack, identities_of, resources_of
+from .stack import PulumiCli, exported, identities_of, resources_of
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -47,13 +47,6 @@ class Request:
 
 def replace_node(pulumi: PulumiCli, request: Request) -> int:
     """Run `oxide replace`, and return its exit code."""
-    try:
-        return _replace(pulumi, request)
-    except OxideError as error:
-        raise OxideError(for_stack(str(error), pulumi.stack)) from None
-
-
-def _replace(pulumi: PulumiCli, request: Request) -> int:
     name, state = request.node, exported(pulumi, "--show-secrets")
     props, wanted = _recorded(pulumi, state, name)
     project = Project.of(props.run, props.cluster_name)

@@ -2,15 +2,22 @@
 
 import json
 import re
+import shlex
 import shutil
 import signal
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import KubernetesApi
+
+_ADVISED: Final = re.compile(
+    r"(`pulumi (config (set|rm)|up|refresh|destroy)|`oxide (recover|replace|diagnose)"
+    r"|\$\(bin/oxide access)\b(?! --stack)"
+)
+"""Matches the start of a suggested command that acts on a stack and does not name one yet."""
 
 
 class PulumiError(OxideError):
@@ -94,8 +101,9 @@ def for_stack(advice: str, stack: str | None) -> str:
     Add `--stack <stack>` to the `pulumi` and `oxide` commands that the message `advice` suggests,
     so that they act on the right stack when a user copies them.
     """
-    commands = r"(`pulumi config set|`pulumi up|`oxide recover|`oxide replace|`oxide diagnose|\$\(bin/oxide access)"
-    return re.sub(commands, rf"\1 --stack {stack}", advice) if stack else advice
+    if not stack:
+        return advice
+    return _ADVISED.sub(lambda command: f"{command[0]} --stack {shlex.quote(stack)}", advice)
 
 
 def outputs_of(

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.__main__ import main
-from oxide_components.commands.stack import PulumiCli, outputs_of
+from oxide_components.commands.stack import PulumiCli, for_stack, outputs_of
 from oxide_components.errors import OxideError
 
 ROOT = Path(__file__).parents[2]
@@ -112,6 +112,33 @@ def test_recovery_looks_for_the_project_before_it_asks(
     said = capsys.readouterr()
     assert "no Pulumi.yaml project file found" in said.err
     assert said.out == ""
+
+
+@pytest.mark.parametrize("command", ["access", "secrets"])
+def test_an_error_names_the_given_stack_in_its_fix(
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    tmp_path: Path,
+    command: str,
+) -> None:
+    pulumi = tmp_path / "pulumi"
+    pulumi.write_text("#!/bin/sh\necho '{}'\n")
+    pulumi.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+
+    assert main([command, "--stack", "staging"]) == 1
+    assert "run `pulumi up --stack staging`" in capsys.readouterr().err
+
+
+def test_the_stack_is_added_once_to_each_command_that_changes_it() -> None:
+    advice = "Set `pulumi config set --secret hcloud:token`, or run `pulumi refresh`"
+    expected = (
+        "Set `pulumi config set --stack staging --secret hcloud:token`, or run "
+        "`pulumi refresh --stack staging`"
+    )
+
+    assert for_stack(advice, None) == advice
+    assert for_stack(advice, "staging") == for_stack(expected, "staging") == expected
 
 
 def test_after_ctrl_c_pulumi_ends_by_itself(
