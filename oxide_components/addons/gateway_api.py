@@ -214,7 +214,10 @@ def _download(address: str, checksum: str, urn: str | None) -> bytes:
             "cilium.gatewayApiManifest to a file that you trust"
         )
     with suppress(OSError):
-        kept.write_bytes(text)
+        # Create a new file: an existing one could be a symlink that another user has put there.
+        kept.unlink(missing_ok=True)
+        with kept.open("xb") as file:
+            file.write(text)
     return text
 
 

@@ -98,6 +98,20 @@ def test_a_kept_file_that_somebody_has_changed_is_fetched_again(tmp_path: Path, 
         kept.write_text(text)
 
 
+def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path) -> None:
+    file, other = tmp_path / "crds.yaml", tmp_path / "other"
+    file.write_text(DEFINITION)
+    other.write_text("mine")
+    address = f"{file.as_uri()}#sha256={hashlib.sha256(DEFINITION.encode()).hexdigest()}"
+    definitions("v1.4.1", address, None)
+    (kept,) = (tmp_path / "kept").iterdir()
+    kept.unlink()
+    kept.symlink_to(other)
+
+    assert definitions("v1.4.1", address, None)
+    assert other.read_text() == "mine"
+
+
 @pytest.mark.parametrize(
     ("present", "wanted", "kept"),
     [
