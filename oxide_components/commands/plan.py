@@ -277,30 +277,26 @@ def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
         # Cache list requests, which are the same for every node.
         api.items = cache(api.items)  # type: ignore[method-assign]
         drained = [one for one in steps if one.cluster == name and one.effect.takes_out]
-        comes_back = {one.node: one.effect == Effect.REBOOTED for one in drained}
+        rebooted = [one.node for one in drained if one.effect == Effect.REBOOTED]
         try:
-            yield from _blocked_drains(api, comes_back)
-            yield from _disrupted_pods(api, [node for node in comes_back if comes_back[node]])
+            yield from _blocked_drains(api, drained)
+            yield from _disrupted_pods(api, rebooted)
         except OxideError as error:
             yield f"PDBs and pods were not checked, because {name} does not answer: {error}"
 
 
-def _blocked_drains(api: KubernetesApi, comes_back: Mapping[str, bool]) -> Iterator[str]:
-    """
-    Yield a message for each PDB that currently blocks the drain of some nodes.
-
-    `comes_back` has an entry for each node that the update drains. The value is true if the node is
-    then rebooted, and false if it is deleted or only drained.
-    """
-    budgets = api.items("/apis/policy/v1/poddisruptionbudgets") if comes_back else ()
+def _blocked_drains(api: KubernetesApi, drained: Sequence[NodeStep]) -> Iterator[str]:
+    """Yield a message for each PDB that currently blocks the drain of some of these nodes."""
+    budgets = api.items("/apis/policy/v1/poddisruptionbudgets") if drained else ()
     used_up = [one for one in budgets if not one.get("status", {}).get("disruptionsAllowed")]
     strict = {one["metadata"]["namespace"] for one in used_up}
     blocked = defaultdict[str, dict[str, None]](dict)
-    for node in comes_back if strict else ():
-        for pod in pods_to_move(api, node, comes_back=comes_back[node]):
+    for step in drained if strict else ():
+        unless = " (unless they tolerate the new taint)" if step.effect == Effect.DRAINED else ""
+        for pod in pods_to_move(api, step.node, comes_back=step.effect == Effect.REBOOTED):
             namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
             if namespace in strict and (why := api.evict(namespace, name, is_trial=True)):
-                blocked[f"{namespace}: {why}"][node] = None
+                blocked[f"{namespace}{unless}: {why}"][step.node] = None
     for why, waiting in blocked.items():
         yield f"The drain of {listed([*waiting])} will wait for pods of {why}"
 

@@ -251,5 +251,5 @@ def _is_replaced_without_refresh(props: DeletionProps) -> bool:
     return (
         any(word.startswith("--replace") for word in words)
         and any(word.endswith(server) for word in words)
-        and not {"--refresh", "-r"} & set(words)
+        and not {"--refresh", "--refresh=true", "-r"} & set(words)
     )

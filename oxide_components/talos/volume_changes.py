@@ -209,7 +209,9 @@ def _changes(
         return
     whole = "the whole disk"
     refusal = f"the size of {volume} cannot change from {before or whole} to {after or whole}"
-    if after is not None and (before is None or not _is_larger(after, before)):
+    if {_parsed(before)[0], _parsed(after)[0]} == {"%", "B"}:
+        yield f"{refusal}, because a percentage and a size cannot be compared; keep the unit"
+    elif after is not None and (before is None or not _is_larger(after, before)):
         yield f"{refusal}, because Talos cannot shrink a volume"
     elif value_at(new, "provisioning.grow") not in ((True, None) if grows else (True,)):
         yield f"{refusal} without provisioning.grow"

@@ -183,8 +183,8 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
             is_unseen = not props.is_gone and _is_unseen(project, props)
         except OxideError as error:
             raise OxideError(
-                f"Hetzner does not answer, and nothing was deleted: {error}. Run `pulumi destroy` "
-                "again"
+                f"Nothing was deleted, because a request failed: {error}. Check the connection and "
+                f"the token ({props.run.account.token_setting}), then run `pulumi destroy` again"
             ) from None
         if is_unseen:
             raise OxideError(

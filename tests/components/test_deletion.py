@@ -125,6 +125,7 @@ def test_a_placement_group_is_deleted_once(cloud: Client, is_renamed: bool) -> N
     [
         (["--replace", "**Server::cluster-worker-1"], True),
         (["--replace", "**Server::cluster-worker-1", "--refresh"], False),
+        (["--replace", "**Server::cluster-worker-1", "--refresh=true"], False),
         (["--replace", "**Server::cluster-worker-2"], False),
         ([], False),
     ],

@@ -261,7 +261,17 @@ def test_a_silent_hetzner_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None
 
     hetzner = SimpleNamespace(networks=SimpleNamespace(get_by_id=lambda _id: silent()))
     monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
-    with pytest.raises(OxideError, match="Hetzner does not answer, and nothing was deleted"):
+    with pytest.raises(OxideError, match=r"Nothing was deleted, because.*timed out"):
+        ByText(DestroyGuardLifeCycle()).delete("demo", PROPS)
+
+
+def test_a_rejected_token_is_named_as_the_cause(monkeypatch: pytest.MonkeyPatch) -> None:
+    def rejected(_id: int) -> Any:
+        raise APIException("unauthorized", "unable to authenticate", None)
+
+    hetzner = SimpleNamespace(networks=SimpleNamespace(get_by_id=rejected))
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
+    with pytest.raises(OxideError, match=r"unable to authenticate.*hcloud:token"):
         ByText(DestroyGuardLifeCycle()).delete("demo", PROPS)
 
 

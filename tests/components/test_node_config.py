@@ -286,7 +286,7 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         ),
         ([_sized("50GB")], [_sized("50GiB")], ""),
         ([_sized("50GiB")], [], ""),
-        ([_sized("50GiB")], [_sized("80%")], "from 50GiB to 80%"),
+        ([_sized("50GiB")], [_sized("80%")], "from 50GiB to 80%, because a percentage"),
         ([_sized("50GiB")], [_sized("60GiB", grow=False)], "without provisioning.grow"),
         (
             [_sized("50GiB")],
