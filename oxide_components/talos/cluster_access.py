@@ -47,9 +47,9 @@ class ClusterAccess(Properties):
         """
         The key that identifies this cluster's lock.
 
-        The key consists of the cluster's name and the first control plane's IP address. Different
-        clusters can use the same private IP address, so if that control plane has no public one,
-        the key also includes the Talos CA certificate.
+        The key consists of the cluster's name and the first control plane's IP address. A private
+        IP address is not unique, because several clusters can use it. If the address is private,
+        the key therefore also includes the Talos CA certificate.
         """
         first = self.control_planes[0]
         key = f"{self.cluster_name} {first.public_address}"

@@ -73,7 +73,11 @@ class Masks:
     """
 
     def __init__(self, secrets: Iterable[str]) -> None:
-        """`secrets` are the patches and other strings that Pulumi treats as secrets."""
+        """
+        Record the values and config paths to mask.
+
+        `secrets` are the patches and other strings that Pulumi treats as secrets.
+        """
         self._values: set[str] = set()
         self._paths: set[Path] = set()
         for secret in secrets:
@@ -93,12 +97,11 @@ class Masks:
     def diff(self, live: str, desired: str, earlier: "Masks") -> list[str]:
         """
         Return the hunks of a unified diff from the `live` to the `desired` config, with secrets
-        masked.
+        masked. A secret that changes still shows up as a changed line.
 
-        A secret that changes still shows up as a changed line. `earlier` is a `Masks` object with
-        the secrets of the last update, which the `live` config may still contain. Because `earlier`
-        may not know all of these secrets, a value that is only in the `live` config is masked as a
-        precaution, unless the `desired` config replaces it with a value that is not secret.
+        `earlier` holds the secrets of the last update, which the `live` config may still contain.
+        It may not know all of them, so a value that the diff removes is masked as a precaution. The
+        exception is a value that the `desired` config replaces with one that is not secret.
         """
         old, new = map(_comparable, (live, desired))
         leaves = _leaves(new)

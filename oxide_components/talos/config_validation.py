@@ -38,8 +38,8 @@ _FIXES: Final = {
     "etcd config is only allowed on control plane machines": _FOR_CONTROL_PLANES,
     "Kubernetes Talos API Access can only be enabled on control plane machines": _FOR_CONTROL_PLANES,
     ".machine.network.nameservers is already set in v1alpha1 config": (
-        "list the name servers in a ResolverConfig document instead; nodes without public IP "
-        "addresses always have one"
+        "list the name servers in a ResolverConfig document instead (Oxide adds that document to "
+        "every node without a public IP address)"
     ),
     ".machine.features.hostDNS is already set in v1alpha1 config": (
         "patch machine.features.hostDNS instead, which Oxide sets"
@@ -66,9 +66,9 @@ class ValidatedProps(Properties):
 
     node_profiles: Secret = ""
     """
-    The config patches of each worker pool and of the control planes, as `NodeProfile` objects
-    encoded by `packed_profiles`. Empty if the state was written by an Oxide release that did not
-    validate configs.
+    The config patches of each worker pool and of the control planes, as a string that
+    `packed_profiles` has encoded. Empty if an older Oxide release, which did not validate configs,
+    wrote the state.
     """
     talos_version: str = ""
     contract: str = ""
@@ -91,8 +91,11 @@ def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
 
 def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
     """
-    Return the new inputs, with `awaits_talosctl` set if the machine configs need validation but no
-    suitable talosctl is installed. A later run then validates them.
+    Return a resource's new inputs (`news`), and record in them whether validation has to be
+    postponed.
+
+    `awaits_talosctl` is set if the machine configs need validation, but no suitable talosctl is
+    installed. A later run then validates the configs.
     """
     if _is_due(olds, news) and client_problem(news.talos_version):
         return replace(news, awaits_talosctl=True)
@@ -107,15 +110,14 @@ def config_refusals(
     warn: bool = False,
 ) -> list[str]:
     """
-    Validate the machine configs of the inputs `news`, and return an error message for each new
-    problem.
+    Validate the machine configs in a resource's new inputs (`news`), and return an error message
+    for each new problem.
 
-    Problems that the configs of the previous inputs (`olds`) already had are only logged as
-    warnings.
+    Problems that the previous inputs (`olds`) already had are only logged as warnings.
 
-    In addition to talosctl's validation, Oxide runs its own checks of the patches. Their warnings
-    are logged only if `warn` is set. Set it unless the validation of the stack's settings has
-    already logged these warnings.
+    Besides talosctl's validation, Oxide runs its own checks of the patches. Pass `warn=True` to log
+    the warnings of these checks. Leave it False if the validation of the stack's settings has
+    already logged them.
     """
     if not _is_due(olds, news):
         return []
@@ -221,7 +223,10 @@ def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[P
                 level: Level = WARNING if error in tolerated else "refused"
                 key = patch.setting, _shown(error, patch, profile.patches), level
                 pools.setdefault(key, []).append(profile)
-    note = f" (checked by talosctl {client}; if it is valid, use talosctl {news.talos_version})"
+    note = (
+        f" (checked by talosctl {client}, which is for another Talos version; if the config is "
+        f"correct, use talosctl {news.talos_version})"
+    )
     return [
         Problem(
             setting or "talos",
@@ -236,11 +241,11 @@ def _talos_problems(olds: ValidatedProps | None, news: ValidatedProps) -> list[P
 
 def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str) -> list[Problem]:
     """
-    Return a problem for each config document whose kind neither Oxide nor talosctl can check.
+    Return a problem for each config document that cannot be validated for the nodes' Talos
+    `version`.
 
-    If talosctl has a different minor version than the nodes' Talos `version`, it may accept
-    document kinds that the nodes reject. Every kind that Oxide does not know is then a problem. If
-    the minor versions are equal, the result is empty.
+    A document cannot be validated if Oxide does not know its kind and talosctl has a different
+    minor version than the nodes. Such a talosctl may accept kinds that the nodes reject.
     """
     unknown = [
         document
@@ -250,7 +255,10 @@ def _unjudged(profiles: Sequence[NodeProfile], talosctl: Talosctl, version: str)
     ]
     if not unknown or _minor(client := talosctl.client_version()) == _minor(version):
         return []
-    reason = f"is unknown to Oxide, and talosctl {client} cannot check it for Talos {version}"
+    reason = (
+        f"cannot be checked for Talos {version}: Oxide does not know this kind, and talosctl "
+        f"{client} is for another Talos version"
+    )
     return [one.problem("kind", one.kind, reason, f"use talosctl {version}") for one in unknown]
 
 
@@ -269,7 +277,8 @@ def _validated(olds: ValidatedProps | None, news: ValidatedProps) -> dict[str, N
 def _fix(setting: str, reason: str) -> str:
     if not setting:
         return (
-            "no patch causes this: check the labels, annotations and taints, and talosctl's version"
+            "your config patches are not the cause, so check the nodes' labels, annotations and "
+            "taints, and the version of talosctl"
         )
     return _FIXES.get(reason, "correct the patch")
 

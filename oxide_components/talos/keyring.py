@@ -99,11 +99,11 @@ class Keyring:
 
     def machine_secrets(self, original: Mapping[str, Any]) -> dict[str, Any]:
         """
-        Return a copy of the `original` machine secrets in which the rotated CAs are those that
-        issue certificates at the current step of the CA rotation.
+        Return the machine secrets for the current step of the CA rotation.
 
-        The result has an extra `rotation` key with the current step and the additional CAs that
-        nodes must accept. `rotation_patches` builds a config patch from that key.
+        The result is a copy of `original`, with the CAs that issue certificates at this step. It
+        has an extra `rotation` key with the step and the additional CAs that nodes must accept.
+        `rotation_patches` builds a config patch from that key.
         """
         certs = {**original["certs"], **{name: self._issuing[name] for name in AUTHORITIES}}
         rotation = {"stage": str(self.stage)}
@@ -124,7 +124,8 @@ class Keyring:
         Return the Talos client credentials that nodes accept at the current step of the CA
         rotation.
 
-        The Kubernetes client credentials are included under the extra key `rotation`.
+        The result also carries the Kubernetes client credentials, under the key `rotation`.
+        `rotated_kubeconfig` reads them from there.
         """
         return {**self._client("os"), _ROTATION: self._client("k8s")}
 

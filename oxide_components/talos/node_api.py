@@ -39,10 +39,8 @@ class Service:
     @property
     def is_given_up(self) -> bool:
         """
-        Whether the service failed in its preparation stage, before it started. Talos does not retry
-        such a service.
-
-        This happens, for example, when the service's image cannot be pulled for two minutes.
+        Whether the service failed before it could start, for example because its image could not be
+        pulled for two minutes. Talos does not retry such a service.
         """
         return self.state == "Failed" and "run pre stage" in self.event
 
@@ -193,7 +191,9 @@ class TalosNode:
 
         Return the first control plane through which it succeeds, and the command's output.
         """
-        error = TalosError(f"{self.name}: no control plane is available as an endpoint")
+        error = TalosError(
+            f"{self.name}: no control plane can forward Talos API requests to this node"
+        )
         for via in self._endpoints:
             try:
                 answer = self._talosctl.run(

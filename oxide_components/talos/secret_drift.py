@@ -42,9 +42,10 @@ def outdated_reason(live: str, wanted: str) -> str | None:
     if has <= wants:
         return None
     return (
-        f"has newer CAs ({ANNOTATION}: {has}) than this stack ({wants}). If another program "
-        "declares the cluster, first run `pulumi up` in that program. Otherwise restore the "
-        "stack's latest state"
+        f"has newer CAs than this stack: its annotation {ANNOTATION} is {has}, but the stack "
+        f"expects {wants}. If this stack only adds a pool to another stack's cluster, first run "
+        "`pulumi up` in the other stack. Otherwise this stack's state is outdated: restore its "
+        "latest version"
     )
 
 
@@ -75,8 +76,9 @@ def drift_fix(role: str, address: str, cluster: str = "", stack: str = "") -> st
         options += [option, value] if value else []
     patch = f"<(bin/oxide secrets {shlex.join(options)})"
     return (
-        "to keep the new secrets, migrate to a new stack with `oxide move-in` (docs/move-in.md). To "
-        "restore the old ones, which makes revoked credentials valid again, run "
+        "to keep the node's new secrets, migrate the cluster to a new stack with `oxide move-in` "
+        "(docs/move-in.md). Restoring the old secrets instead makes revoked credentials valid "
+        "again. To restore them, run "
         f"`talosctl -n {address} patch machineconfig --patch-file {patch}` "
         "(docs/troubleshooting.md, Changed secrets)"
     )

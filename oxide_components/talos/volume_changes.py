@@ -111,18 +111,25 @@ def for_running_node(live: str, wanted: str) -> str:
 
 
 def fixed_changes(before: str, after: str) -> Iterator[str]:
-    """Yield a message for each volume change from `before` to `after` that Talos cannot apply."""
+    """
+    Yield a message for each volume change from `before` to `after` that Talos cannot apply.
+
+    The caller appends "while the server exists", so each message gives its reason first.
+    """
     old, new = documents_by_name(before), documents_by_name(after)
     if changed := _encrypted(old, new) ^ _encrypted(new, old):
         volumes = " and ".join(sorted(changed))
-        yield f"the encryption of {volumes} cannot change, because Talos encrypts empty disks only"
+        yield f"Talos encrypts only empty disks, so the encryption of {volumes} cannot change"
     for name in sorted(old.keys() | new.keys()):
         kind, _, volume = name.partition("/")
         was, wanted = old.get(name, {}), new.get(name, {})
         is_partition = "provisioning" in was, "provisioning" in wanted
         if kind == _SYSTEM and volume in DIRECTORY_VOLUMES and not all(is_partition):
             if any(is_partition):
-                yield f"{volume} cannot move to or from its own partition, because Talos migrates no data"
+                yield (
+                    f"Talos does not migrate data, so {volume} cannot move between a directory on "
+                    "EPHEMERAL and a separate partition"
+                )
         elif name in _ON_EVERY_NODE or (kind in (_SYSTEM, *_OTHERS) and was and wanted):
             grows = kind == _SYSTEM and volume not in DIRECTORY_VOLUMES
             yield from _changes(volume, was, wanted, grows=grows)
@@ -197,12 +204,15 @@ def _changes(
     """
     for path, default in _AT_CREATION:
         if (value_at(old, path) or default) != (value_at(new, path) or default):
-            yield f"{path} of {volume} cannot change, because Talos reads it when it creates the volume"
+            yield (
+                f"Talos reads {path} only when it creates a volume, so {path} of {volume} cannot "
+                "change"
+            )
     least = value_at(new, _LEAST)
     if least is not None and _is_larger(least, value_at(old, _LEAST) or 0):
         yield (
-            f"{volume} cannot grow to a minSize of {least}, because Talos reads minSize only when "
-            "it creates the volume; increase maxSize"
+            f"Talos grows a volume only if you increase maxSize, so the minSize of {volume} cannot "
+            f"increase to {least}"
         )
     before, after = value_at(old, _MOST), value_at(new, _MOST)
     if before == after:
@@ -210,17 +220,17 @@ def _changes(
     whole = "the whole disk"
     refusal = f"the size of {volume} cannot change from {before or whole} to {after or whole}"
     if {_parsed(before)[0], _parsed(after)[0]} == {"%", "B"}:
-        yield f"{refusal}, because a percentage and a size cannot be compared; keep the unit"
+        yield f"Oxide cannot compare a percentage with an absolute maxSize, so {refusal}"
     elif after is not None and (before is None or not _is_larger(after, before)):
-        yield f"{refusal}, because Talos cannot shrink a volume"
+        yield f"Talos cannot shrink a volume, so {refusal}"
     elif value_at(new, "provisioning.grow") not in ((True, None) if grows else (True,)):
-        yield f"{refusal} without provisioning.grow"
+        yield f"provisioning.grow is not true, so {refusal}"
 
 
 def _no_room(volume: str, new: Mapping[str, Any], system: Mapping[str, Any]) -> Iterator[str]:
     selector = str(value_at(new, "provisioning.diskSelector.match"))
     if _ON_THE_SYSTEM_DISK.search(selector) and value_at(system, _MOST) is None:
-        yield f"there is no space for volume {volume}, because EPHEMERAL uses the whole disk"
+        yield f"EPHEMERAL uses the whole disk, so there is no space for volume {volume}"
 
 
 def _is_larger(size: object, other: object) -> bool:

@@ -153,7 +153,10 @@ def test_disks_that_hold_data_are_not_encrypted(living: Living) -> None:
     encrypted = config_of(name, systemDiskEncryption={"state": encryption})
     news = {**olds, "machine_configuration": encrypted}
 
-    assert "demo-worker-1: the encryption of STATE cannot change" in _refused(living, olds, news)
+    assert (
+        "demo-worker-1: Talos encrypts only empty disks, so the encryption of STATE cannot change "
+        "while the server exists"
+    ) in _refused(living, olds, news)
     assert _refused(living, news, olds)
     assert not _refused(living, olds, {**news, "server_id": "10"})
     assert not _refused(living, {}, news)
@@ -282,16 +285,20 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         (
             [_sized("50GiB")],
             [_sized("40GiB")],
-            "from 50GiB to 40GiB, because Talos cannot shrink a volume",
+            "cannot shrink a volume, so the size of EPHEMERAL cannot change from 50GiB to 40GiB",
         ),
         ([_sized("50GB")], [_sized("50GiB")], ""),
         ([_sized("50GiB")], [], ""),
-        ([_sized("50GiB")], [_sized("80%")], "from 50GiB to 80%, because a percentage"),
-        ([_sized("50GiB")], [_sized("60GiB", grow=False)], "without provisioning.grow"),
+        (
+            [_sized("50GiB")],
+            [_sized("80%")],
+            "absolute maxSize, so the size of EPHEMERAL cannot change from 50GiB to 80%",
+        ),
+        ([_sized("50GiB")], [_sized("60GiB", grow=False)], "provisioning.grow is not true"),
         (
             [_sized("50GiB")],
             [_sized("50GiB", minSize="45GiB")],
-            "cannot grow to a minSize of 45GiB",
+            "the minSize of EPHEMERAL cannot increase to 45GiB",
         ),
         (
             [],
@@ -309,8 +316,8 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
         ([], [_data(provisioning=SYSTEM_DISK)], "no space for volume data"),
         ([_sized("50GiB")], [_sized("50GiB"), _data(provisioning=SYSTEM_DISK)], ""),
         ([_data()], [], ""),
-        ([], [_volume(name="LOG", provisioning={"maxSize": "5GB"})], "LOG cannot move to or from"),
-        ([_volume(name="CRI", provisioning={"maxSize": "5GB"})], [], "CRI cannot move to or from"),
+        ([], [_volume(name="LOG", provisioning={"maxSize": "5GB"})], "LOG cannot move between"),
+        ([_volume(name="CRI", provisioning={"maxSize": "5GB"})], [], "CRI cannot move between"),
         ([], [_volume(name="KUBELET")], ""),
     ],
 )
