@@ -253,5 +253,8 @@ def _kept_reason(present: Mapping[str, str], wanted: Mapping[str, str]) -> str:
             f"the cluster has version {present[_VERSION]}, which is newer than {wanted[_VERSION]}"
         )
     if present.get(_CHANNEL) == "experimental" and wanted.get(_CHANNEL) == "standard":
-        return "the cluster has the version from the experimental channel, which has more fields"
+        return (
+            "the cluster has this CRD from the experimental channel, and the standard channel's "
+            "CRD would remove fields"
+        )
     return ""

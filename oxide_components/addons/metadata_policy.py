@@ -48,10 +48,10 @@ def protected_selectors(exceptions: Sequence[Mapping[str, Any]]) -> list[Literal
     Each selector is a set of (key, value) labels, and matches the pods that have none of them. The
     namespace counts as a label.
 
-    An exception does not apply to a pod if the pod's namespace or any one of its labels differs. A
-    single selector cannot express this OR, so there is one selector for each way to pick one label
-    from every exception. If one set is a superset of another, it matches no additional pods, and is
-    dropped.
+    For example, the exception "namespace a, app=b" needs two selectors: "namespace is not a" and
+    "app is not b". With several exceptions, there is one selector for each way to pick one label
+    from every exception. A selector that is a superset of another one matches no additional pods,
+    and is dropped.
     """
     choices = [
         [

@@ -55,8 +55,8 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
         except ApiUnavailableError as error:
             raise OxideError(
                 "cannot check whether the cluster already has a passphrase for encrypted "
-                f"volumes: {error}. A new passphrase could not decrypt them, so none was "
-                "generated: repair the cluster, then run `pulumi up` again"
+                f"volumes: {error}. No passphrase was generated, because a new one could not "
+                "decrypt existing volumes. Run `pulumi up` again once the Kubernetes API is reachable"
             ) from None
         data = (found[0].get("data") or {}) if found else {}
         present = base64.b64decode(data.get(PASSPHRASE_KEY, "")).decode()

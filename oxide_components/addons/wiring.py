@@ -83,8 +83,10 @@ class Addons:
 
     The constructor declares the cloud controller, which must be installed before Cilium, because
     nodes run no ordinary pods until the controller has initialized them. The methods declare the
-    other add-ons. `in_cluster` holds the Pulumi resource options that all Kubernetes resources
-    need: the provider and `deleted_with`.
+    other add-ons.
+
+    The constructor's argument `in_cluster` holds the Pulumi resource options for all Kubernetes
+    resources: the provider and `deleted_with`.
     """
 
     credentials: Credentials | None = None
@@ -229,8 +231,7 @@ def destroy_guard(
 
     Args:
         last: The cluster's resources that no other resource depends on.
-        beside: The resources that no other resource depends on in the worker pools that are
-            declared outside the cluster component.
+        beside: Like `last`, but for worker pools that are declared outside the cluster component.
     """
     DestroyGuard(
         scope.name("destroy-guard"),

@@ -60,7 +60,9 @@ def test_a_cluster_without_one_gets_a_new_one(
 def test_none_is_drawn_while_the_cluster_is_silent(cluster: type[_Api]) -> None:
     cluster.secrets = None
 
-    with pytest.raises(OxideError, match=r"192\.0\.2\.1:6443: timed out.* repair the cluster"):
+    with pytest.raises(
+        OxideError, match=r"192\.0\.2\.1:6443: timed out.* Kubernetes API is reachable"
+    ):
         ByText(PassphraseLifeCycle()).create(PROPS)
 
 
