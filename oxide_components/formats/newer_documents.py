@@ -176,10 +176,11 @@ def _is_empty(text: str) -> bool:
 
 def _classified(text: str) -> tuple[_Identity | None, str | None]:
     """
-    Parse one config document, and return its (kind, name) and the name of the part that is too new
-    for Talos 1.13, if any (see `newer_part`).
+    Parse one config document, and return a pair.
 
-    The result is (None, None) for the main (v1alpha1) document.
+    The first element is the document's (kind, name). The second is the result of `newer_part`: the
+    kind or key that is too new for Talos 1.13, or None. Both are None for the main (v1alpha1)
+    document.
     """
     # Shortcut: every preview calls this for every node, and the main document is the slowest to
     # parse.

@@ -29,8 +29,8 @@ _AROUND_VALUES: Final = re.compile(
     re.M,
 )
 """
-Matches the parts of a YAML line before and after its value. Unicode spaces can safely be replaced
-only there, because inside the value they are content.
+Matches the parts of a YAML line before and after its value. Unicode spaces in these parts can
+safely be replaced. Those inside the value are content, and must stay.
 """
 
 _BLOCK: Final = re.compile(r"[|>][-+0-9]*[ \t]*(?:#.*)?$", re.M)
@@ -58,7 +58,11 @@ _FIXED_PROBLEM: Final = re.compile(
 _CAUSES: Final = (
     ("[\0\ufffd]", "is not encoded as UTF-8", "save it as UTF-8"),
     (rf"^[ {_BLANKS}]*\t", "begins with a tab", "indent with spaces"),
-    (f"[{_BLANKS}]", "has a Unicode space, as text from web pages often does", "retype the line"),
+    (
+        f"[{_BLANKS}]",
+        "has a Unicode space other than the plain one, such as a no-break space",
+        "retype the line",
+    ),
     (f"[{_QUOTES}]", "has typographic quotes", "use ASCII quotes"),
 )
 """
@@ -116,7 +120,10 @@ def _parser_reason(error: Exception) -> tuple[str, str]:
         key = f"the key {twice[1]}" if twice[1] in ("machine", "cluster") else "this line's key"
         return f"is not YAML: {key} is there twice", "merge the two entries"
     if re.search(r"\b(tag|alias|anchor)\b", problem):
-        return "is not YAML: a value begins with !, * or &", "put the value in quotes"
+        return (
+            "is not YAML: a value begins with !, * or &, which YAML reads as a tag, alias or anchor",
+            "put the value in quotes",
+        )
     known = _FIXED_PROBLEM.search(problem)
     return f"is not YAML: {known[0] if known else 'cannot be read'}", "correct it"
 
@@ -125,8 +132,7 @@ def _flaws(text: str, node: yaml.Node) -> Iterator[tuple[str, str, str] | None]:
     """
     Yield (position, reason, fix) for each mistake in one YAML node of the patch `text`.
 
-    None is yielded in place of a tuple if a suspicious line turns out to have no known bad
-    character.
+    May also yield None, if a line looks wrong but has none of the characters in `_CAUSES`.
     """
     start = node.start_mark
     line = f"line {start.line + 1}"
@@ -158,7 +164,11 @@ def doubts(text: str) -> Iterator[tuple[str, str, str]]:
         if not node.style and re.fullmatch(f"[{_QUOTES}].*[{_QUOTES}]", node.value):
             yield line, "has typographic quotes, which YAML reads as letters", "use ASCII quotes"
         elif not node.style and re.search(f"^[{_BLANKS}]|[{_BLANKS}]$", node.value):
-            yield line, "has a Unicode space, as text from web pages often does", "remove it"
+            yield (
+                line,
+                "has a Unicode space other than the plain one, such as a no-break space",
+                "remove it",
+            )
         elif "\ufffd" in node.value or _is_garbled(node.value):
             yield line, "has characters that a wrong encoding has garbled", "save it as UTF-8"
 

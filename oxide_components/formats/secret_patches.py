@@ -22,11 +22,11 @@ they may be secret.
 """
 
 _TALOS_REASONS: Final = {
-    "unknown keys found": "has an unknown key, or a comma in a value without quotes",
+    "unknown keys found": "has an unknown key (a comma in an unquoted value can cause this)",
     "cannot (?:unmarshal|construct)": "has a value of the wrong type",
     'parse "': "has an invalid URL",
     "not registered": "has an unknown kind or apiVersion",
-    "(?:duplicate|conflicting) document": "has a document that duplicates another one",
+    "(?:duplicate|conflicting) document": "has a document whose kind or name conflicts with another document",
     "delete": "deletes something that cannot be deleted, or does not exist",
     "": "has an invalid value",
 }
@@ -78,8 +78,8 @@ class SecretPatch(str):
         """
         Return the number of the line in this patch that a config `path` refers to, or None.
 
-        If the patch has only the first keys of `path`, return the line of the deepest key that it
-        has.
+        If the patch does not contain the whole path, return the line of the path's closest parent
+        key.
         """
         words = re.findall(r"\w+", path)
         lines: dict[int, int] = {}
@@ -94,9 +94,9 @@ def talos_reason(message: str, patches: Sequence[str]) -> str:
     """
     Return a Talos error message about a machine config in a form that is safe to show.
 
-    Config values are removed from the message. If the error may be about one of the `patches` that
-    is a secret, the whole message is replaced by the name of the patch's setting, the line number
-    and a predefined reason.
+    Config values are removed from the message. If the error may be about a secret patch in
+    `patches`, nothing of the message is shown. The result then has only the name of the patch's
+    setting, the line number and a predefined reason.
     """
     places = list(_places(message, patches)) or [(patch, 0) for patch in patches]
     secret = [
@@ -131,8 +131,9 @@ def _places(message: str, patches: Sequence[str]) -> Iterator[tuple[str, int]]:
     """
     Yield (patch, line number) for each line in `patches` that a Talos error message may refer to.
 
-    If the message lists unknown keys, the lines with these keys match. Otherwise a line matches if
-    it agrees with the text that the message quotes and with the line number that the message gives.
+    If the message lists unknown keys, yield the lines with these keys. Otherwise yield the lines
+    that contain the text that the message quotes. If the message gives a line number, the line must
+    also have that number.
     """
     unknown = {path for path, _ in unknown_keys(message)}
     quoted = re.search(r"""["`]([^"`\\]+?)(?:\.\.\.)?["`\\]""", message)

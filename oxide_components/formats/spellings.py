@@ -29,9 +29,9 @@ _BESIDE_CITIES: Final = (
     r"|de|germany|fi|finland|sg|hetzner"
 )
 """
-Matches the words that may accompany a city or location code in a user's input, and are ignored,
-such as `germany` or `dc14`. The number 1 is ignored too, as in `Nuremberg 1`. Other numbers are
-not, because they would name a different location.
+Matches the words to ignore next to a city or location code in a user's input, such as `germany`,
+`dc14`, or the 1 in `Nuremberg 1`. Other numbers are not ignored: `Nuremberg 2` would be a different
+location.
 """
 
 _INVISIBLE: Final = dict.fromkeys(

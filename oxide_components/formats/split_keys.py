@@ -54,9 +54,9 @@ def split_key(path: str, key: str, value: object, known: Collection[str] = ()) -
     """
     Return the error for a dotted key that was split into nested mappings by mistake.
 
-    `path` is the location of the mapping that should contain the dotted key. `key` is the part
-    before the first dot, and `value` is the nested remainder. `known` lists the fields that an
-    entry of the mapping can have, if its entries are not strings.
+    For `labels: {example: {com/team: a}}`, `path` is the location of `labels`, `key` is `example`,
+    and `value` is `{com/team: a}`. If the mapping's entries are objects instead of strings, `known`
+    lists their fields.
     """
     entries = list(_joined(key, value, known))
     setting, (whole, entry) = inside(path, key), entries[0]

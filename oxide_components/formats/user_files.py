@@ -23,8 +23,8 @@ _OTHER_KEYS: Final = {
     "AGE-SECRET-KEY-PQ-1": "contains a post-quantum key, which Oxide does not support",
 }
 """
-Maps strings that occur in key files that Oxide cannot use, such as encrypted ones, to the reason to
-report.
+Recognizes key files that Oxide cannot use, such as encrypted ones. Maps a string that occurs in
+such a file to the reason to report.
 """
 
 _OTHER_SECRETS: Final = {
@@ -34,7 +34,10 @@ _OTHER_SECRETS: Final = {
         "use the output of `talosctl gen secrets --from-controlplane-config`",
     ),
     "contexts": ("contains client credentials, not the machine secrets of a cluster", ""),
-    "Cluster": ("has the capitalized keys of the JSON format", "write all keys in lower case"),
+    "Cluster": (
+        "has capitalized keys, such as Cluster, unlike the secrets.yaml that talosctl writes",
+        "write all keys in lower case",
+    ),
 }
 """
 Recognizes files that users mistake for a Talos machine secrets file. Maps a top-level key of such a
@@ -132,11 +135,10 @@ def private_keys(file: str) -> list[Any]:
 
 def key_file_problem(file: str) -> tuple[str, str] | None:
     """
-    Check that a file contains a private age key. Return None if it does, and otherwise (reason,
-    "").
+    Check that a file contains a private age key.
 
-    The empty string is in place of advice on a fix, so that the result has the same form as that of
-    `secrets_problem`.
+    Return None if it does. Otherwise return (reason, fix) for an error message, as
+    `secrets_problem` does. The fix is always empty.
     """
     try:
         private_keys(file)
