@@ -57,10 +57,10 @@ NEWER_KEYS: Final = {
     ),
 }
 """
-The keys and values that Talos 1.14 adds to document kinds that Talos 1.13 already has, by kind.
+The keys and values that Talos 1.14 adds to existing document kinds, by kind.
 
-A new key is written as its dotted path, and a new value of an existing key as `path=value`. If a
-path leads through a list, as `nameservers.protocol` does, it applies to each entry of the list.
+A new key is written as its dotted path. A new value of an existing key is written as `path=value`.
+Paths have no list indexes: `nameservers.protocol` means `protocol` in any entry of `nameservers`.
 """
 
 NEWER_KINDS: Final = frozenset(
@@ -150,6 +150,8 @@ The document kinds of Talos 1.14 that supersede fields which Oxide sets in the m
 document.
 
 If a config has both such a document and the old field, Talos rejects the config or ignores the
-document. Each kind maps either to the path of the old field, or to a dict from the document's keys
-to the paths of their equivalents in the main document.
+document.
+
+A string value is the path of the old field. A dict value maps each key of the new document
+to the path of its old field.
 """

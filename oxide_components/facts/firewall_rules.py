@@ -65,8 +65,8 @@ OPEN_FIREWALL: Final = "pulumi up --target '**Firewall**'"
 
 _WIDE: Final = {4: 2**24, 6: 2**112}
 """
-The number of addresses, by IP version, from which a set of CIDRs counts as a large part of the
-internet: an IPv4 /8 or an IPv6 /16. No administrator's network is that large.
+The size of an IPv4 /8 and of an IPv6 /16, by IP version. CIDRs that cover at least this many
+addresses count as a large part of the internet, because no administrator's network is that large.
 """
 
 

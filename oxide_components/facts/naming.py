@@ -240,7 +240,9 @@ def labels(
     Return the labels for a Hetzner resource of a cluster. For a server, also pass `role`, `pool`
     and `index`.
 
-    The module `hetzner.server` adds the label `stack`, and `hetzner.ownership` adds `cluster-uid`.
+    The result lacks two labels: the module `hetzner.server` adds `stack`, and `hetzner.ownership`
+    adds `cluster-uid`.
+
     If you add a label to this function, the next `pulumi up` applies it to existing resources,
     except for autoscaled servers and Talos snapshots.
     """

@@ -80,7 +80,9 @@ class WantedNode:
     """Whether an earlier run has started to change the node, and has not finished."""
     reverts_change: bool = False
     """
-    Whether an earlier `pulumi up` left a change to this node unfinished, and the desired config or
-    Talos version is now different from the one in that change. The unfinished change may have
-    broken the node.
+    Whether this run may undo a change that has broken the node.
+
+    True if an earlier `pulumi up` left a change to the node unfinished, and the desired config or
+    Talos version has changed since. Also true if the node has never joined Kubernetes and its
+    desired state has changed.
     """

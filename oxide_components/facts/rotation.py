@@ -32,9 +32,9 @@ class Stage(NamedTuple):
     """
     The progress of a CA rotation.
 
-    `generation` numbers the cluster's sets of CAs: it starts at 1, and is that of the new CAs
-    during a rotation. `last_pass` is the latest of the rotation's three steps. Stages can be
-    compared, and a later stage is greater.
+    `generation` is 1 for the cluster's original CAs, and increases when a rotation starts.
+    `last_pass` is the step that the rotation has reached, out of three. Stages can be compared, and
+    a later stage is greater.
     """
 
     generation: int = 1

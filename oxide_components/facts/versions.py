@@ -149,8 +149,8 @@ Source for Cilium 1.19: Documentation/network/servicemesh/gateway-api/gateway-ap
 cilium/cilium v1.19.6.
 
 In Cilium v1.18.8, that page still names Gateway API v1.2.0. The table has v1.3.0 instead, because
-Cilium's go.mod has required a successor of v1.3.0 since Cilium v1.18.0, and Cilium 1.18 passed the
-core conformance tests of v1.3.0 (conformance/reports/v1.3.0/cilium-cilium in
+the go.mod of Cilium v1.18.0 already requires a Gateway API revision later than v1.3.0. Cilium 1.18
+also passed the core conformance tests of v1.3.0 (conformance/reports/v1.3.0/cilium-cilium in
 kubernetes-sigs/gateway-api). The CRDs of v1.3.0 are a superset of those of v1.2.0.
 """
 
