@@ -161,8 +161,6 @@ def test_join_is_documented_with_the_keys_that_it_has() -> None:
 
 
 def test_the_documented_limits_are_those_of_the_code() -> None:
-    assert (
-        f"{hetzner_limits.MAX_SERVERS_PER_NETWORK} servers, "
-        f"a firewall {hetzner_limits.MAX_RULES_PER_FIREWALL} rules, "
-        f"a machine config {hetzner_limits.USER_DATA_LIMIT // 1024} KiB"
-    ) in SECURITY
+    assert f"at most {hetzner_limits.MAX_SERVERS_PER_NETWORK} servers" in SECURITY
+    assert f"a firewall at most {hetzner_limits.MAX_RULES_PER_FIREWALL} rules" in SECURITY
+    assert f"config can be at most {hetzner_limits.USER_DATA_LIMIT // 1024} KiB" in SECURITY
