@@ -89,7 +89,7 @@ def closed_firewall_warning(project: Project) -> str | None:
             if address := stranger_address(allowed, _fetch):
                 return (
                     f"the firewall does not allow your address {address} yet, and a refresh cannot "
-                    f"open it. Run `{OPEN_FIREWALL}`, then refresh again"
+                    f"change firewall rules. Run `{OPEN_FIREWALL}`, then refresh again"
                 )
     return None
 

@@ -93,8 +93,8 @@ class ClusterIdentityArgs(Ranges):
     """Whether to detect the operator's public IP address and store it. Default: false."""
     allows_current: NotRequired[bool]
     """
-    Whether the setting `adminCidrs` has the entry `current`, which allows the IP address of the
-    machine that runs Pulumi. Default: false.
+    Whether the setting `adminCidrs` has the entry `current`. That entry stands for the IP address
+    of the machine that runs Pulumi. Default: false.
     """
     generation: NotRequired[int | None]
     """
@@ -237,8 +237,8 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         if recorded.admin_cidrs:
             log_info(
                 props.urn,
-                f"the firewall allows your address: {', '.join(recorded.admin_cidrs)}; to allow "
-                "more, list all of them in adminCidrs, including this one",
+                f"the firewall allows your address: {', '.join(recorded.admin_cidrs)}. To allow "
+                "other addresses too, list both them and your address in adminCidrs",
             )
         return recorded
 
@@ -246,8 +246,8 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         """
         Warn if `adminCidrs` has the entry `current`, but the firewall blocks this machine.
 
-        A refresh does not run the program, so it cannot add this machine's IP address to the
-        firewall.
+        Only the Pulumi program adds this machine's IP address to the firewall, and `pulumi refresh`
+        does not run the program.
         """
         if props.allows_current:
             project = Project.for_preview(props.run, props.cluster_name)
@@ -273,10 +273,11 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
 class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCycle):
     """
-    Rejects changes of a cluster's immutable settings, and keeps its versions in the state.
+    Stores a cluster's immutable settings and desired versions in the Pulumi state, and rejects
+    changes of the immutable settings.
 
-    Oxide declares this resource for a `Cluster`, and for a cluster that is composed of components.
-    Declare it yourself only if you use standalone components.
+    A `Cluster` declares this resource for you, and so does a `CiliumRelease` with the argument
+    `control_plane`. Declare it yourself only if your program has neither.
     """
 
     contract: pulumi.Output[str]
@@ -371,7 +372,7 @@ def _lower_generation(olds: IdentityProps, news: IdentityProps) -> str | None:
         return None
     return (
         f"oxide:credentials.generation: {after} is lower than the cluster's {before}. A rotation "
-        "of the CAs cannot be undone, and the setting has to stay. Run "
+        "of the CAs cannot be undone, so you cannot lower or remove this setting. Run "
         f"`pulumi config set --path credentials.generation {before}`"
     )
 

@@ -2,11 +2,12 @@
 Provides the stack output `versions`: the versions that the cluster runs. During an upgrade, they
 lag behind the settings.
 
-Pulumi stores the outputs of a stack only when all of them have resolved. If `versions` always
-waited for the nodes to be updated, a failed run would not store the kubeconfig either. So
-`versions` waits only if the cluster has not yet been seen running the desired versions. The
-`RunningVersions` resource keeps the last observed versions in its inputs, which Pulumi stores
-without an update of the resource.
+`versions` waits for the update of the nodes only until Oxide has seen the cluster run the desired
+versions. It must not always wait, because Pulumi stores stack outputs only when all of them have
+resolved. A failed node update would then keep the kubeconfig from being stored too.
+
+The `RunningVersions` resource keeps the last observed versions in its inputs, because Pulumi stores
+inputs even if it does not update the resource.
 """
 
 from collections.abc import Mapping, Sequence
@@ -53,15 +54,15 @@ class RunningVersionsProps(Properties):
 
 class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
     """
-    Reads the running versions from the Kubernetes API. Once they equal the desired versions, later
-    runs skip the query until a desired version changes.
+    Reads the running versions from the Kubernetes API. Once the cluster runs the desired versions,
+    later Pulumi runs skip this query until a desired version changes.
     """
 
     def __init__(self) -> None:
         self._checked: dict[str | None, Versions] = {}
         """
-        The versions that were running before this update, by resource URN. `filled` stores them for
-        `call`.
+        The versions that were running before this update, by resource URN. The method `filled`
+        writes them when Pulumi checks the resource's inputs, and the method `call` reads them.
         """
 
     def filled(
@@ -83,10 +84,11 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
 
     def call(self, props: RunningVersionsProps) -> dict[str, Any]:
         """
-        Return the running versions to the program's invoke.
+        Return the running versions. This implements the provider function that
+        `RunningVersions.after` invokes.
 
-        If `props` has a kubeconfig, query the cluster now. Otherwise return the versions that
-        `filled` found at the start of this update.
+        If `props` has a kubeconfig, query the cluster now. Otherwise return the versions that were
+        running at the start of this update.
         """
         known = self._checked.get(props.urn)
         if props.kubeconfig:

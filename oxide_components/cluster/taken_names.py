@@ -30,33 +30,35 @@ def taken_refusal(run: Run, cluster_name: str) -> str | None:
     if not (found := _existing(run, cluster_name)):
         return None
     taken = f"oxide:clusterName: {cluster_name} is the name of a cluster"
-    other = "If it belongs to another stack, select that stack or use a different clusterName."
+    other = (
+        "If the cluster belongs to another stack, select that stack or use a different clusterName."
+    )
     if any(kind == "server" for kind, _ in found):
         return (
-            f"{taken} that has servers. If it is yours and its state is lost, delete nothing: "
-            "docs/backups.md, 'The state is lost', explains how to recover it. "
-            f"{other} This Hetzner project has {_named(found)}"
+            f"{taken} that has servers. This Hetzner project contains its {_named(found)}. "
+            "If the cluster is yours and you lost its Pulumi state, delete nothing: "
+            f"docs/backups.md, 'The state is lost', explains how to recover the cluster. {other}"
         )
     return (
-        f"{taken} that has left {_named(found)} in this Hetzner project, and no server. {other} "
-        f"If you destroyed it, delete the objects with the label {LABEL_CLUSTER}={cluster_name}"
+        f"{taken} that has no servers, but this Hetzner project contains its {_named(found)}. "
+        f"{other} If you destroyed the cluster, delete the objects with the label "
+        f"{LABEL_CLUSTER}={cluster_name}"
     )
 
 
 def other_stack_warning(run: Run, name: str) -> str | None:
     """
-    Return a warning if Hetzner resources with this cluster name have a uid label, and otherwise
-    None.
+    Return a warning if another stack manages a cluster with this name, and otherwise None.
 
-    Call it only for a cluster whose state has no uid yet. A different stack must then have set the
-    label.
+    Call it only if this stack's state has no cluster uid yet. This stack then has not set a uid
+    label, so a Hetzner resource with that label belongs to another stack.
     """
     found = [(kind, one) for kind, one in _existing(run, name) if LABEL_UID in (one.labels or {})]
     if not found:
         return None
     return (
         f"another stack manages a cluster {name} in this Hetzner project, with {_named(found)}. "
-        "If this stack's state is an older copy of that stack's state, continue. If it is a "
-        "different cluster, destroy this stack and create it again with a different clusterName; "
-        "the destroy deletes nothing of the other cluster"
+        "If this stack's state is an older copy of that stack's state, ignore this warning. "
+        "Otherwise two clusters share one name: destroy this stack, and create it again with a "
+        "different clusterName. The destroy does not delete the other cluster's resources"
     )

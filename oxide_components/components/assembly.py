@@ -152,8 +152,8 @@ class Assembly:
     @property
     def _join_now(self) -> JoinArgs:
         """
-        The values that workers need to join the cluster. Their Kubernetes version is the one that
-        the API servers run before this update, not the desired one.
+        The values that workers need to join the cluster. New workers get the Kubernetes version
+        that the API servers run before this update, not the desired version.
         """
         return {**self._join, "kubernetes_version": self.plane.kubernetes_version}
 

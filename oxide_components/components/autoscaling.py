@@ -40,8 +40,9 @@ def autoscaled_pools(
     Declare the cluster autoscaler and its pools, if the cluster has autoscaled pools. Return the
     resources that finish last, including those in `after`.
 
-    `after` are the last resources of the update of all other nodes. The autoscaler waits for them,
-    because the kubelets of its nodes must not be newer than the API servers.
+    `after` lists the resources that complete the update of the nodes that are not autoscaled. The
+    autoscaler waits for these resources, because the kubelets of its nodes must not be newer than
+    the API servers.
     """
     config, scope = base.config, base.scope
     # The credentials exist only if the cloud controller is enabled. Validation has already rejected

@@ -115,9 +115,9 @@ def _unless_misordered(plane: ControlPlane) -> pulumi.Output[list[pulumi.Resourc
     Return a `depends_on` value that fails if the program declares a `WorkerPool` after the
     `CiliumRelease`.
 
-    The value resolves when the program has ended, or after `_PROGRAM_TIMEOUT`. The late
-    `WorkerPool` raises an error itself, but Pulumi would still deploy the resources that were
-    declared before it.
+    Such a `WorkerPool` raises an error, but that error does not stop Pulumi from deploying the
+    resources that were declared earlier. Depending on this value does stop it. The value resolves
+    when the program has ended, or after `_PROGRAM_TIMEOUT`.
     """
     deadline = time.monotonic() + _PROGRAM_TIMEOUT
 
@@ -197,7 +197,7 @@ class _Specs:
             reason = "is missing" if part is None else f"has the type {type(part).__name__}"
             fix = f'pass a component, such as oxide.{name}("{key}", {{}})'
         elif part.spec is None:
-            reason = f"is a standalone {name}, because it has explicit arguments"
+            reason = f"is a standalone {name}, which a ControlPlane cannot use"
             fix = f"remove {_EXPLICIT_KEYS} from the arguments of {part.title}"
         elif part.identity:
             reason, fix = "is part of a different cluster", f"declare another {name} for this one"

@@ -50,8 +50,8 @@ from .talos_secrets import TalosSecrets
 
 class ControlPlaneSpec(ControlPlaneSettings):
     """
-    The arguments of a `ControlPlane` that forms a cluster together with other components. They
-    include the cluster-wide settings.
+    The arguments of a `ControlPlane` that is built from a `Network`, a `Firewall`, an `Image` and
+    `TalosSecrets`. The cluster-wide settings are among these arguments.
     """
 
     network: Network
@@ -94,12 +94,12 @@ class ControlPlane(Part):
     outputs: dict[str, Any]
     """
     The values to export as stack outputs, which the `oxide` command reads. Available once the
-    cluster's `CiliumRelease` is declared, and never on a standalone `ControlPlane`.
+    cluster's `CiliumRelease` is declared. Not available if you passed `ControlPlaneArgs`.
     """
     join: JoinArgs
     """
     The value to pass as `join` to a `WorkerPool` in another stack. Available once the cluster's
-    `CiliumRelease` is declared, and never on a standalone `ControlPlane`.
+    `CiliumRelease` is declared. Not available if you passed `ControlPlaneArgs`.
     """
     nodes: list[NodeInfo]
     """The control planes, in index order."""
@@ -121,8 +121,8 @@ class ControlPlane(Part):
     """The resource that waits until the Kubernetes API is ready."""
     has_checked_address: pulumi.Output[bool] | None
     """
-    Whether this run has confirmed that the API server in `provider_kubeconfig` is ready. None if
-    the cluster has only one control plane.
+    Whether this run has confirmed that `provider_kubeconfig` points to a control plane whose API
+    server is ready. None if the cluster has only one control plane.
     """
     kubernetes_version: pulumi.Input[str]
     """
@@ -203,8 +203,9 @@ class ControlPlane(Part):
         Declare the primary IPs, servers, etcd bootstrap and kubeconfig. For Oxide's internal use.
 
         Args:
-            before_roster: Additional dependencies of the `Roster` resource, which removes unwanted
-                nodes and precedes the servers. They may use the endpoints and machine configs.
+            before_roster: Resources that the `Roster` resource must wait for. The `Roster` removes
+                unwanted nodes before Pulumi creates or updates the servers. The given resources can
+                use the control planes' endpoints and machine configs as inputs.
             unused_addresses: The current location of each primary IP that is not assigned to a
                 server, by node name.
             upgrade_held: The name of the setting that pauses the Kubernetes upgrade, or "" if the

@@ -70,8 +70,8 @@ class ControlPlaneArgs(TypedDict):
     """Path of an etcd snapshot. It is restored if no control plane has etcd data. Default: none."""
     moved_from: NotRequired[Sequence[str]]
     """
-    IP addresses of the control planes of a cluster that you migrate from. The restore is blocked
-    while one of them is running. Default: none.
+    IP addresses of the old cluster's control planes, if you migrate a cluster with `restore_from`.
+    The etcd snapshot is not restored while one of these control planes is running. Default: none.
     """
     addons: NotRequired[Sequence[str]]
     """
@@ -110,6 +110,6 @@ def explicit_problems(args: Mapping[str, Any]) -> Iterator[Problem]:
         fix = 'use a plain list, such as ["10.0.0.11"]'
         yield Problem("cluster.control_plane_addresses", "the argument", "is not a list", fix)
     if not args.get("public", True) and not cluster.get("network_gateway"):
-        reason = "leaves nodes without a route, because cluster.network_gateway is not set"
-        fix = "set it to the first IP address of the network, such as 10.0.0.1"
+        reason = "leaves nodes without a default route, because cluster.network_gateway is not set"
+        fix = "set cluster.network_gateway to the first IP address of the network, such as 10.0.0.1"
         yield Problem("public", "false", reason, fix)

@@ -33,7 +33,10 @@ from .spec_types import FirewallSpec
 
 
 class FirewallArgs(TypedDict):
-    """The arguments of a standalone `Firewall`, which is not passed to a `ControlPlane`."""
+    """
+    The arguments of a standalone `Firewall`. To pass the `Firewall` to a `ControlPlane`, use
+    `FirewallSpec` instead.
+    """
 
     cluster_name: str
     """Name of the cluster. The names of the firewalls begin with it."""
@@ -122,8 +125,9 @@ def finished_rules(
     """
     Return all firewall rules for the control planes or for the workers.
 
-    `admin_cidrs` is the resolved value of that argument, and `current` is an additional admin CIDR.
-    Raises ConfigError if the CIDRs are invalid or if there are too many rules.
+    `admin_cidrs` is the resolved value of `args["admin_cidrs"]`. `current` is the CIDR of the
+    machine that runs Pulumi, or "". Raises ConfigError if the CIDRs are invalid or if there are too
+    many rules.
     """
     # In the preview of a new cluster, the detected CIDRs can be an empty list.
     if admin_cidrs:
@@ -170,7 +174,7 @@ def _problems(args: FirewallArgs) -> list[Problem]:
     mistake.
     """
     extra, allow_public = args.get("extra_rules", ()), args.get("allow_public_api", False)
-    spec = "remove cluster_name, and pass the Firewall to a ControlPlane"
+    spec = "remove cluster_name if you pass this Firewall to a ControlPlane"
     problems = key_problems(args, FirewallArgs, spec)
     if not all(isinstance(rule, ExtraRule) for rule in extra):
         fix = "write each entry as ExtraRule(...)"

@@ -71,8 +71,8 @@ class Foundation:
     @property
     def for_new_servers(self) -> list[pulumi.Resource]:
         """
-        The Talos snapshots and the SSH key, which are only needed to create a server. The state
-        records no dependency of the servers on them.
+        The Talos snapshots and the SSH key. A server needs them only when it is created. The Pulumi
+        state does not list them as dependencies of the servers.
         """
         return [*self.own_images.values(), self.ssh_key]
 

@@ -16,8 +16,8 @@ from .spec_types import NetworkSpec
 
 class NetworkArgs(TypedDict):
     """
-    The arguments of a standalone `Network`, which is not passed to a `ControlPlane`. The CIDRs
-    cannot be changed later.
+    The arguments of a standalone `Network`. The CIDRs cannot be changed later. To pass the
+    `Network` to a `ControlPlane`, use `NetworkSpec` instead.
     """
 
     cluster_name: str
@@ -73,7 +73,7 @@ class Network(Part):
         if "cluster_name" not in args and "network_zone" not in args:
             super().__init__(naming.TYPE_NETWORK, name, opts, args)
             return
-        spec = "remove cluster_name and network_zone, and pass the Network to a ControlPlane"
+        spec = "remove cluster_name and network_zone if you pass this Network to a ControlPlane"
         with_run_error(refuse)(f"Network {name}", key_problems(args, NetworkArgs, spec))
         super().__init__(naming.TYPE_NETWORK, name, opts)
         self.declare(cast(NetworkArgs, args))

@@ -99,14 +99,15 @@ class Part(pulumi.ComponentResource):
         Return the `ClusterIdentity`, or raise RunError if the component was never added to a
         cluster.
 
-        Such a component declares no child resources, so without the error Pulumi would delete the
-        existing ones.
+        A component without a cluster declares no child resources. If the run continued, Pulumi
+        would delete the children that earlier runs created.
         """
         if self.identity is None:
             raise pulumi.RunError(
-                f"{self.title} is not part of a complete cluster. Pass the Network, Firewall, "
-                "Image and TalosSecrets to a ControlPlane, then declare its WorkerPools, and "
-                'finally CiliumRelease("cilium", {"control_plane": <the ControlPlane>})'
+                f"{self.title} is not part of a complete cluster, so its resources cannot be "
+                "declared. Pass the Network, Firewall, Image and TalosSecrets to a ControlPlane. "
+                "Then declare the WorkerPools. Finally, complete the cluster with "
+                'CiliumRelease("cilium", {"control_plane": <the ControlPlane>})'
             )
         return self.identity
 
@@ -127,8 +128,8 @@ class Part(pulumi.ComponentResource):
                 raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
             if get_origin(hints[name]) is not pulumi.Output:
                 raise pulumi.RunError(
-                    f"{self.title}: `{name}` is not available until the cluster is complete; "
-                    "read it after you declare the CiliumRelease"
+                    f"{self.title}: `{name}` is not available yet; read it after you declare "
+                    "the CiliumRelease"
                 )
             return self._attached.apply(lambda _: getattr(self, name))
 

@@ -34,8 +34,8 @@ class ProviderGuard:
         """
         Reject the cluster's Kubernetes providers that have no `cluster_identifier`.
 
-        `gate` is the cluster's `ApiGate` resource. A provider belongs to the cluster if its
-        kubeconfig depends on that resource.
+        `gate` is the resource that waits until the cluster's Kubernetes API is ready. A provider
+        belongs to the cluster if its kubeconfig depends on `gate`.
         """
         self._gate = gate
         self.watch()
@@ -56,7 +56,8 @@ class ProviderGuard:
         if self._gate in sources:
             raise pulumi.RunError(
                 f"the Kubernetes provider {name} has no cluster_identifier, so a rotation of "
-                "the CAs would replace all of its resources. Add the identifier. If the provider "
-                "is already in the state, run `pulumi up` with the identifier before you set "
+                "the CAs would replace all of its resources. Set cluster_identifier to a fixed "
+                "string, such as the cluster's name. If the provider is already in the state, "
+                "deploy that change with `pulumi up` before you set "
                 f"credentials.generation ({PAGE})"
             )

@@ -64,11 +64,11 @@ class Rotation:
         self, function: Callable[[Keyring, Any], Any], original: pulumi.Output[Any]
     ) -> pulumi.Output[Any]:
         """
-        Return `function(keyring, original)`, or `original` if `--target` has skipped the creation
-        of the rotated CAs.
+        Return `function(keyring, original)`, where `keyring` has the rotated CAs.
 
-        In the second case, the result does not depend on the skipped resource. Such a dependency
-        would make the result of every invoke that uses the value unknown.
+        If `--target` has skipped the resource that creates these CAs, return `original` without a
+        dependency on that resource. Pulumi would not run an invoke whose arguments depend on a
+        skipped resource, and its result would be unknown.
         """
         return without_dependencies(self._keyring).apply(
             lambda keys: apply_all(function, self._keyring, original) if keys else original
@@ -95,7 +95,8 @@ class Rotation:
         pools: pulumi.Output[Sequence[pulumi.Resource]],
     ) -> pulumi.Resource:
         """
-        Declare the `RotationPass` resource, which completes this run's step of the CA rotation.
+        Declare the `RotationPass` resource. A CA rotation has several steps, and this resource
+        completes the step of the current run.
 
         It waits for the resources in `after` and `pools`, so that every resource that stores
         credentials has been updated first.
@@ -119,8 +120,10 @@ class Rotation:
 
 def _keyring_of(authorities: Authorities, props: AuthoritiesProps) -> pulumi.Output[Keyring | None]:
     """
-    Return the CAs and keys that this run uses, as a secret output. Its value is None if `--target`
-    skips the creation of the `Authorities` resource that would start a rotation.
+    Return the CAs and keys that this run uses, as a secret output.
+
+    The value is None if the cluster still has its original CAs and `--target` skips the creation of
+    `authorities`.
     """
     or_none = authorities.keyring
     unknown_if_skipped(authorities, "keyring")

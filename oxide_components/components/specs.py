@@ -58,8 +58,8 @@ to a different component or has a different name.
 
 POOL_SETTINGS: Final = frozenset({"workers", "workersWithout", "workerServerType", "workerPools"})
 """
-The worker settings that no argument corresponds to, because programs declare `WorkerPool`
-components instead.
+The stack settings that define workers. Components have no arguments for them, because a program
+declares `WorkerPool` components instead.
 """
 
 
@@ -72,7 +72,7 @@ class Argument(NamedTuple):
     """The setting's path in the stack configuration, such as `network.cidr`."""
     setting: Setting
     group: Any
-    """The class that declares the setting."""
+    """The settings class that has this setting as a field."""
 
 
 @cache

@@ -71,8 +71,8 @@ def _warn_of_lost_outputs(
     """
     if "kubeconfig" in _exports() and _exported_as(kubeconfig) is None:
         pulumi.log.warn(
-            f"the stack's outputs are those of another cluster, so `oxide` does not find {name}; "
-            "export each cluster under its own name, such as "
+            f"the `oxide` command does not find {name}, because the stack exports the outputs of "
+            "another cluster instead. Export each cluster under its own name, such as "
             f'`pulumi.export("{name}", cluster.outputs)`',
             parent,
         )

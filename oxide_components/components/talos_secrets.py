@@ -16,7 +16,10 @@ from .spec_types import TalosSecretsSpec
 
 
 class TalosSecretsArgs(TypedDict):
-    """The arguments of a standalone `TalosSecrets`, which is not passed to a `ControlPlane`."""
+    """
+    The arguments of a standalone `TalosSecrets`. To pass the `TalosSecrets` to a `ControlPlane`,
+    use `TalosSecretsSpec` instead.
+    """
 
     config_contract: pulumi.Input[str]
     """
@@ -64,7 +67,7 @@ class TalosSecrets(Part):
         if "config_contract" not in args:
             super().__init__(naming.TYPE_TALOS_SECRETS, name, opts, args)
             return
-        spec = "remove it, and pass the TalosSecrets to a ControlPlane"
+        spec = "remove config_contract if you pass this TalosSecrets to a ControlPlane"
         with_run_error(refuse)(f"TalosSecrets {name}", key_problems(args, TalosSecretsArgs, spec))
         super().__init__(naming.TYPE_TALOS_SECRETS, name, opts)
         self.declare(cast(TalosSecretsArgs, args))

@@ -119,8 +119,8 @@ def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
     plane = args["control_plane"]
     if not isinstance(plane, ControlPlane) or plane.spec is None:
         raise pulumi.RunError(
-            f"{title}:control_plane: the argument is not a ControlPlane with a spec; pass one that "
-            "has the arguments network, firewall, image and secrets"
+            f"{title}:control_plane: the argument must be a ControlPlane that was declared with "
+            "the arguments network, firewall, image and secrets"
         )
     if plane.identity:
         # Store the error, so that it stops the whole update. The cluster's `Roster` resource was

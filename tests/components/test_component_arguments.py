@@ -136,4 +136,4 @@ def test_control_planes_that_cannot_vote_or_be_reached_are_refused(
         *("firewall_ids", "image_id", "location", "server_type", "subnet_id")
     ]
     assert even.startswith("ControlPlane one:control_plane_addresses: 2 is even")
-    assert alone.startswith("ControlPlane one:public: false leaves nodes without a route")
+    assert alone.startswith("ControlPlane one:public: false leaves nodes without a default route")

@@ -102,7 +102,7 @@ def test_what_a_destroyed_cluster_has_left_may_go(cloud: Client) -> None:
     cloud.networks.create("demo", "10.0.0.0/21", labels=CLUSTER)
     (refusal,) = ByText(ClusterIdentityLifeCycle()).check({}, dict(BORN)).failures
 
-    assert "has left network demo in this Hetzner project, and no server" in refusal.reason
+    assert "has no servers, but this Hetzner project contains its network demo." in refusal.reason
     assert "delete the objects with the label cluster=demo" in refusal.reason
 
 
