@@ -144,15 +144,15 @@ def _is_ambiguous(stack: Path, kubeconfig: str, backend: str) -> bool:
 
 def _refusals(stack: Path) -> dict[str, str]:
     """
-    Return a kubeconfig and a talosconfig that only make kubectl and talosctl print an error
-    message.
+    Return a dummy kubeconfig and talosconfig that make kubectl and talosctl fail with an
+    explanation.
 
-    They are written to the directory `stack` if several clusters share it, so that a script that
-    uses its paths cannot reach the wrong cluster.
+    If several clusters share the directory `stack`, these configs replace the symlinks in it. A
+    script that uses those paths then fails instead of reaching the wrong cluster.
     """
     reason = (
         f"use the path that `oxide access` prints: {stack} is shared by several clusters. If only "
-        "one is left, remove that folder and run `oxide access` again"
+        "one of these clusters still exists, remove that directory and run `oxide access` again"
     )
     # talosctl prints an invalid endpoint in its error, so put the message there.
     talosconfig = {"context": "none", "contexts": {"none": {"endpoints": [f"% {reason}"]}}}
@@ -179,8 +179,9 @@ def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
     if keyring := keyring_of(with_keyrings(pulumi), outputs):
         if patch_for and keyring.stage.is_rotating:
             raise OxideError(
-                "the CAs are being rotated, and a patch could disconnect a node. Finish the "
-                "rotation with `pulumi up`, or reinstall the node with `oxide replace`"
+                "--patch is not available while the CAs are being rotated, because the patch could "
+                "disconnect the node. Finish the rotation with `pulumi up`, or reinstall the node "
+                "with `oxide replace`"
             )
         recorded = keyring.lasting_secrets(recorded)
     if patch_for:
@@ -190,8 +191,8 @@ def secrets(pulumi: PulumiCli, patch_for: str | None = None) -> str:
 
 def _as_talos_writes(recorded: Any) -> Any:
     """
-    Rename the keys of the machine secrets from the spelling of Pulumi's Talos provider to that of
-    secrets.yaml: lowercase, without underscores, and `crt` instead of `cert`.
+    Convert the machine secrets from the format of Pulumi's Talos provider to that of secrets.yaml.
+    Keys become lowercase and lose their underscores, and `cert` becomes `crt`.
     """
     if not isinstance(recorded, Mapping):
         return recorded

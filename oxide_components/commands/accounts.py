@@ -89,8 +89,8 @@ class Accounts:
 
     def renew_tokens(self) -> bool:
         """
-        Write the current Hetzner token into the providers of the exported state, in place. Return
-        whether any provider was changed.
+        Replace outdated Hetzner tokens in the exported state's providers with the current tokens,
+        in place. Return whether any token was replaced.
 
         `pulumi refresh` uses the token in the state. If that token belongs to a different Hetzner
         project, the refresh finds nothing and removes the whole cluster from the state.
@@ -135,13 +135,12 @@ def token_fix(account: Account) -> str:
     """
     Return advice for a user whose token belongs to the wrong Hetzner project.
 
-    The result completes a sentence that starts with "Set", as in "Set the token of the cluster's
-    project ...".
+    The result completes a sentence that starts with "Set", as in "Set the correct token ...".
     """
     if not account.provider:
-        return "the token of the cluster's project (`pulumi config set --secret hcloud:token`)"
+        return "the correct token with `pulumi config set --secret hcloud:token`"
     record = f"pulumi up --target {shlex.quote(account.provider)}"
-    return f"the token of the cluster's project in the program, record it (`{record}`)"
+    return f"the correct token in the program, and save it in the state with `{record}`"
 
 
 def _at_hetzner(resources: Iterable[Resource]) -> list[Resource]:

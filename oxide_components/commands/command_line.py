@@ -62,7 +62,7 @@ def _checks(add: _Add) -> None:
         "--timeout",
         type=_seconds,
         metavar="SECONDS",
-        help="time to wait for the first response (default: 2 to 5, by the number of nodes)",
+        help="seconds to wait for the first response (default: 2 to 5, longer with more nodes)",
     )
     summary = "list the cluster's problems and how to fix them"
     diagnose = add("diagnose", summary, _READ_ONLY, cluster=True)
@@ -84,7 +84,7 @@ def _plan(add: _Add) -> None:
     plan.add_argument(
         "--refresh",
         action="store_true",
-        help="compare with the running cluster; exit with 1 if a part of it is unreachable",
+        help="also check the running cluster for drift; exit with 1 if a node or API is unreachable",
     )
 
 
@@ -99,7 +99,8 @@ def _config(add: _Add) -> None:
         "node",
         metavar="NODE",
         nargs="?",
-        help="name of a node or pool (default: the first control plane; with --diff or --out, all)",
+        help="name of a node or pool (default: the first control plane, or all nodes with --diff "
+        "or --out)",
     )
     form = config.add_mutually_exclusive_group()
     form.add_argument("--diff", action="store_true", help="compare with the running nodes")
@@ -122,7 +123,7 @@ def _secrets(add: _Add) -> None:
     secrets.add_argument(
         "--patch",
         choices=(ROLE_CONTROL_PLANE, ROLE_WORKER),
-        help="print a machine config patch that restores these secrets on a node of this role",
+        help="print a machine config patch instead, to restore the secrets on a node of this role",
     )
 
 
@@ -148,7 +149,7 @@ def _replace(add: _Add) -> None:
     for flag, meaning in {
         "--yes": _NO_PROMPTS,
         "--new-server": "delete the server, and create a new one with `pulumi up --refresh`",
-        "--ignore-stock": "with --new-server: continue even if the server type looks sold out",
+        "--ignore-stock": "with --new-server: continue even if Hetzner lists the type as sold out",
         "--erase-local-volumes": "with --yes: continue even if the node has local PersistentVolumes",
     }.items():
         replace.add_argument(flag, action="store_true", help=meaning)
@@ -158,9 +159,9 @@ def _move_in(add: _Add) -> None:
     move_in = add(
         "move-in",
         "prepare the migration of an existing Talos cluster to a new stack",
-        "Saves the cluster's secrets and an etcd snapshot in the current directory. Prints what "
-        "will differ, and the commands that configure the new stack (docs/move-in.md). Does not "
-        "change the cluster.",
+        "Saves the cluster's secrets and an etcd snapshot in the current directory. Prints how "
+        "the new cluster will differ from the old one, and the commands that configure the new "
+        "stack (docs/move-in.md). Does not change the old cluster.",
         stack=False,
     )
     move_in.add_argument(

@@ -85,14 +85,17 @@ def config(
 
 
 def dry_run(pulumi: PulumiCli) -> DryRun:
-    """Run a preview, and collect the configs that its program generates."""
+    """Run a preview, and collect the machine configs that the Pulumi program generates."""
     with receiving() as received, ThreadPoolExecutor() as threads:
         stored = threads.submit(stack_secrets, pulumi)
         preview = next_run(pulumi)
     if preview.refusals:
         raise OxideError("\n".join(["the next `pulumi up` would be rejected:", *preview.refusals]))
     if not received.configs:
-        raise OxideError("the program declares no node of Oxide; run this in a cluster's project")
+        raise OxideError(
+            "the program declares no Oxide nodes; run this command in the Pulumi project of a "
+            "cluster"
+        )
     upgrades = {
         step.wanted["cluster_name"]: step.wanted["version"]
         for step in preview.of(KubernetesVersion.type_token)
@@ -138,7 +141,7 @@ def write(directory: Path, texts: Mapping[str, str]) -> None:
     """Write files with mode 600, and print their paths."""
     for file in (directory / name for name in texts):
         if file.exists() and not file.read_bytes().startswith(_GENERATED.encode()):
-            fix = "move it away, or use a different directory"
+            fix = "move or rename the file, or pass a different directory to --out"
             raise OxideError(f"{file} exists and was not written by `oxide config`; {fix}")
     directory.mkdir(parents=True, exist_ok=True)
     with scratch_directory(directory) as scratch:
@@ -166,11 +169,14 @@ def _gaps(one: DesiredConfig, run: DryRun) -> Iterator[str]:
     """
     if one.unknown_patches:
         yield (
-            f"Left out: {one.unknown_patches} patch(es) with values that `pulumi up` creates, "
-            "such as the IP addresses of a new load balancer."
+            f"Left out: {one.unknown_patches} patch(es) with values that are unknown until "
+            "`pulumi up` runs, such as the IP addresses of a new load balancer."
         )
     if one.node and (version := run.upgrades.get(one.cluster)):
-        yield f"Not shown: the upgrade to Kubernetes {version} changes the image tags afterwards."
+        yield (
+            f"Not shown: the upgrade to Kubernetes {version} changes the image tags after this "
+            "config is applied."
+        )
 
 
 def _unknown(one: DesiredConfig) -> str:
@@ -216,7 +222,7 @@ def _obstacle(one: DesiredConfig, report: NodeReport | None) -> str | None:
     if not (one.text and report):
         return _unknown(one)
     if one.has_placeholder_secrets:
-        return "the update changes the cluster's CAs, and a preview does not know the result"
+        return "the update changes the cluster's CAs, so the new config is not known yet"
     if report.is_stopped:
         return f"the server is {report.observed.power}; see `oxide diagnose`"
     if report.observed.config is None:
@@ -226,8 +232,8 @@ def _obstacle(one: DesiredConfig, report: NodeReport | None) -> str | None:
 
 def _recorded_secret_patches(cluster: RecordedCluster) -> Iterator[str]:
     """
-    Yield the secret machine config patches that the last update recorded in the state. The running
-    nodes may still have their values, which a diff must mask.
+    Yield the secret machine config patches of the last update, from the state. A diff must mask
+    their values too, because the running nodes may still have them.
     """
     for identity in cluster.inputs("ClusterIdentity"):
         for profile in json.loads(unpack(identity.get("node_profiles") or "[]")):

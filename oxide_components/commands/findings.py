@@ -99,7 +99,10 @@ def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
     end = min(filter(None, map(authority_expiry, configs.values())), default=None)
     # Warn earlier than for client certificates, because replacing the CAs takes longer.
     if end and end < datetime.now(UTC) + 6 * NOTICE:
-        step = f"rotate them ({ROTATION_PAGE}), or move to a new cluster to renew the etcd CA too"
+        step = (
+            f"rotate the CAs ({ROTATION_PAGE}). A rotation does not renew the etcd CA: for that, "
+            "move to a new cluster"
+        )
         yield Finding("CAs", f"are valid until {end:%Y-%m-%d}", step, Severity.WARNING)
 
 
@@ -119,11 +122,13 @@ def _unfinished(cluster: RecordedCluster) -> Iterator[Finding]:
         step = "if it is still running, wait for it; otherwise run `oxide recover`"
         yield Finding("last update", f"is changing {listed(names)}, or was killed", step)
     for name, error in cluster.unfinished():
-        step = "fix the cause or revert the setting, then run `pulumi up`"
+        step = "fix the cause, or revert your change to the settings. Then run `pulumi up`"
         yield Finding("last update", f"failed at {name}: {error}", step)
     if cluster.keyring and cluster.is_rotating:
         generation, last_pass = cluster.keyring.stage
-        problem = f"the rotation to generation {generation} is not finished: it is at {last_pass}"
+        problem = (
+            f"the rotation to generation {generation} is not finished: it has reached {last_pass}"
+        )
         yield Finding("CAs", problem, f"run `pulumi up` ({ROTATION_PAGE})", Severity.WARNING)
 
 
@@ -163,8 +168,11 @@ def _budgets(survey: Survey) -> Iterator[Finding]:
             status.get("currentHealthy", 0),
         )
         if healthy >= status["expectedPods"] and _is_of_operator(metadata):
-            problem = "allows no eviction; a drain waits until its operator has moved the pods"
-            step = "no action is needed if the operator has a replica to switch to"
+            problem = (
+                "allows no eviction, so a drain waits until the operator that manages these pods "
+                "has moved them"
+            )
+            step = "no action is needed if that operator can fail over to another replica"
             yield Finding(subject, problem, step, Severity.WARNING)
         else:
             yield Finding(
@@ -191,7 +199,10 @@ def _is_of_operator(metadata: Mapping[str, Any]) -> bool:
 def _conditions(survey: Survey) -> Iterator[Finding]:
     for line in survey.unmet_conditions or ():
         setting, _, reason = line.partition(": ")
-        step = "wait for the objects to recover, or correct the entry. Until then, each drain waits"
+        step = (
+            "wait for the objects to recover, or correct this setting. Node drains wait until the "
+            "condition is met"
+        )
         yield Finding(setting, reason, step)
 
 

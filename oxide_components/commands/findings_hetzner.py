@@ -34,8 +34,8 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
         yield Finding(
             "Hetzner",
             f"{token_source(account)} belongs to a project that has none of this cluster's objects",
-            f"set {token_fix(account)}. Do not run `pulumi refresh` before that: it would remove "
-            "the cluster from the state",
+            f"set {token_fix(account)}. Do not run `pulumi refresh` with the wrong token: it would "
+            "remove the cluster from the state",
         )
         return
     yield from _missing([one for one in survey.nodes if one.recorded])
@@ -47,9 +47,9 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
             id_ = survey.cluster.join["images"][architecture]
             yield Finding(
                 f"Talos image for {architecture}",
-                f"snapshot {id_} is {status}, and no new server can boot without it",
-                "run `pulumi up --refresh`; if talos.image refers to it, create that snapshot "
-                "again",
+                f"snapshot {id_} is {status}, so new servers cannot be created from it",
+                "run `pulumi up --refresh`. If you set this snapshot in talos.image, create it "
+                "again yourself",
             )
 
 
@@ -99,10 +99,10 @@ def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
     assert server is not None  # noqa: S101
     address = server.public_net.ipv4.ip if server.public_net.ipv4 else "no public address"
     if kind == "removed":
-        problem = "is removed from the settings, but its server still exists and is billed"
+        problem = "was removed from the settings, but its server still exists and is billed"
         yield Finding(name, problem, "run `pulumi up`, which deletes it")
     elif kind == "unrecorded" or (own and survey.cluster.server_ids.get(name) != str(server.id)):
-        step = "run `oxide recover`, which imports it without changing it"
+        step = "run `oxide recover`, which imports the server unchanged"
         yield Finding(name, "its server is not in the stack's state", step)
     elif own and server.status == "off":
         yield Finding(name, "its server is off", f"start it: `hcloud server poweron {server.name}`")
@@ -153,13 +153,16 @@ def _sold_out(catalogue: Catalogue, types: Sequence[str], location: str, pools: 
     elif usable:
         best = min(usable, key=lambda one: catalogue.prices.get((one, location), inf))
         problem += (
-            " and has no available fallback type; the cheapest alternative is "
+            ", and no fallback type is available; the cheapest alternative is "
             f"{_priced(catalogue, best, first, location)}"
         )
         step = f"before you need a new server, add {best} to fallbackServerTypes"
     else:
-        problem += ", like all possible fallback types"
-        step = "keep the existing servers: `oxide replace NODE` needs no new one"
+        problem += ", and no type that could replace it is available"
+        step = (
+            "keep the existing servers. To reinstall a node, use `oxide replace NODE`, which "
+            "reuses its server"
+        )
     return Finding(f"server type {first}", problem, step, Severity.WARNING)
 
 
@@ -172,8 +175,8 @@ def _cheaper(
     if catalogue.prices.get((better, location), inf) < catalogue.prices.get((has, location), 0):
         yield Finding(
             report.name,
-            f"runs on the fallback type {has}, and {_priced(catalogue, better, has, location)} is "
-            "available again",
+            f"runs on the fallback type {has}, although the preferred type "
+            f"{_priced(catalogue, better, has, location)} is available again",
             f"to switch back, run `oxide replace {report.name} --new-server`",
             Severity.WARNING,
         )

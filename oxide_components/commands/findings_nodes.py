@@ -27,9 +27,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
     admitted = survey.cluster.outputs.get("adminCidrs") or []
     open_it = f"`{OPEN_FIREWALL}`"
     if lost := _lost_admin_cidrs(survey):
-        problem = (
-            f"was changed at Hetzner, and no longer allows {listed(lost)} to reach the Talos API"
-        )
+        problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"
         step = f"run `{OPEN_FIREWALL.replace('--target', '--refresh --target')}`"
         yield Finding("firewall", problem, step, Severity.UNKNOWN)
     elif address := survey.refused_address:
@@ -48,8 +46,8 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
         yield Finding(
             "control planes",
             "neither the Talos API nor the Kubernetes API answers from this machine",
-            f"check your connection, and that adminCidrs has your IP address (now: "
-            f"{', '.join(admitted) or 'none'}). After adding it, run {open_it}",
+            f"check your connection. If adminCidrs (now: {', '.join(admitted) or 'none'}) does not "
+            f"include your IP address, add the address and run {open_it}",
             Severity.UNKNOWN,
         )
 
@@ -82,7 +80,7 @@ def etcd_findings(survey: Survey) -> Iterator[Finding]:
     ]
     failed = [one for one in members if one.observed.is_voting is False]
     for one in (one for one in failed if "etcd" in one.given_up):
-        step = f"run `talosctl -n {one.address} reboot`: only a reboot starts etcd again"
+        step = f"run `talosctl -n {one.address} reboot`: Talos retries etcd only after a reboot"
         if not survey.may_have_etcd_data:
             step = "run `pulumi up`, which bootstraps it again"
         yield Finding(one.name, f"Talos has stopped retrying etcd: {one.given_up['etcd']}", step)
@@ -91,10 +89,11 @@ def etcd_findings(survey: Survey) -> Iterator[Finding]:
         reasons = (f"{one.name}: {one.etcd_reason or one.observed.down_reason}" for one in failed)
         yield Finding(
             "etcd",
-            f"has no quorum: {len(failed)} of {quorum.members} members are not healthy, and it "
-            f"needs {quorum.needed} healthy ones. {'; '.join(reasons)}",
-            "start servers that are off, revert any setting that caused this, and run `pulumi "
-            "up`. Restore a snapshot only if disks are lost (docs/backups.md)",
+            f"has no quorum: {len(failed)} of {quorum.members} members are not healthy, but "
+            f"{quorum.needed} must be healthy. {'; '.join(reasons)}",
+            "start any control planes that are off. If a change to the settings broke etcd, revert "
+            "it. Then run `pulumi up`. Restore a snapshot only if the control planes' disks are "
+            "lost (docs/backups.md)",
         )
         return
     for one in (one for one in failed if one.etcd_reason and "etcd" not in one.given_up):
@@ -218,10 +217,10 @@ def address_findings(survey: Survey) -> Iterator[Finding]:
 
 def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
     """
-    Yield (address, (owner, advice)) for each Kubernetes API address that should be reachable.
+    Yield each Kubernetes API address that should be reachable, as (address, (owner, advice)).
 
-    `owner` names the control plane or load balancer that has the address. `advice` is the next step
-    to suggest to the user if the address does not respond.
+    `owner` is the control plane or load balancer with that address. `advice` tells the user what to
+    do if the address does not respond.
     """
     control_planes = survey.cluster.control_planes
     stopped = {one.name for one in survey.nodes if one.is_stopped}

@@ -145,7 +145,10 @@ def _answering(talosctl: Talosctl, addresses: Sequence[str]) -> Endpoint:
         else:
             return endpoint
     reason = "; ".join(reasons)
-    raise OxideError(f"no control plane answers: {reason}. Pass the address of one with --node")
+    raise OxideError(
+        f"no control plane answers: {reason}. Pass the address of a reachable control plane with "
+        "--node"
+    )
 
 
 def _keep_secrets(secrets: str) -> None:
@@ -154,7 +157,7 @@ def _keep_secrets(secrets: str) -> None:
     try:
         write_private(SECRETS, secrets)
     except FileExistsError:
-        fix = "move it, or run this command in another directory"
+        fix = "move or rename the file, or run this command in another directory"
         raise OxideError(
             f"{SECRETS} already exists and contains different secrets; {fix}"
         ) from None
@@ -238,7 +241,7 @@ def _volumes(specs: Sequence[Mapping[str, Any]]) -> Iterator[Difference]:
         old = " ".join([f"{count} at Hetzner", *sorted(locations)])
         yield Difference("volumes", old, f"{_AT_HETZNER} and location", settings)
     for kind, count in kinds.items():
-        yield Difference("volumes", f"{count} of {kind}", "lost if stored on the old servers")
+        yield Difference("volumes", f"{count} of {kind}", "data on the old servers' disks is lost")
 
 
 def _address(server: str) -> Difference:
@@ -247,7 +250,7 @@ def _address(server: str) -> Difference:
         ip_address(host)
     except ValueError:
         if not host.endswith(".internal"):
-            new = f"{_KEPT} name: point it at the new control planes"
+            new = f"{_KEPT} name: point its DNS record at the new control planes"
             return Difference("API", server, new, {"apiHostname": host})
     return Difference("API", server, "new addresses and credentials: `oxide access`")
 

@@ -46,11 +46,17 @@ class NodeStep:
     change: str
     effect: Effect
     after: Sequence[str] = ()
-    """The names of the nodes whose changes must finish directly before this change can start."""
+    """
+    The names of the nodes that this change waits for. Nodes that it waits for only indirectly are
+    not listed.
+    """
     etcd: str = ""
-    """How many etcd members vote during the step, such as "2 of 3". Empty if etcd is unaffected."""
+    """
+    How many etcd members stay available during the change, such as "2 of 3". Empty if etcd is
+    unaffected.
+    """
     ends: float = 0
-    """Estimated minutes from the start of the run to the end of the step."""
+    """The estimated time at which this change ends, in minutes since the start of the update."""
 
 
 def node_steps(preview: Preview) -> list[NodeStep]:
@@ -103,11 +109,11 @@ def node_steps(preview: Preview) -> list[NodeStep]:
 
 def _votes(step: NodeStep, members: set[str]) -> str:
     """
-    Return how many etcd members vote during a node change, such as "2 of 3", or "" if the change
-    does not affect etcd.
+    Return how many etcd members stay available during a node change, such as "2 of 3". Return "" if
+    the change does not affect etcd.
 
-    `members` holds the names of the etcd members. It is updated if the change adds or removes a
-    member.
+    `members` holds the names of the etcd members. If the change adds or removes a member, this
+    function updates the set.
     """
     is_same = step.effect in (Effect.DRAINED, Effect.SERVING, Effect.WAITING)
     if not members or step.role != ROLE_CONTROL_PLANE or is_same:
@@ -161,8 +167,8 @@ def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 
 def _announced(preview: Preview, urn: str, node: NodeInputs) -> Iterator[NodeStep]:
     """
-    Yield the `NodeStep` that the resource `urn` logged for `oxide plan` during the preview, applied
-    to `node`. Yield nothing if the resource logged no change.
+    Yield a `NodeStep` for `node`, built from the change that the resource `urn` logged during the
+    preview. Yield nothing if the resource logged no change.
     """
     if (found := preview.facts.get(urn)) is not None:
         effect = Effect(found["effect"])

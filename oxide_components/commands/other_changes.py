@@ -33,8 +33,8 @@ _NOUNS: Final = {
     "hcloud:index/networkSubnet:NetworkSubnet": "subnet",
 }
 """
-The names that `oxide plan` shows for resource types. Most Oxide resource types are not listed and
-get no name, because they only sequence or validate other changes.
+The display name of each resource type in `oxide plan`. Oxide's other resource types only order or
+validate changes, so the plan does not list them.
 """
 
 _REPLACEMENTS: Final = ("create-replacement", "delete-replaced")
@@ -51,11 +51,11 @@ def other_changes(changed: Mapping[str, Step]) -> list[str]:
 def _phrases(changed: Mapping[str, Step]) -> Iterator[str]:
     for urn, step in changed.items():
         if step.kind == Bootstrap.type_token and step.wanted.get("restore_from"):
-            yield "restore etcd if it has no data"
+            yield "restore etcd from the snapshot if etcd has no data"
         elif (step.kind, step.op) == (ReleaseDrift.type_token, "update"):
             yield "recreate missing objects of Helm releases"
         elif step.kind == Authorities.type_token and step.op != "delete":
-            yield "rotate the CAs, or renew their client certificates"
+            yield "update the credentials (CA rotation or renewal of client certificates)"
         elif noun := _noun(step.kind):
             verb = "replace" if step.op in _REPLACEMENTS else step.op
             yield f"{verb} {noun} {_name(urn, step)}".rstrip()

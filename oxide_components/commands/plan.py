@@ -66,8 +66,8 @@ class Plan:
     """Changes to resources other than nodes."""
     monthly_price: Sequence[float | None] = ()
     """
-    Two monthly costs without VAT: the current cost, and the lowest possible cost after the update.
-    Each is None if unknown.
+    The monthly cost without VAT, as [current cost, lowest possible cost after the update]. An
+    unknown cost is None.
     """
     highest_monthly_price: float | None = None
     """
@@ -82,7 +82,9 @@ class Plan:
     """
     notes: Sequence[str] = ()
     unknown: Sequence[str] = ()
-    """Parts of the cluster that a refresh could not check, and that may have drifted."""
+    """
+    One line for each part of the cluster, such as its servers, that could not be checked for drift.
+    """
 
 
 def plan_of(preview: Preview) -> Plan:
@@ -117,8 +119,8 @@ def _is_change(step: Step) -> bool:
     """
     Return whether the plan counts a preview step as a change.
 
-    An update of the `ApiGate` or `Bootstrap` resource usually only selects another control plane to
-    contact, so it counts only if a restore from an etcd snapshot is configured.
+    Updates of Oxide's `ApiGate` and `Bootstrap` resources usually change only which control plane
+    Oxide contacts. They count only if a restore from an etcd snapshot is configured.
     """
     if step.op == "update" and step.kind in (ApiGate.type_token, Bootstrap.type_token):
         return bool(step.wanted.get("restore_from"))
@@ -148,7 +150,7 @@ def _amounts(
 
     def extra(node: NodeProps | None) -> float:
         """
-        Return the monthly price of a node that is not included in `costs`, or 0 for any other node.
+        Return the monthly price of a node, or 0 if `costs` already includes the node.
 
         `costs` covers only the nodes in each cluster's settings. It omits nodes that are being
         removed, and nodes of a separately declared `WorkerPool`.
@@ -204,7 +206,7 @@ def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
     if plan.others:
         items.append(f"Other changes: {listed(plan.others, 8)}")
     elif plan.has_changes and not plan.nodes:
-        items.append("The update only records changed settings in the state")
+        items.append("The update only saves changed settings in the Pulumi state")
     if plan.monthly_price:
         items.append(_cost(plan))
     items += [*plan.versions, *plan.notes]
@@ -298,7 +300,7 @@ def _blocked_drains(api: KubernetesApi, drained: Sequence[NodeStep]) -> Iterator
             if namespace in strict and (why := api.evict(namespace, name, is_trial=True)):
                 blocked[f"{namespace}{unless}: {why}"][step.node] = None
     for why, waiting in blocked.items():
-        yield f"The drain of {listed([*waiting])} will wait for pods of {why}"
+        yield f"The drain of {listed([*waiting])} will wait for pods in namespace {why}"
 
 
 def _disrupted_pods(api: KubernetesApi, nodes: Iterable[str]) -> Iterator[str]:

@@ -107,11 +107,10 @@ def read(text: str) -> Preview:
 
 def _moves_current(step: Step) -> bool:
     """
-    Return whether a step is a firewall update that only changes the IP address behind the entry
-    `current` in `adminCidrs`.
+    Return whether a step only updates a firewall with this machine's new public IP address.
 
-    That entry stands for the public IP address of the machine that runs Pulumi. The plan does not
-    count such an update as a change.
+    In `adminCidrs`, the entry `current` stands for the public IP address of the machine that runs
+    Pulumi. The plan does not count a change of that address as a change.
     """
 
     def fixed(firewall: Mapping[str, Any]) -> object:

@@ -66,8 +66,8 @@ class RecordedCluster:
         self.name: str = self.join.get("name") or next(iter(state.names), "")
         self.keyring = keyring_of(state.deployment, outputs)
         """
-        The CAs that resulted from the cluster's latest CA rotation, and the old CAs while they are
-        still in use. None if the cluster's CAs were never rotated.
+        The cluster's new CAs from its latest CA rotation. During a rotation, it also holds the old
+        CAs. None if the CAs were never rotated.
         """
         self._resources = list(_of_cluster(state, self.name))
         self.identity: Mapping[str, Any] = next(
@@ -80,7 +80,10 @@ class RecordedCluster:
             for one in self._resources
             if one["type"] == SERVER and (given := unwrapped(one["inputs"]))
         }
-        """Server IDs in the state by node name, including those of removed nodes."""
+        """
+        The ID of each server in the state, by node name. Includes the servers of nodes that were
+        removed from the settings.
+        """
         self.nodes = list(self._nodes())
 
     @property

@@ -89,7 +89,7 @@ def _create_server(pulumi: PulumiCli, request: Request) -> int:
     if pulumi.show("up", "--refresh", *["--yes"] * request.confirmed):
         raise OxideError(
             f"The update that creates a server for {request.node} has not finished. To resume, run "
-            "`pulumi up --refresh`, or `oxide recover` if the stack is locked"
+            "`pulumi up --refresh`. If the stack is locked, run `oxide recover` instead"
         )
     return 0
 
@@ -100,9 +100,9 @@ def _refuse_sold_out(project: Project, location: str, wanted: WantedNode, reques
     if reason := sold_out_reason(project, location, wanted.server_type, wanted.fallback_types):
         keep = replace(request, new_server=False).command()
         raise OxideError(
-            f"{reason}, so {request.node} may not get a new server. Nothing was changed. `{keep}` "
-            "reuses the server and needs no free capacity. For a new server, add a type to "
-            "fallbackServerTypes and run `pulumi up`, or try anyway with "
+            f"{reason}, so {request.node} may not get a new server. Nothing was changed. To "
+            f"reinstall the node on its current server, run `{keep}`. To allow another server "
+            "type, add it to fallbackServerTypes and run `pulumi up`. To try anyway, run "
             f"`{request.command('--ignore-stock')}`"
         )
 
@@ -113,7 +113,7 @@ def _is_agreed(request: Request, volumes: set[str]) -> bool:
     if request.confirmed:
         if volumes and not request.erase_local_volumes:
             raise OxideError(
-                f"{loss}. Nothing was changed. To erase it, run "
+                f"{loss}, and would be lost. Nothing was changed. To erase the data, run "
                 f"`{request.command('--erase-local-volumes')}`"
             )
         return True
@@ -132,11 +132,14 @@ def _recorded(
     nodes, configs = (_by_node(state, kind) for kind in ("Node", "NodeConfig"))
     if name not in nodes and name not in configs:
         raise OxideError(
-            f"{name} is not a node of this stack, which has {listed(sorted(nodes), 12) or 'none'}. "
-            "To replace an autoscaled node, drain it and delete its server"
+            f"{name} is not a node of this stack (its nodes: {listed(sorted(nodes), 12) or 'none'}). "
+            f"If {name} is an autoscaled node, drain it and delete its server instead"
         )
     if name not in nodes or not configs.get(name, {}).get("inputs", {}).get("image_id"):
-        raise OxideError(f"The state does not have all settings of {name}. Run `pulumi up` first")
+        raise OxideError(
+            f"The state lacks the settings that are needed to reinstall {name}. Run `pulumi up` "
+            "first"
+        )
     node = nodes[name]
     run = Run(account=Accounts(pulumi, state).of(node))
     # The inputs hold the current settings, and the outputs the node's last observed state.

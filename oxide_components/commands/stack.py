@@ -87,7 +87,10 @@ class PulumiCli:
         self.read(*args, text=text)
 
     def outputs(self, *needed: str) -> dict[str, Any]:
-        """Return the cluster's stack outputs with secrets in plain text. See `outputs_of`."""
+        """
+        Return the cluster's stack outputs, with secrets in plain text. `needed` names the outputs
+        that must exist. See `outputs_of`.
+        """
         found = json.loads(self.read("stack", "output", "--json", "--show-secrets"))
         return outputs_of(found, self.cluster, needed)
 
@@ -139,12 +142,12 @@ def outputs_of(
         )
     if alone:
         raise OxideError(
-            f"the stack has no output for a cluster {cluster}; in the program, export each "
+            f"the stack has no output for the cluster {cluster}. In the program, export each "
             f'cluster under its name: `pulumi.export("{cluster}", {cluster}.outputs)`'
         )
     raise OxideError(
-        f"the stack has no output {missing[0]}; run `pulumi up`, or export the entries of "
-        "`cluster.outputs` in the program"
+        f"the stack has no output {missing[0]}; run `pulumi up`. If the output is still missing, "
+        "make the program export each key of `cluster.outputs`"
     )
 
 

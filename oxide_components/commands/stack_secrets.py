@@ -16,8 +16,9 @@ from .stack import PulumiCli
 @dataclass(frozen=True, repr=False)
 class StackSecrets:
     """
-    The strings in the secret keys of a stack's configuration, split into encrypted and unencrypted
-    ones. A key with an object value counts as secret if any value inside it is encrypted.
+    The strings in a stack's secret config values, split into encrypted and unencrypted strings. A
+    config object is secret as a whole if any value in it is encrypted, so it can contain both
+    kinds.
     """
 
     encrypted: frozenset[str]
@@ -29,11 +30,10 @@ class StackSecrets:
 
     def with_marked(self, marked: Iterable[str]) -> frozenset[str]:
         """
-        Return all strings that must be masked.
+        Return all strings that must be masked: the encrypted strings, and those in `marked`.
 
-        `marked` holds the strings that the program treats as secret. They are added to the
-        encrypted strings, except for those that the stack's configuration stores unencrypted
-        anyway.
+        `marked` holds the strings that the program treats as secret. A string in `marked` is not
+        masked if the stack's configuration stores it unencrypted.
         """
         plain = {*self.plain, *map(patch_text, self.plain)}
         return self.encrypted.union(one for one in marked if one not in plain)

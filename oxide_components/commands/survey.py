@@ -178,7 +178,9 @@ class Survey:
         if servers and not servers.is_elsewhere:
             self._submit(lambda: ask_prices(servers))
         else:
-            self.unknown.setdefault(Topic.SERVERS, "the token belongs to a different project")
+            self.unknown.setdefault(
+                Topic.SERVERS, "the token belongs to a different Hetzner project than the cluster"
+            )
             self.unknown[Topic.PRICES] = "the servers are unknown"
         return servers
 

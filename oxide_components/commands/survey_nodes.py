@@ -73,7 +73,10 @@ class NodeReport:
 
     @cached_property
     def steps(self) -> list[Step] | None:
-        """The steps that `pulumi up --refresh` would run on this node. None if unknown."""
+        """
+        The actions, such as a Talos upgrade, that `pulumi up --refresh` would perform on this node.
+        None if unknown.
+        """
         wanted = self.recorded and self.recorded.wanted
         if not wanted or self.observed.config is None:
             return None
@@ -135,8 +138,8 @@ class NodeSurvey:
         """
         Query the Talos API of the running nodes, and update their `reports` in place.
 
-        Pass `is_reachable=True` if the firewall is known to allow this machine. Ready nodes are
-        then queried in groups instead of one by one.
+        Pass `is_reachable=True` if the firewall is known to allow this machine. One talosctl call
+        then queries several Ready nodes at once.
         """
         asked = [one for one in reports if one.address and not one.is_stopped]
         ready = [one for one in asked if one.is_ready and one.recorded and is_reachable]
@@ -196,11 +199,10 @@ class NodeSurvey:
 
 def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collection[str]) -> None:
     """
-    Run the health check that rolling updates use on each node, and store the result in the node's
-    report.
+    Check each node's health as a rolling update does, and store the result in the node's report.
 
-    `skipped` names the control planes whose API server is not ready. They are not checked while
-    their Node objects are Ready.
+    `skipped` names the control planes whose API server is not ready. Such a control plane is
+    checked only if its Node object is not Ready.
     """
 
     def check(report: NodeReport) -> None:

@@ -17,10 +17,10 @@ RELEASE: Final = "Helm release"
 @dataclass(frozen=True, kw_only=True)
 class Component:
     """
-    The status of one Kubernetes workload that belongs to Cilium or an add-on, such as a DaemonSet.
+    The status of one workload of Cilium or an add-on, such as a DaemonSet.
 
-    With `exists` set to false, it instead describes a missing Helm release or a missing object of
-    any kind.
+    If `exists` is false, this describes something that is missing instead: a Helm release, or a
+    Kubernetes object of any kind.
     """
 
     kind: str

@@ -145,7 +145,7 @@ def test_a_failed_upgrade_that_also_removes_a_worker(prod: Stack) -> None:
     text = _screen(prod, "failed-upgrade", 1)
 
     assert "has Talos v1.14.8 instead of v1.14.9" in text
-    assert "shop-worker-2: is removed from the settings" in text
+    assert "shop-worker-2: was removed from the settings" in text
     assert prod.outputs()["versions"]["talos"] == "v1.14.8"
     clear_faults(prod.lab)
     prod.set("rollout.pause", True)

@@ -67,7 +67,7 @@ def test_the_plan_names_what_holds_up_the_change(live: Stack) -> None:
     assert run.returncode == 0, run.stdout
     assert max(map(len, run.stdout.partition("\n\n- ")[0].splitlines())) <= 120
     assert f"- Takes about {3 * len(NODES)} min" in run.stdout
-    waits = f"The drain of {node} will wait for pods of default: The disruption budget strict needs 1 healthy pods"
+    waits = f"The drain of {node} will wait for pods in namespace default: The disruption budget strict needs 1 healthy pods"
     assert waits in run.stdout
     assert "because they have no controller: pod default/alone" in run.stdout
     live.kubectl("delete", "deployment/strict", "pdb/strict", "pod/alone")

@@ -407,7 +407,7 @@ def test_another_projects_token_changes_nothing(hands: Stack) -> None:
     hands.ok("config", "set", "--secret", "hcloud:token", hands.lab.token)
 
     assert run.code == 1
-    assert "Set the token of the cluster's project" in run.text
+    assert "Set the correct token" in run.text
     assert "belongs to a project that has none of this cluster's objects" in said
     assert hands.state() == state
 

@@ -233,4 +233,4 @@ def test_other_changes_have_the_names_that_users_know() -> None:
         "- Other changes: update load balancer prod-api, update Helm release hcloud-csi, "
         "update Secret hcloud, update Bucket backups"
     )
-    assert text(inner).endswith("- The update only records changed settings in the state")
+    assert text(inner).endswith("- The update only saves changed settings in the Pulumi state")

@@ -519,7 +519,7 @@ def test_with_another_projects_token_nothing_is_changed(
 ) -> None:
     stack = _Commands(_server("demo-cp-1", "7"))
 
-    with pytest.raises(OxideError, match="Set the token of the cluster's project"):
+    with pytest.raises(OxideError, match="Set the correct token"):
         recovered(stack, _client((8, "demo-cp-1", "demo")))
     assert stack.told == []
 

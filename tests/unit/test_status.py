@@ -67,7 +67,7 @@ def test_a_failed_run_with_old_workers_and_removed_servers(demo: SurveyedCluster
     assert _row(text, WORKER_1) == "cx33 nbg1 v1.14.8 v1.36.8 Ready - Talos"
     assert _row(text, "demo-old-1").endswith("(removed)")
     assert "- demo-worker-1..2: has Talos v1.14.8 instead of v1.14.9" in text
-    assert "- demo-old-1: is removed from the settings, but its server still exists" in text
+    assert "- demo-old-1: was removed from the settings, but its server still exists" in text
     assert f"- last update: failed at {WORKER_1}: the installer is not found" in text
     assert max(map(len, text.splitlines())) <= 120
 
@@ -190,7 +190,7 @@ def test_sold_out_types_and_their_return(demo: SurveyedCluster) -> None:
     without, with_fallback = found_text.splitlines()
     price = "(35.49 EUR a month instead of 8.49)"
     assert without.startswith(
-        "warning: is listed as sold out in nbg1 (pool cp, worker) and has no available fallback type"
+        "warning: is listed as sold out in nbg1 (pool cp, worker), and no fallback type is available"
     )
     assert f"(pool web); new servers get cpx32 {price}" in with_fallback
 

@@ -79,12 +79,12 @@ class View:
 
     def lost(self, planned: Sequence[PendingCreate]) -> dict[str, str]:
         """
-        Find out which of the resources that Pulumi plans to create already exist at Hetzner and
-        belong to this cluster. Return their IDs by URN.
+        Return the IDs, by URN, of the `planned` resources that already exist at Hetzner and belong
+        to this cluster.
 
-        Another cluster may have the same name, so an existing resource must have this cluster's
-        `cluster-uid` label. Resources from earlier releases of Oxide lack that label. They must
-        instead be attached, directly or indirectly, to a resource that is in the state.
+        Two clusters can have the same name, so ownership is decided by the `cluster-uid` label.
+        Resources from earlier releases of Oxide lack that label. Such a resource belongs to the
+        cluster if it is attached, directly or indirectly, to a resource in the state.
         """
         ours = self._connected()
 
@@ -107,11 +107,11 @@ class View:
 
     def public_net_for(self, inputs: Mapping[str, Any]) -> Any | None:
         """
-        Given the inputs of a `PrimaryIp` resource, return the current public network settings
-        (`public_net`) of the control plane server for which the IP was created.
+        Return the current `public_net` of the control plane server that a `PrimaryIp` resource is
+        for.
 
-        The control plane is identified by the labels in `inputs`. Return None if its server is not
-        in the state, or has no primary IPv4 address.
+        The labels in the resource's `inputs` identify the control plane. Return None if the server
+        is not in the state, or has no primary IPv4 address.
         """
         server = self._recorded_server(naming.node_name("", inputs.get("labels") or {}))
         return server.public_net if server and server.public_net.primary_ipv4 else None
@@ -181,7 +181,10 @@ def _texts(value: Any, name: str) -> Iterator[str]:
 
 
 def _needs(type_token: str, _id: str, found: Any) -> Iterator[Key]:
-    """Yield the networks, firewalls, placement group and IP that a server or load balancer uses."""
+    """
+    Yield the (type, ID) of each Hetzner resource that the server or load balancer `found` uses:
+    networks, firewalls, placement group and primary IP.
+    """
     if type_token not in (SERVER, LOAD_BALANCER):
         return
     for private in found.private_net or ():

@@ -115,8 +115,8 @@ def matched(
 
 def _is_named(one: PendingCreate, found: Any) -> bool:
     """
-    Return whether the Hetzner resource `found` has the name that `one` was to be created with, and
-    none of its identifying labels has a different value.
+    Return whether the Hetzner resource `found` matches the pending create `one` by name. An
+    identifying label may be missing from `found`, but must not have a different value.
     """
     wanted, labels = one.labels, found.labels or {}
     return found.name == one.inputs.get("name") and all(

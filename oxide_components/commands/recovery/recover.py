@@ -51,7 +51,10 @@ plane, which then also has to pull images.
 """
 
 API_TIMEOUT = 20.0
-"""Seconds to wait for the Kubernetes API if the state shows no interrupted operation."""
+"""
+Seconds to wait for the Kubernetes API if the state has no pending operations, which means that no
+run was killed during a change.
+"""
 
 _HCLOUD_PREFIX = "hcloud:index/"
 
@@ -74,8 +77,8 @@ def unrecorded_warnings(view: View) -> list[str]:
     """
     return [
         f"{label} {found.name} (id {id_}) has this cluster's label but is not in the stack's "
-        "state. It may belong to a pool of another "
-        f"program{', and be a node that `kubectl get nodes` lists' if type_token == SERVER else ''}; "
+        "state. It may belong to a worker pool in another Pulumi "
+        f"program{' (check `kubectl get nodes`)' if type_token == SERVER else ''}; "
         f"if nothing needs it: hcloud {label} delete {id_}"
         for (type_token, id_), found in view.unrecorded.items()
         if (label := noun(KINDS[type_token]))
@@ -135,16 +138,19 @@ def _refuse_other_projects(pulumi: PulumiCli) -> None:
     for account in accounts.by_provider:
         if accounts.view(account, deployment).is_elsewhere:
             raise OxideError(
-                "Hetzner knows none of the objects in the stack's state, so "
+                "None of the objects in the stack's state were found at Hetzner, so "
                 f"{token_source(account)} probably belongs to a different project. Nothing was "
-                f"changed. Set {token_fix(account)} and run this command again. If the token is "
-                "correct, all objects have been deleted: `pulumi refresh` removes them from the "
-                "state"
+                f"changed. Set {token_fix(account)}. Then run this command again. If the token was "
+                "already correct, the objects have been deleted. In that case, run "
+                "`pulumi refresh` to remove them from the state"
             )
 
 
 def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) -> dict[str, str]:
-    """Return the IDs, by URN, of the objects that a killed run created without recording them."""
+    """
+    Find the Hetzner objects that a killed run created but did not save in the state. Return their
+    IDs by URN.
+    """
     recorded = [(one["type"], str(one.get("id"))) for one in resources_of(deployment)]
     resources = accounts.resources_in(account, pending_resources(deployment))
     for resource in resources:
@@ -229,8 +235,8 @@ def _taken_names(view: View, planned: Sequence[PendingCreate]) -> list[str]:
     """
     wanted = {(one.type, one.inputs.get("name")) for one in planned}
     return [
-        f"{label} {found.name} (id {id_}) has a name that this program needs, and nothing shows "
-        "that it belongs to this cluster. If another cluster owns it, use a different "
+        f"{label} {found.name} (id {id_}) has a name that this program needs. It was not "
+        "imported, because it may not belong to this cluster. If another cluster owns it, use a different "
         f"clusterName; if nothing owns it: hcloud {label} delete {id_}"
         for (type_token, id_), found in view.unrecorded.items()
         if (type_token, found.name) in wanted and (label := noun(KINDS[type_token]))
@@ -361,8 +367,8 @@ def wait_for_api(deployment: Mapping[str, Any]) -> bool:
     reasons = [why for _, one in apis_of(deployment) for why in _wait_for_one(one, seconds)]
     if reasons:
         print(
-            "Helm releases and Kubernetes objects stay in the state as they are, without a "
-            f"refresh: the Kubernetes API is not ready at {'; '.join(reasons)}",
+            "Helm releases and Kubernetes objects are not refreshed, because "
+            f"the Kubernetes API is not ready at {'; '.join(reasons)}",
             flush=True,
         )
     return not reasons
