@@ -90,12 +90,12 @@ def without_skipped(
     addresses: Sequence[pulumi.Input[str]],
 ) -> "pulumi.Output[list[str]] | list[str]":
     """
-    Return the IP addresses without the empty ones, which belong to resources that the engine
-    skipped because of `--target`.
+    Return the IP addresses that are not empty. An address is empty if the engine skipped its
+    resource because of `--target`.
 
-    The addresses are written into the cluster's credentials, which would otherwise become unknown.
-    Providers and stack outputs need known credentials, because the engine updates them in every
-    run, even with `--target`.
+    The addresses are written into the cluster's credentials, and a skipped address would make the
+    credentials unknown. They must stay known, because the engine updates providers and stack
+    outputs in every run, even with `--target`.
     """
     return computed(lambda *known: [one for one in known if one], *addresses)
 

@@ -53,7 +53,10 @@ def without_dependencies(value: _T) -> _T:
 
 
 def waits_for(resources: Sequence[pulumi.Resource]) -> list[pulumi.Input[pulumi.Resource]]:
-    """Return a `depends_on` value that waits for resources without recording a dependency."""
+    """
+    Return a `depends_on` value that makes a resource wait for `resources`, but records no
+    dependency in the state.
+    """
     finished = pulumi.Output.all(*map(_any_output, resources))
     nothing: pulumi.Output[Any] = finished.apply(lambda _: None)
     return [without_dependencies(nothing)]
@@ -61,10 +64,10 @@ def waits_for(resources: Sequence[pulumi.Resource]) -> list[pulumi.Input[pulumi.
 
 def _any_output(resource: pulumi.Resource) -> pulumi.Output[Any]:
     """
-    Return an output of the resource that shows whether the resource has failed.
+    Return an output that becomes unknown if the resource fails.
 
-    After a failure, all outputs except the URN and ID are unknown, so any other output will do. If
-    the resource has no other output, return its URN.
+    That is true of every output except the URN and the ID. If the resource has only these two
+    outputs, return the URN.
     """
     others = (
         one

@@ -40,8 +40,8 @@ class LifeCycle(Generic[P]):
 
     tells_changes: ClassVar[bool] = False
     """
-    Whether `diff` logs its own description of a change. Pulumi's list of changed properties is then
-    hidden, because it would push the description and the progress off the screen.
+    Whether `diff` logs its own description of a change. If so, Pulumi's list of changed properties
+    is hidden, so that the description and the progress messages stay on the screen.
     """
 
     reads_inputs: ClassVar[bool] = False

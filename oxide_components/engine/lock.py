@@ -36,10 +36,9 @@ def cluster_lock(key: str) -> Iterator[None]:
     """
     Lock a cluster against other processes on this machine. Threads of one process share the lock.
 
-    Because the lock is shared, threads that overlap in time could hold it forever and starve other
-    processes. A second file lock, `.queue`, prevents that: a thread must hold it while it acquires
-    the cluster lock. So while one process waits, no further thread of another process can get the
-    cluster lock.
+    The threads of one process could therefore hold the lock forever between them, and starve other
+    processes. A second file lock, `.queue`, prevents that. A thread holds `.queue` while it waits
+    for the cluster lock, so new threads of other processes have to wait behind it.
     """
     digest = hashlib.sha256(key.encode()).hexdigest()[:16]
     path = Path(tempfile.gettempdir()) / f"oxide-{os.getuid()}-{digest}"
@@ -90,8 +89,8 @@ def _file_lock(path: Path) -> Iterator[None]:
         before, seen = seen, _last_sign_of_life(path)
         if seen == before:
             raise OxideError(
-                "timed out waiting for other changes to this cluster: another run on this "
-                "machine may be stuck; stop it"
+                "timed out waiting for other changes to this cluster. Another `pulumi` or `oxide` "
+                "process on this machine may be stuck. Stop that process, then try again"
             )
     try:
         yield

@@ -27,8 +27,9 @@ waiting. Such failures are normal while a node boots.
 
 _BOOT_SECONDS: Final = 180
 """
-The number of seconds for which `wait_until` omits request errors from its progress message, because
-they are normal while a node boots. It never omits them for more than half of its timeout.
+Seconds at the start of a wait during which `wait_until` hides request errors from its progress
+message. Such errors are normal while a node boots. This period is at most half of the wait's
+timeout.
 """
 
 _engine: list[str] = []

@@ -17,7 +17,8 @@ from .progress import log_warning
 # The advice starts with the command to run, because terminals cut off the end of the line.
 _ADVICE = (
     "`pulumi config set deletionProtection false && pulumi up` lets `pulumi destroy` delete this "
-    "cluster. If a program sets deletionProtection, change it there, then run `pulumi up`"
+    "cluster. If your program sets deletionProtection in its code, set it to false there instead "
+    "and run `pulumi up`"
 )
 
 _NAMES = {"destroy", "down", "dn"}

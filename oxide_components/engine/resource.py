@@ -23,8 +23,8 @@ TOKEN = "hcloud_token"
 ENDPOINT = "hcloud_endpoint"
 HCLOUD_PROVIDER = "hcloud_provider"
 """
-The key of a property of Oxide's provider. Its value is the URN of the explicit hcloud provider from
-which the Hetzner token was taken. The `oxide` command reads it from the state.
+The name of the provider property that records where the Hetzner token came from, as the URN of an
+explicit hcloud provider. The `oxide` command reads this property from the state.
 """
 
 FOR_RESOURCES = "for_resources"
@@ -35,8 +35,8 @@ plain values, and marks them as secret again in the plugin's results.
 
 PROTECTED = "deletion_protection"
 """
-The key of a property of Oxide's provider. If it is true, deletion protection is enabled, and the
-plugin explains how to disable it when a user runs `pulumi destroy`.
+The name of the provider property that says whether deletion protection is enabled. If it is
+enabled, the plugin answers `pulumi destroy` with advice on how to disable it.
 """
 
 
@@ -70,9 +70,9 @@ class Resource(pulumi.CustomResource, Generic[P]):
 
         Args:
             secret_outputs: The names of the outputs that the handler adds and that must be secret.
-            keeps_dependencies: Name prefixes of the properties that create Pulumi dependencies as
-                usual. Before the engine replaces the resource that such a property comes from, it
-                calls this resource's `diff` with the property set to unknown.
+            keeps_dependencies: The name prefixes of the properties whose Outputs create Pulumi
+                dependencies. Other properties create none. Before the engine replaces such a
+                dependency, it calls this resource's `diff` with the property set to unknown.
         """
         super().__init_subclass__()
         cls.type_token, cls.life_cycle = f"{PACKAGE}:index:{cls.__name__}", life_cycle
@@ -181,9 +181,9 @@ def _wait_in_turn() -> None:
     """
     Speed up the end of the program by adding a dummy entry to the Pulumi SDK's pending requests.
 
-    With a request pending, the SDK awaits its requests one by one. If none is pending yet, it
-    instead rescans all Outputs after each response. That rescanning takes a fifth of the program's
-    run time with five nodes, and most of the run time with a hundred nodes.
+    If a request is pending when the SDK starts to wait, the SDK awaits the requests one by one.
+    Otherwise it rescans all Outputs after each response. The rescans take a fifth of the program's
+    run time with five nodes, and most of it with a hundred nodes.
     """
     with suppress(AttributeError):
         runtime._get_rpc_manager().rpcs.append(asyncio.ensure_future(asyncio.sleep(0)))
@@ -193,7 +193,7 @@ def in_this_stack(urn: pulumi.Input[str]) -> pulumi.Resource:
     """
     Return a reference to the resource with this URN, for use in resource options.
 
-    The reference has an empty URN, and so no effect, if the resource is in another stack.
+    If the resource is in another stack, the reference gets an empty URN and has no effect.
     """
     here = f"urn:pulumi:{pulumi.get_stack()}::{pulumi.get_project()}::"
     found = DependencyResource("")

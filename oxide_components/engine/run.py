@@ -25,8 +25,8 @@ class ClusterRun:
     """Names of the control planes whose servers this run replaces."""
     staying: list[PlannedNode] = field(default_factory=list)
     """
-    The nodes that should already exist and that this run does not remove. Each `Roster` resource,
-    which holds a list of desired nodes, adds its nodes when the engine processes it.
+    The nodes that are expected to exist both before and after this run. Each `Roster` resource,
+    which lists desired nodes, adds its nodes here when the engine processes it.
     """
     removed: set[str] = field(default_factory=set)
     """
@@ -40,19 +40,20 @@ class ClusterRun:
     """
     older_records: dict[str, tuple[str, bool]] = field(default_factory=dict, repr=False)
     """
-    Data for migrating a state from Oxide 0.3 or older, by node name: the compressed machine config
-    that was last applied, and whether that change was unfinished.
+    Data for migrating a state from Oxide 0.3 or older. Maps each node name to a pair: the last
+    applied machine config (compressed), and whether applying it was left unfinished.
     """
     turns: dict[str, threading.Lock] = field(default_factory=dict)
     """A lock for each node, held while the node is updated or repaired."""
     repair_ids: dict[str, str] = field(default_factory=dict)
     """
-    The random ID of each node's last repair, from this run or an earlier one, by node name. A
-    repair applies new settings to a node that is down. See `RepairsProps.repair_ids`.
+    The random ID of each node's last repair, by node name. A repair applies new settings to a node
+    that is down. The repair can be from an earlier run. See `RepairsProps.repair_ids`.
     """
     rejected_types: dict[str, str] = field(default_factory=dict)
     """
-    Hetzner's reason for each change of server type that it rejected in this run, by node name.
+    The server type changes that Hetzner rejected in this run. Maps the node name to Hetzner's
+    reason.
     """
     repaired: set[str] = field(default_factory=set)
     """
@@ -65,7 +66,10 @@ class ClusterRun:
     them.
     """
     with_server: set[str] = field(default_factory=set)
-    """The names of the nodes that have a server. Filled together with `server_ids`."""
+    """
+    The names of the nodes that have a server. Empty until the `Bootstrap` resource has listed the
+    servers.
+    """
     declared: set[tuple[str, str]] = field(default_factory=set)
     """
     The (kind, name) of each server and placement group that the program declares. The kind is
@@ -73,8 +77,8 @@ class ClusterRun:
     """
     recorded_ids: dict[tuple[str, str], str] = field(default_factory=dict)
     """
-    The Hetzner IDs of servers and placement groups by (kind, name), used to find them for deletion.
-    Each ID comes from the state of a resource that depends on the server or placement group.
+    The Hetzner IDs of servers and placement groups, by (kind, name). Oxide needs an ID to find the
+    object that it deletes. Resources that depend on the object supply the ID from their state.
     """
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
@@ -119,8 +123,8 @@ class Run:
     """
     has_roster: bool = False
     """
-    Whether the engine has processed a `Roster` in this run. `Roster` is the resource that drains
-    and resets removed nodes. With `--target`, the engine can skip it.
+    Whether this run has processed a `Roster`, the resource that drains and resets removed nodes. A
+    run with `--target` can skip that resource.
     """
     departing: set[str] = field(default_factory=set)
     """

@@ -45,8 +45,8 @@ class ComponentInputs(dict[str, Any]):
 
     plain: dict[str, Any]
     """
-    The same inputs as plain values instead of Outputs. Some values are needed before the component
-    is created, and cannot wait for an Output to resolve.
+    The component's inputs as plain values, without Outputs. They are for code that needs a value
+    before the component is created, and so cannot wait for an Output.
     """
     secret_keys: frozenset[str]
     """Keys of inputs that hold secrets."""
@@ -242,8 +242,8 @@ class Servicer(ProviderServicer):
 
 def _credentials_in(inputs: Any) -> Any:
     """
-    Return only the kubeconfig and talosconfig from a resource's inputs. They can be newer than the
-    copies in its outputs.
+    Return only the kubeconfig and talosconfig from a resource's inputs. These two inputs can be
+    newer than the outputs of the same name.
     """
     given = {name: value for name, value in inputs.fields.items() if name in CREDENTIALS}
     return struct_pb2.Struct(fields={name: one for name, one in given.items() if one.string_value})

@@ -43,11 +43,14 @@ class SharedCredentials:
         self._change = threading.Condition()
 
     def keep(self, inputs: Properties) -> None:
-        """Cache the inputs of a resource, including its credentials."""
+        """Cache a resource's inputs, so that `restored` can later put their credentials back."""
         self._given[inputs.urn] = inputs
 
     def restored(self, inputs: P) -> P:
-        """Return a resource's inputs with the cached credentials that `Check` removed from them."""
+        """
+        Return a resource's inputs with their credentials put back from the cache. The plugin's
+        `Check` method removes the credentials to keep them out of the state.
+        """
         given = self._given.get(inputs.urn)
         if given is None:
             return inputs
