@@ -35,9 +35,9 @@ class Billing:
     currency: str
     servers: Sequence[BilledServer] = ()
     address_prices: Mapping[str, float] = field(default_factory=dict)
-    """Price of an IPv4 address by location."""
+    """The monthly price of an IPv4 address, by location."""
     balancer_prices: Mapping[tuple[str, str], float] = field(default_factory=dict)
-    """Price of a load balancer by type and location."""
+    """The monthly price of a load balancer, by (type, location)."""
     api_balancer: float = 0.0
     service_balancers: float = 0.0
     """The monthly cost of all load balancers that the cloud controller has created."""

@@ -35,7 +35,10 @@ _LONGEST_PAUSE = 10.0
 
 
 def is_permanent(error: Exception) -> bool:
-    """Return whether a Hetzner error is permanent. Other errors and timeouts can be retried."""
+    """
+    Return whether a Hetzner error is permanent, so that retrying the request cannot help. A timeout
+    is not permanent.
+    """
     code = getattr(error, "code", None)
     if isinstance(error, ActionFailedException):
         code = (error.action.error or {}).get("code")
