@@ -122,7 +122,7 @@ class Problem:
     """The config namespace of the key, if it differs from that of the cluster's settings."""
     is_erasable: bool = False
     """
-    Whether any `pulumi config set` would erase the evidence of this problem.
+    Whether running `pulumi config set` for any setting would hide this problem without fixing it.
 
     That command rewrites the whole stack file. For example, it turns an unquoted `1.20` into `1.2`,
     and Oxide can then no longer detect the mistake.

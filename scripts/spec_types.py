@@ -71,7 +71,7 @@ def _pool_fields(used: dict[str, str]) -> Iterator[str]:
 def _documented(setting: Setting, meaning: str, used: dict[str, str]) -> Iterator[str]:
     if "Default" not in meaning and not default_text(setting):
         has_keys = setting.members and setting.default is not None
-        meaning += " Default: the default of each key." if has_keys else " Default: none."
+        meaning += " Default: every key has its own default." if has_keys else " Default: none."
     return _field(setting, meaning, used)
 
 

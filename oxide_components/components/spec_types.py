@@ -147,7 +147,7 @@ class ControlPlaneSettings(TypedDict, total=False):
     """
     Cluster add-ons. Each is `true`, `false`, or a mapping of options, which also enables it.
     Add-ons are disabled by default; projects from `bin/new` enable `cloud_controller` and `csi`.
-    Default: the default of each key.
+    Default: every key has its own default.
     """
     deletion_protection: bool | None
     """
@@ -201,11 +201,13 @@ class ControlPlaneSettings(TypedDict, total=False):
     the nodes. Default: none.
     """
     rollout: RolloutDict | None
-    """Settings for rolling updates of existing nodes. Default: the default of each key."""
+    """Settings for rolling updates of existing nodes. Default: every key has its own default."""
     backup: BackupDict | None
-    """Backup and restore of etcd. Default: the default of each key."""
+    """Backup and restore of etcd. Default: every key has its own default."""
     credentials: CredentialDict | None
-    """Rotation of the cluster's certificate authorities (CAs). Default: the default of each key."""
+    """
+    Rotation of the cluster's certificate authorities (CAs). Default: every key has its own default.
+    """
 
 
 class FirewallSpec(TypedDict, total=False):

@@ -35,10 +35,10 @@ class ExistingNetwork:
     """The gateway of each route, by the route's destination CIDR."""
     occupants: Mapping[IPv4Address, str] = field(default_factory=dict)
     """
-    The names of other servers and load balancers in the network, by IP address. Those of this
-    cluster are excluded.
+    The names of the servers and load balancers in the network that do not belong to this cluster,
+    by IP address.
 
-    This is only looked up for a new cluster, that is, if `begun` is false.
+    Empty once the cluster has servers or placement groups (`begun`).
     """
     begun: bool = False
     """Whether creation of the cluster has begun: it already has servers or placement groups."""
@@ -90,8 +90,8 @@ class Catalogue:
     """The current server type of each node, by node name."""
     unused_addresses: Mapping[str, str] = field(default_factory=dict)
     """
-    The location of each primary IP that is left over from a control plane without a server, by the
-    name of that control plane.
+    Maps the name of a control plane to the location of its primary IP, if that IP still exists but
+    the control plane has no server.
     """
     without_ipv6: Set[str] = frozenset()
     """The names of the nodes whose servers have no public IPv6 network."""

@@ -28,8 +28,8 @@ HUBBLE_SECRETS: Final = {
     "hubble-relay-client-certs": True,
 }
 """
-The names of Hubble's TLS Secrets, each with whether Helm must keep the Secret when Cilium's
-certificate job takes over issuing the certificates from Helm.
+Maps the name of each of Hubble's TLS Secrets to whether Helm must keep it. This matters when an
+upgrade switches from certificates that Helm creates to those of Cilium's certificate job.
 """
 
 _ENCRYPTION: Final[Mapping[Encryption, Mapping[str, Any]]] = {

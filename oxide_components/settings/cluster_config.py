@@ -63,8 +63,8 @@ class ClusterConfig(Settings):
     """
     unused_addresses: Mapping[str, str] = field(default_factory=dict)
     """
-    The location of each primary IP that is left over from a control plane without a server, by the
-    name of that control plane.
+    Maps the name of a control plane to the location of its primary IP, if that IP still exists but
+    the control plane has no server.
     """
     memory: Mapping[str, float] = field(default_factory=dict)
     """Memory of each server type, in GB; empty if Hetzner did not answer."""
@@ -195,7 +195,7 @@ class ClusterConfig(Settings):
             catalogue = hetzner.look(settings) if hetzner else None
         except ERRORS as error:
             catalogue, location = None, str(settings.given("location"))
-            reason = f"and the server types could not be checked: Hetzner: {error}"
+            reason = f"and the server types could not be checked at Hetzner: {error}"
             reader.add(Problem("location", location, reason, suggested_fix(error), level=WARNING))
         is_secret = "backup" in reader.secret_keys or not reader.from_stack
         reader.add_all(problems(settings, catalogue, is_secret=is_secret))

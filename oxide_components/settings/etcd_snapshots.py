@@ -44,8 +44,8 @@ https://etcd.io/docs/v3.6/op-guide/recovery/
 
 _SECTOR = 512
 """
-The size of an etcd database file is a multiple of this number of bytes. A remainder shows that a
-checksum is appended. etcdutl uses the same test.
+The size of an etcd database file is a multiple of this number of bytes. If a snapshot is
+`_CHECKSUM` bytes longer than such a multiple, it ends with a checksum. etcdutl uses the same test.
 """
 
 

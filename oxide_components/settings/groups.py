@@ -86,7 +86,8 @@ def generation_problems(settings: Settings) -> Iterator[Problem]:
         if pool.generation > 1 and taken in names:
             key = f"{entry}.generation" if entry else "rollout.workersGeneration"
             reason = (
-                f"gives the servers of pool {pool.name} the same names as those of pool {taken}"
+                f"would give the servers of pool {pool.name} the same names as the servers of "
+                f"pool {taken}"
             )
             fix = "use another generation or rename that pool"
             yield Problem(key, str(pool.generation), reason, fix)
@@ -151,7 +152,7 @@ def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> 
                 reason = "does not exist at Hetzner"
             yield Problem(path, location, reason, f"use one of {', '.join(sorted(zones))}")
         elif zone and cluster_zone and zone != cluster_zone:
-            reason = f"is in network zone {zone} and the cluster is in {cluster_zone}"
+            reason = f"is in network zone {zone}, but the cluster is in {cluster_zone}"
             fix = "keep all nodes in one zone, because a Hetzner network cannot span zones"
             yield Problem(path, location, reason, fix)
 

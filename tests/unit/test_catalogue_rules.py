@@ -110,7 +110,7 @@ def _problems(values: Mapping[str, Any], catalogue: Catalogue = OFFERS) -> tuple
         ),
         (
             {"workerPools": [pool(location="ash", serverType="cpx31")]},
-            "oxide:workerPools[0].location: ash is in network zone us-east and the cluster is in eu-central; "
+            "oxide:workerPools[0].location: ash is in network zone us-east, but the cluster is in eu-central; "
             "keep all nodes in one zone, because a Hetzner network cannot span zones",
         ),
         (
@@ -257,7 +257,7 @@ def test_each_pool_takes_the_listed_types_of_its_architecture_or_its_own_list() 
         ({"fallbackServerTypes": ["cpx31"]}, "cpx31 cannot be ordered in nbg1"),
         (
             {"fallbackServerTypes": ["cpx32"], "controlPlaneServerType": "cx43"},
-            "cpx32 has less memory than cx43, but is kept for oxide-cp-1 as long as it is listed",
+            "cpx32 has less memory than cx43, but stays the server type of oxide-cp-1 as long as",
         ),
     ],
 )
@@ -526,7 +526,7 @@ IMAGE = ExistingImage(status="available", architecture="x86")
     [
         (None, "7 is not an image in this Hetzner project; use an ID from `hcloud image list"),
         (replace(IMAGE, status="creating"), "7 is creating, and servers can boot only from an"),
-        (replace(IMAGE, architecture="arm"), "7 is an image for arm, and new servers need x86;"),
+        (replace(IMAGE, architecture="arm"), "7 is an image for arm, but new servers need x86;"),
     ],
 )
 def test_an_image_that_boots_no_new_server_is_refused(

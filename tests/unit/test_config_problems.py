@@ -360,7 +360,7 @@ BAD = [
             "cilium.hubble",
             hubble,
             "pods that cannot be scheduled: all workers have taints",
-            f"cluster.allowSchedulingOnControlPlanes, or set it to metrics, or set {keys}",
+            f"cluster.allowSchedulingOnControlPlanes in a patch, or set cilium.hubble to metrics, or set {keys}",
         )
         for effect, hubble, keys in (
             ("NoSchedule", "relay", "hubble.relay.tolerations in"),
@@ -777,14 +777,14 @@ BAD = [
         {"workerPools": [pool(name="a", generation=2), pool(name="a-g2")]},
         "workerPools[0].generation",
         "2",
-        "the same names as those of pool a-g2",
+        "the same names as the servers of pool a-g2",
         "another generation",
     ),
     Bad(
         {"rollout.workersGeneration": 3, **pools(name="worker-g3", count=0)},
         "rollout.workersGeneration",
         "3",
-        "the same names as those of pool worker-g3",
+        "the same names as the servers of pool worker-g3",
         "rename that pool",
     ),
     Bad(
@@ -1883,7 +1883,7 @@ BAD = [
         patch("machine: {features: {kubePrism: {enabled: false}}}"),
         "machine.features.kubePrism",
         "false",
-        "Cilium connects to it",
+        "Cilium connects to KubePrism",
         "remove it",
     ),
     Bad(
@@ -1904,7 +1904,7 @@ BAD = [
         patch("cluster: {controlPlane: {endpoint: 'https://a:6443'}}"),
         "cluster.controlPlane",
         "https://a:6443",
-        "is fixed",
+        "cannot be changed",
         "apiHostname",
     ),
     Bad(
@@ -1932,7 +1932,7 @@ BAD = [
         patch("apiVersion: v1alpha1\nkind: KubePrismConfig\nport: 1"),
         "talos.patches.all[0] KubePrismConfig",
         '{"port": 1}',
-        "Cilium connects to it",
+        "Cilium connects to KubePrism",
         "remove it",
     ),
     Bad(
@@ -2234,7 +2234,7 @@ def test_what_is_missing_is_no_secret() -> None:
         (
             "cilium.version",
             "1.19.5",
-            "oxide:cilium.version: 1.19.5 is set for a key with a dot or a bracket in its name, because --path was missing; "
+            "oxide:cilium.version: 1.19.5 was set without --path, so Pulumi stored the whole path as the name of one key; "
             "`pulumi config rm cilium.version`, then `pulumi config set --path 'cilium.version' 1.19.5`",
         ),
         (
@@ -2246,7 +2246,7 @@ def test_what_is_missing_is_no_secret() -> None:
         (
             "adminCidrs[0]",
             "203.0.113.7",
-            "oxide:adminCidrs[0]: 203.0.113.7 is set for a key with a dot or a bracket in its name, because --path was missing; "
+            "oxide:adminCidrs[0]: 203.0.113.7 was set without --path, so Pulumi stored the whole path as the name of one key; "
             "`pulumi config rm 'adminCidrs[0]'`, then `pulumi config set --path 'adminCidrs[0]' 203.0.113.7`",
         ),
     ],
@@ -2321,7 +2321,7 @@ def test_a_schedule_needs_keys_that_the_cluster_can_have() -> None:
     credentials, encryption = _problems(values)
 
     assert "backup.bucket.secretKey" in credentials
-    assert "the cluster cannot read your environment" in credentials
+    assert "the cluster, which cannot read your environment" in credentials
     assert "backup.bucket.agePublicKey" in encryption
     assert "a snapshot contains every Secret of the cluster" in encryption
 

@@ -101,7 +101,7 @@ REJECTED = [
         "talos.patches.all[1] ",
         "(tcp 50000) from adminCidrs",
     ),
-    (outbound(*WEB, "udp 443", "udp 123"), "firewall.rules: ", "drops tcp 4460: without a time"),
+    (outbound(*WEB, "udp 443", "udp 123"), "firewall.rules: ", "drops tcp 4460, which time sync"),
     (outbound(*WEB, "tcp 4460", role="worker"), "firewall.rules: ", "drops udp 123"),
     (
         outbound(*WEB) | patches(TIME_SERVERS, place="controlPlanes"),

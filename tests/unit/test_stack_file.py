@@ -60,9 +60,9 @@ def said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
         ("config: {hcloud:location: fsn1}", "hcloud:location: fsn1 is", "set location fsn1`"),
         ("config: {staging:addons: {csi: true}}", "staging:addons: a value", "to prod:addons"),
         ("config: {cilium:hubble: ui}", "cilium:hubble: a value", "move it under prod:cilium"),
-        ("config: {}\nprod:workers: 5", "prod:workers: a value is ignored", "move it there"),
-        ("\ufeffconfig:\r\nworkers: 5\r\n", "prod:workers: a value is ignored", "move it there"),
-        ("Config: {prod:workers: 5}", "prod:workers: a value is ignored", "move it there"),
+        ("config: {}\nprod:workers: 5", "prod:workers: a value is ignored", "indent it under"),
+        ("\ufeffconfig:\r\nworkers: 5\r\n", "prod:workers: a value is ignored", "indent it under"),
+        ("Config: {prod:workers: 5}", "prod:workers: a value is ignored", "indent it under"),
         ("config: {prod:workers: 010}", "prod:workers: 010 is read as the octal", "workers 10`"),
         (
             "config: {prod:workerPools: [{name: a, count: 1, labels: {rack: 007}}]}",
@@ -147,7 +147,7 @@ def test_the_file_is_found_where_the_project_keeps_it(said: Load) -> None:
 
     (line,) = said("prod:workers: 5", file="stacks/Pulumi.staging.yml")
 
-    assert "not under config: in Pulumi.staging.yml" in line
+    assert "outside the config section of Pulumi.staging.yml" in line
 
 
 def test_a_misplaced_secret_is_not_shown(said: Load) -> None:

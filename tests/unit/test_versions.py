@@ -282,7 +282,7 @@ def test_unknown_minors_are_refused_with_known_ones_to_use(
             "1.30.4",
             "v1.13.9",
             "1.18.3",
-            "Talos v1.13.9 supports Kubernetes 1.31 to 1.36, and the cluster runs 1.30.4 until Talos has been upgraded; keep "
+            "Talos v1.13.9 supports Kubernetes 1.31 to 1.36, but the cluster runs 1.30.4, so Kubernetes must be upgraded first; keep "
             "talosVersion, set kubernetesVersion to each of 1.30 -> 1.31, run `pulumi up` after each, and then change talosVersion",
         ),
         (
@@ -295,7 +295,7 @@ def test_unknown_minors_are_refused_with_known_ones_to_use(
             "1.36.0",
             "v1.12.4",
             "1.19.6",
-            "cannot be downgraded; keep a talosVersion that supports it",
+            "cannot be downgraded; keep a talosVersion that supports 1.",
         ),
     ],
 )

@@ -57,7 +57,7 @@ def _config(entry: dict[str, Any], **rollout: Any) -> ClusterConfig:
         ({"name": "a,b"}, "write one name"),
         ({"jsonPath": "{..phase}"}, "is not a supported JSONPath"),
         ({"jsonPath": "{.status.phase}=Running"}, "is not a supported JSONPath"),
-        ({"jsonPath": "{.items[0].status}"}, "applies to each object"),
+        ({"jsonPath": "{.items[0].status}"}, "applies it to each object"),
         ({"timeout": 0}, "is less than 1"),
     ],
 )

@@ -25,8 +25,7 @@ _PINNED_URL: Final = re.compile(r"https?://[^\s/#]+[^\s#]*#sha256=[0-9a-f]{64}")
 _CONTROLLER: Final = ("addons.cloudController", "true")
 _SCHEDULING: Final = "cluster.allowSchedulingOnControlPlanes"
 _ADD_NODES: Final = (
-    "set workers to 1 or more, or add a pool without NoSchedule and NoExecute, "
-    f"or patch {_SCHEDULING}"
+    f"set workers to 1 or more, or add a pool without taints, or enable {_SCHEDULING} in a patch"
 )
 
 
@@ -163,8 +162,8 @@ def scheduling_problems(settings: Settings) -> Iterator[Problem]:
     """
     Yield a warning if no node accepts pods without tolerations.
 
-    In that case, also yield an error for Hubble Relay, Hubble UI and metrics-server if they are
-    enabled without tolerations, because Helm would wait for their pods until it times out.
+    On such a cluster, Hubble Relay, Hubble UI and metrics-server need tolerations, or Helm waits
+    for their pods until it times out. Yield an error if one of them is enabled and has none.
     """
     pools = [pool for pool in settings.pools if pool.size]
     if any(pool.takes_any_pod for pool in pools) or _are_open(settings, default=not pools):
@@ -190,7 +189,10 @@ def scheduling_problems(settings: Settings) -> Iterator[Problem]:
     # Pulumi program may have added workers to it.
     level: Level = "refused" if pools else ONLY_NEW
     if bare := [path for path in parts if not value_at(settings.cilium.values, path)]:
-        fix = f"{_ADD_NODES}, or set it to metrics, or set {' and '.join(bare)} in cilium.values"
+        fix = (
+            f"{_ADD_NODES}, or set cilium.hubble to metrics, or set {' and '.join(bare)} in "
+            "cilium.values"
+        )
         yield Problem("cilium.hubble", hubble, reason, fix, level=level)
     if server and not server.values.get("tolerations"):
         fix = f"{_ADD_NODES}, or remove it, or set tolerations in addons.metricsServer.values"

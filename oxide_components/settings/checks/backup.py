@@ -34,7 +34,14 @@ def directory_problems(settings: Settings) -> Iterator[Problem]:
         )
     if directory.lower() == "none" or SWITCHES.get(directory.lower()) is False:
         fix = "to disable local snapshots, set an empty string"
-        yield Problem(key, directory, "is used as the name of a directory", fix, (key, ""), WARNING)
+        yield Problem(
+            key,
+            directory,
+            "is used as the name of a directory and does not disable anything",
+            fix,
+            (key, ""),
+            WARNING,
+        )
 
 
 def _home_problems(key: str, path: str, level: Level = "refused") -> Iterator[Problem]:
@@ -106,11 +113,17 @@ def schedule_problems(settings: Settings) -> Iterator[Problem]:
         yield Problem("backup.bucket", "", "is missing", "set it, or remove backup.schedule")
         return
     if not bucket.secret_key:
-        reason = "is missing, and the cluster cannot read your environment"
+        reason = (
+            "is missing, but scheduled snapshots need it: they run in the cluster, which cannot "
+            "read your environment"
+        )
         fix = "set accessKey and secretKey, or remove backup.schedule"
         yield Problem("backup.bucket.secretKey", "", reason, fix)
     if bucket.age_public_key is None:
-        reason = "is missing, and a snapshot contains every Secret of the cluster"
+        reason = (
+            "is missing, but scheduled snapshots must be encrypted, because a snapshot contains "
+            "every Secret of the cluster"
+        )
         fix = "set the public key that `age-keygen` shows, and keep the private one in a safe place"
         yield Problem("backup.bucket.agePublicKey", "", reason, fix)
 

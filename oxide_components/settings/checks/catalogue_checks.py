@@ -26,8 +26,8 @@ from .talos import needs_newer_talos
 _ELSEWHERE = "choose an unused CIDR in the network"
 _NAMED = 6
 """
-The maximum number of suggested server types that are listed first because they are in the same
-family (such as `cx`) as the requested type. A message suggests at most twice as many in total.
+A message about an unavailable server type first suggests up to this many types of the same family
+(such as `cx`). Other types follow, up to twice this number in total.
 """
 
 
@@ -227,7 +227,7 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
     wanted = {group.pool.architecture for group in _new_groups(settings, catalogue)}
     if settings.talos.image and wanted and needs_newer_talos(settings):
         reason = f"must have Talos {NEWER_TALOS} or newer, or new servers cannot read their config"
-        fix = "check its version, or remove the setting, and Oxide creates the image"
+        fix = "check the image's Talos version, or remove the setting to let Oxide create an image"
         yield Problem("talos.image", show(settings.talos.image), reason, fix, level=WARNING)
     if image_id is None or not wanted:
         return
@@ -239,7 +239,7 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
         fix = "wait until it is available, or use another image"
     elif wanted - {image.architecture}:
         reason = (
-            f"is an image for {image.architecture}, and new servers need "
+            f"is an image for {image.architecture}, but new servers need "
             f"{', '.join(sorted(wanted))}"
         )
         fix = "use an image of that architecture, or remove the key to let Oxide create one"
@@ -265,7 +265,7 @@ def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Prob
     yield from _subnet_problems(settings, network, has_servers=bool(catalogue.servers))
     zone = catalogue.locations.get(settings.location)
     for other in sorted({*network.subnets.values()} - {zone}) if zone else ():
-        reason = f"has subnets in zone {other} and the cluster is in {zone}"
+        reason = f"has subnets in zone {other}, but the cluster is in {zone}"
         yield Problem("network.id", str(number), reason, "use a network of the cluster's zone")
     has_gateway = own.nat_gateway or IPv4Network("0.0.0.0/0") in network.routes
     if settings.private_nodes and not has_gateway:

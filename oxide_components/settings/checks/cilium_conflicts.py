@@ -168,8 +168,8 @@ def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterat
     cidr, expected = agent["ipv4-native-routing-cidr"], own["ipv4NativeRoutingCIDR"]
     if _is_cidr(cidr) and cidr != expected:
         reason = (
-            f"replaces {expected}: Cilium does not masquerade traffic to this CIDR, and Hetzner "
-            "drops packets from pod addresses that it has no route for"
+            f"replaces {expected} and may break pod traffic: packets to this CIDR keep the pod's "
+            "source address, and Hetzner drops them if it has no route for that address"
         )
         yield agent.problem("ipv4-native-routing-cidr", reason)
     devices = set(re.findall(r"[\w.+!-]+", agent["devices"]))

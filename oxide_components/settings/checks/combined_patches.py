@@ -48,8 +48,8 @@ class Document:
         """
         Return a `Problem` for the key at `path` in this document.
 
-        Pass content from the patch only as `value`, because no other argument is hidden if the
-        patch is a secret.
+        If the patch is a secret, `value` is hidden in the message. The other arguments are always
+        shown, so do not put content from the patch into them.
         """
         shown = SECRET_TEXT if self.patch.is_secret else show(value)
         return Problem(f"{self.patch.setting} {path}".strip(), shown, reason, fix, level=level)
@@ -200,7 +200,10 @@ def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
         for entry in (entry for entry in entries if "$patch" not in entry):
             name = ":".join(str(entry.get(key)) for key in keys)
             if name in seen:
-                reason = f"is in the list already, and Talos appends to it: {effect}"
+                reason = (
+                    "is in the list already: Talos would append it a second time, and then "
+                    f"{effect}"
+                )
                 yield document.problem(path, name, reason, "remove the duplicate")
             seen.add(name)
 
@@ -208,8 +211,8 @@ def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
 def _repeated_exemptions(main: Sequence[Document], key: str) -> Iterator[Problem]:
     seen, inner = set(_EXEMPT_BY_DEFAULT[key]), f"configuration.exemptions.{key}"
     reason = (
-        "is exempt from Pod Security already, and Talos appends to the list: the API server does "
-        "not start with a duplicate"
+        "is exempt from Pod Security already: Talos would append it a second time, and then the "
+        "API server does not start"
     )
     for document in main:
         plugins = [
@@ -234,11 +237,16 @@ def _component_problems(document: Document, *, is_worker: bool) -> Iterator[Prob
             continue
         for flag in flags.split():
             if flag in arguments and arguments[flag] != _DELETE:
-                reason = "overrides a flag that Talos reserves: Talos does not start the component"
+                reason = (
+                    "overrides a flag that Talos reserves, so Talos would not start the component"
+                )
                 path = f"{component}.extraArgs.{flag}"
                 yield document.problem(path, arguments[flag], reason, "remove it")
     if not is_worker and isinstance(image := document.at("cluster.etcd.image"), str) and image:
-        reason = "pins etcd, and upgrades and rollbacks rely on the version that comes with Talos"
+        reason = (
+            "pins etcd's version, but Talos upgrades and rollbacks need the etcd version that "
+            "comes with Talos"
+        )
         fix = "remove it; to pull from another registry, use machine.registries.mirrors"
         yield document.problem("cluster.etcd.image", image, reason, fix)
 
@@ -252,7 +260,7 @@ def _boot_problems(document: Document) -> Iterator[Problem]:
             reason = "stops the boot of every node that does not have this volume attached"
             yield document.problem("machine.disks", device, reason, _USER_VOLUME, WARNING)
         else:
-            reason = "stops the boot, because a new server has only its system disk"
+            reason = "stops the boot of a new server, which has no disk other than its system disk"
             yield document.problem("machine.disks", device, reason, _USER_VOLUME)
     for file in document.entries("machine.files"):
         path = value_at(file, "path")
@@ -277,7 +285,9 @@ def _volume_problems(
     if "$patch" in document.content:
         return
     if talos and talos < NEWER_TALOS:
-        reason = f"is a volume of Talos {NEWER_TALOS}, and Talos {talos} rejects the config"
+        reason = (
+            f"is a volume of Talos {NEWER_TALOS} and newer, so Talos {talos} rejects the config"
+        )
         yield document.problem("VolumeConfig", name, reason, "remove it, or upgrade Talos first")
     elif name == "ETCD" and document.at("provisioning") and not is_worker:
         reason = (

@@ -18,8 +18,8 @@ NO_LOAD_BALANCER: Final = "none"
 
 MAX_METADATA_RULES: Final = 32
 """
-The maximum number of Cilium policy rules that Oxide generates for `firewall.metadataAccess`. The
-number of rules multiplies with each entry that has labels.
+The maximum number of Cilium policy rules that Oxide generates for `firewall.metadataAccess`. An
+entry with n labels multiplies the number of rules by n + 1.
 """
 
 

@@ -55,7 +55,8 @@ def _offer_problems(
     elif kept:
         wanted = next(group.pool.server_type for group in small if kept[0] in group.names)
         reason = (
-            f"has less memory than {wanted}, but is kept for {listed(kept)} as long as it is listed"
+            f"has less memory than {wanted}, but stays the server type of {listed(kept)} as long "
+            "as it is in this list"
         )
         yield Problem(setting, fallback, reason, "remove it to change their type", level=WARNING)
     elif small == users and not is_in_use:

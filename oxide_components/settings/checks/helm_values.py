@@ -2,9 +2,9 @@
 Detects user Helm values that conflict with Oxide's values, or that silently disable a safeguard
 such as network policies or certificate verification.
 
-An existing cluster may already run with values that disable a safeguard, so the validation of its
-settings only warns about them. `helm_release` later compares them with the installed release, and
-rejects those that are new.
+For an existing cluster, a value that disables a safeguard is only a warning here, because the
+cluster may already run with it. `helm_release` later rejects the value if the installed release
+does not have it yet.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -51,7 +51,7 @@ _WIRED: Final = {
     "kubeProxyReplacement": (
         "would leave the cluster without a service proxy, because Talos runs no kube-proxy here"
     ),
-    "autoDirectNodeRoutes": "fails at Hetzner, where nodes reach each other through a gateway",
+    "autoDirectNodeRoutes": "does not work at Hetzner, where nodes reach each other only through a gateway",
     "cgroup.autoMount.enabled": "fails on Talos, which mounts cgroups itself",
     "rollOutCiliumPods": "would leave running agents with their old configuration",
 }
@@ -162,7 +162,8 @@ Each release has the name of its official chart.
 _OWNED: Final = {
     "hcloud-cloud-controller-manager": (
         "env.HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE",
-        "is set by Oxide from network.workerSubnet, where a destroy looks for load balancers",
+        "is set by Oxide from network.workerSubnet, so that a destroy can find the load "
+        "balancers in that subnet",
     ),
     "hcloud-csi": (
         f"controller.volumeExtraLabels.{LABEL_CLUSTER}",
@@ -184,7 +185,7 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
         if isinstance(key, str) and "." in key:
             told.add(key)
             first, rest = key.split(".", 1)
-            reason = "has a dot in its name, and Helm values are nested"
+            reason = "is set for a key with a dot in its name, which Helm does not read as a path"
             yield Problem(key, show(values[key]), reason, f"nest {rest} under {first}:")
     for path, harm in (*_locked(modes), *_UNFIT.items()):
         found = find(values, path)
@@ -238,8 +239,8 @@ def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
     Yield the path of each Cilium Helm value that users must not override, with a test that detects
     an override.
 
-    Oxide's values at these paths do not depend on the cluster's size or CIDRs, so placeholders are
-    used for those.
+    The tests compare with Oxide's values for a dummy cluster. That is enough, because the values at
+    these paths do not depend on the node counts or CIDRs.
     """
     own = cilium_values(
         control_plane_count=1, worker_count=0, network_cidr="", pod_cidr="", modes=modes

@@ -44,17 +44,21 @@ _SET_FROM: Final = {
 
 OWNED_PATHS: Final = {
     **{path: (f"is set from {key}", f"use {key}") for path, key in _SET_FROM.items()},
-    "cluster.network.cni": ("is fixed to none, because Cilium is the CNI", "use cilium.values"),
+    "cluster.network.cni": ("must stay none, because Cilium is the CNI", "use cilium.values"),
     "cluster.proxy": ("is disabled, because Cilium replaces kube-proxy", "remove it"),
     "cluster.controlPlane": (
-        "is fixed, because tokens and certificates depend on the cluster endpoint",
+        "cannot be changed, because tokens and certificates depend on the cluster endpoint",
         "use apiHostname to give the API a DNS name",
     ),
     "machine.kubelet.nodeIP": (
-        "is set from the subnets, because the firewall drops node traffic on other IP addresses",
+        "is set by Oxide to the private subnets, because the firewall drops node traffic on "
+        "other IP addresses",
         "use network.controlPlaneSubnet and network.workerSubnet",
     ),
-    "machine.features.kubePrism": ("is fixed, because Cilium connects to it", "remove it"),
+    "machine.features.kubePrism": (
+        "cannot be changed, because Cilium connects to KubePrism",
+        "remove it",
+    ),
     "machine.network.hostname": ("is set from the server's name", "use clusterName and pool names"),
     "machine.network.interfaces": (
         "conflicts with the LinkConfig documents of eth0 and eth1",
@@ -97,10 +101,15 @@ SECRET_PATHS: Final = (
 _MAX_PODS: Final = ("machine.kubelet.extraArgs.max-pods", "machine.kubelet.extraConfig.maxPods")
 
 _INSTALLED: Final = "only applies to an installation, and servers boot from an installed image"
-_NEXT_UPGRADE: Final = "has no effect before the next Talos upgrade"
+_NEXT_UPGRADE: Final = (
+    "has no effect before the next Talos upgrade, because only the installer reads it"
+)
 _RENAMES: Final = "would rename nodes, which are named after their servers"
-_KEEPS_OUT: Final = "would keep nodes out of the cluster"
-_COSTS_LABELS: Final = "would remove all labels of workers, because kubelets may not change taints"
+_KEEPS_OUT: Final = "would keep nodes out of the cluster, because their kubelets would not register"
+_COSTS_LABELS: Final = (
+    "would remove all labels of workers: Talos sets labels and taints in one request, which "
+    "fails because kubelets may not change taints"
+)
 
 _INEFFECTIVE: Final = {
     "machine.install.disk": ("/dev/sda", _INSTALLED, "remove it"),
@@ -132,7 +141,7 @@ for the error message.
 
 _UNTRANSLATABLE: Final = {
     "KubeAuthenticationConfig": (
-        "is ignored by Talos in a config that has cluster.apiServer",
+        "is ignored by Talos, because Oxide's config has a cluster.apiServer section",
         "set the oidc flags in cluster.apiServer.extraArgs (docs/access.md)",
     ),
     "UnattendedInstallConfig": (
@@ -157,7 +166,9 @@ def user_patch_problems(
             is_secret = isinstance(patch, SecretPatch)
             command = set_command(entry, secret=is_secret, file="FILE" if is_secret else patch[1:])
             fix = f"put the patch itself there: {command}"
-            yield Problem(entry, show(patch), "names a file, and files are not read", fix)
+            yield Problem(
+                entry, show(patch), "names a file, but Oxide does not read patches from files", fix
+            )
         elif rejected := patch_problems(patch, cluster_name, worker=worker):
             for problem in rejected:
                 yield replace(problem, setting=f"{entry} {problem.setting}".rstrip())
@@ -272,7 +283,7 @@ def _conflict_problems(patch: Sequence[Mapping[str, Any]], *, worker: bool) -> I
     yield Problem(
         "kind",
         kinds,
-        "is in a format of Talos 1.14 that conflicts with the config that Oxide generates",
+        "is new in Talos 1.14 and conflicts with the older config format that Oxide generates",
         f"set {', '.join(paths)} in {target} instead",
         replacement=" and ".join(json.dumps(one, default=str) for one in (new_main, *rest)),
     )
@@ -291,8 +302,8 @@ def _translation_problems(
 
 def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:
     """
-    Yield problems for the parts of a patch that Talos accepts, but that have no effect or harm a
-    node.
+    Yield problems for values in a patch that have no effect or harm a node, although Talos accepts
+    them.
     """
     yield from (Problem("", *doubt) for doubt in doubts(patch))
     for document in documents(patch):

@@ -32,8 +32,8 @@ class Patch:
     is_secret: bool = False
     has_lines: bool = False
     """
-    Whether messages about a secret patch can cite line numbers. True only if the patch is a secret
-    and the user wrote it as a string, not as a mapping.
+    Whether the patch is a secret that the user wrote as a string and not as a mapping. Messages
+    cannot show such a patch, but they can cite its line numbers.
     """
 
 

@@ -67,8 +67,8 @@ def _outbound_problems(
             # An older Talos needs the NTS port only after its upgrade.
             is_later = is_older and not dropped(_NTP)
             reason = (
-                f"drops {ports}: without a time sync, a node stops at its next boot"
-                f"{f' with Talos {_NTS_SINCE}' if is_later else ''}"
+                f"drops {ports}, which time sync needs, so a node would hang at its next "
+                f"boot{f' with Talos {_NTS_SINCE}' if is_later else ''}"
             )
             fix = f"allow outbound {ports}, or set machine.time.servers in talos.patches.all"
             level: Level = WARNING if is_later else ONLY_NEW

@@ -16,9 +16,9 @@ _WITHOUT_DEFAULTS: Final = "cluster: {apiServer: {admissionControl: {$patch: del
 """
 A patch that deletes Talos' default admission control config.
 
-The checks are written for patches, and assume that these defaults are already present. A complete
-machine config contains the defaults itself, so without this patch they would be reported as
-duplicates.
+The checks treat a complete machine config as a patch on top of Talos' defaults. Such a config
+already contains the defaults, so the checks would report them as duplicates. Applying this patch
+first prevents that.
 """
 
 

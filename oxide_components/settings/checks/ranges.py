@@ -60,8 +60,9 @@ def range_warnings(plan: AddressPlan, *, nodes: int) -> Iterator[Problem]:
         yield Problem("podCidr", str(plan.pods), reason, fix, level=WARNING)
     if plan.worker_subnet < plan.control_subnet:
         reason = (
-            f"comes before network.controlPlaneSubnet {plan.control_subnet}, so a server that is "
-            "attached without a subnet may get a control plane's static IP address"
+            f"comes before network.controlPlaneSubnet {plan.control_subnet}: Hetzner attaches "
+            "other servers to the last subnet by default, where they may take a control plane's "
+            "static IP address"
         )
         fix = "put the worker subnet after the control plane subnet"
         yield Problem("network.workerSubnet", str(plan.worker_subnet), reason, fix, level=WARNING)
@@ -128,8 +129,8 @@ def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
         groups = [{**plan.subnets, **plan.cluster_ranges}]
         if not plan.pods.subnet_of(plan.network):
             reason = (
-                f"is not inside network.cidr {plan.network}, and native routing needs routes to "
-                "it in the network"
+                f"is not inside network.cidr {plan.network}, but must be for native routing, "
+                "which uses the Hetzner network's routes"
             )
             fix = (
                 "choose a CIDR in the network outside both subnets, or a larger network.cidr "

@@ -27,8 +27,11 @@ uncompressed, then compressed. `_CONTROL_PLANE` has the estimates for a control 
 def extension_problems(settings: Settings) -> Iterator[Problem]:
     talos, extensions = settings.talos, list(settings.talos.extensions)
     if talos.workload_isolation and "siderolabs/iscsi-tools" in extensions:
-        key, reason = "talos.workloadIsolation", "hides the iscsid of talos.extensions from pods"
-        fix = "disable it if your storage driver needs the host's iscsid, as Longhorn does"
+        key, reason = (
+            "talos.workloadIsolation",
+            "hides the host's iscsid (siderolabs/iscsi-tools) from pods",
+        )
+        fix = "disable workload isolation if your storage driver needs iscsid, as Longhorn does"
         yield Problem(key, "true", reason, fix, (key, "false"), WARNING)
     if extensions and talos.image:
         reason = "applies only to images that Oxide creates, but talos.image is set"
@@ -92,7 +95,7 @@ def encryption_problems(settings: Settings) -> Iterator[Problem]:
         for index, text in enumerate(texts):
             if any(map(_encrypts_system_disk, documents(text))):
                 reason = f"conflicts with {path}[{index}], which also encrypts the system disk"
-                fix = "remove the encryption from that patch, or disable the setting"
+                fix = f"remove the encryption from that patch, or disable {key}"
                 yield Problem(key, "true", reason, fix, (key, "false"))
 
 
@@ -129,10 +132,10 @@ def pod_problems(settings: Settings) -> Iterator[Problem]:
     is_lowered = any(path.startswith("talos.patches.all") for path, _ in said)
     if addresses < KUBELET_MAX_PODS and not is_lowered:
         reason = (
-            f"gives a node {addresses} pod addresses and kubelets start up to {KUBELET_MAX_PODS} "
-            "pods"
+            f"gives a node {addresses} pod addresses, fewer than the {KUBELET_MAX_PODS} pods that "
+            "its kubelet may start"
         )
-        fix = "use 25 or less, or lower maxPods with a talos.patches.all entry"
+        fix = "use a mask size of 25 or less, or lower the kubelet's maxPods in talos.patches.all"
         yield Problem("network.nodeCidrMaskSize", str(mask), reason, fix, level=WARNING)
 
 

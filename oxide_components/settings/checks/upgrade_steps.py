@@ -146,15 +146,18 @@ def order_problem(running: str, talos: str, cilium: str) -> str | None:
         if name == "Cilium" and here.series == takes[-1].successor:
             continue
         reason = (
-            f"{name} {version} supports Kubernetes {versions.span_text(takes)}, and the cluster "
+            f"{name} {version} supports Kubernetes {versions.span_text(takes)}, but the cluster "
             f"runs {running}"
         )
         if here.series > takes[-1]:
-            return f"{reason}, which cannot be downgraded; keep a {setting} that supports it"
+            return (
+                f"{reason}, and Kubernetes cannot be downgraded; keep a {setting} that supports "
+                f"{running}"
+            )
         return (
-            f"{reason} until {name} has been upgraded; keep {setting}, set kubernetesVersion to "
-            f"each of {minor_path(here.series, takes[0])}, run `pulumi up` after each, and then "
-            f"change {setting}"
+            f"{reason}, so Kubernetes must be upgraded first; keep {setting}, set "
+            f"kubernetesVersion to each of {minor_path(here.series, takes[0])}, run `pulumi up` "
+            f"after each, and then change {setting}"
         )
     return None
 
@@ -253,10 +256,10 @@ def volumes_deadline(csi_chart: str, today: date) -> str | None:
         return None
     verb = "ended" if today >= _VOLUMES_CHANGE else "ends"
     return (
-        f"Hetzner's support for the API that chart hcloud-csi {csi_chart} uses to attach volumes "
-        f"{verb} on {_VOLUMES_CHANGE.day} {_VOLUMES_CHANGE:%b %Y}: after that, pods with volumes "
-        "cannot start on another node. Update Oxide, or change addons.csi.version to a "
-        "release whose notes mention the change "
+        f"The chart hcloud-csi {csi_chart} attaches volumes through a Hetzner API whose support "
+        f"{verb} on {_VOLUMES_CHANGE.day} {_VOLUMES_CHANGE:%b %Y}. After that date, pods with "
+        "volumes cannot start on another node. Install a newer release of Oxide, or change "
+        "addons.csi.version to a release whose notes mention the change "
         "(https://github.com/hetznercloud/csi-driver/releases)"
     )
 

@@ -14,8 +14,9 @@ from .stack_file import StackFile
 
 class Misplaced(NamedTuple):
     """
-    A setting that is ignored because it is misplaced in the stack file, with the key and value that
-    the user intended.
+    A setting that is ignored because it is in the wrong place in the stack file.
+
+    `key` and `value` are what the user meant to set.
     """
 
     key: str
@@ -55,7 +56,7 @@ def misplaced_keys(
             )
             yield Misplaced(key, value, problem)
         elif group and key in (member.key for member in group.members):
-            reason = f"is ignored, because {prefix} is a setting and not a prefix"
+            reason = f"is ignored, because {prefix} is a setting and not a config namespace"
             fix = f"move it under {project}:{prefix} in {file.name}"
             problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
             yield Misplaced("", None, problem)
@@ -73,7 +74,7 @@ def _outside(project: str, file: StackFile) -> Iterator[Misplaced]:
         for name, value in entries.items():
             prefix, _, key = str(name).rpartition(":")
             if key in SETTINGS_BY_KEY:
-                reason = f"is ignored, because it is not under config: in {file.name}"
-                fix = f"move it there, indented, as {project}:{key}"
+                reason = f"is ignored, because it is outside the config section of {file.name}"
+                fix = f"indent it under config: as {project}:{key}"
                 problem = Problem(key, "a value", reason, fix, level=ONLY_NEW, namespace=prefix)
                 yield Misplaced(key, value, replace(problem, is_erasable=True))

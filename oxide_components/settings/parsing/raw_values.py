@@ -146,7 +146,7 @@ def date_error(value: Any) -> ParseError | None:
     if not (isinstance(value, str) and (match := re.fullmatch(_DATE, value))):
         return None
     day, time = match.groups()
-    reason = "is an unquoted date or time that Pulumi has converted"
+    reason = "is an unquoted date or time that Pulumi has converted to a timestamp"
     return ParseError(reason, "put it in quotes", day if time == "00:00:00" else f"{day}T{time}Z")
 
 
@@ -180,7 +180,7 @@ def _text(value: Any, setting: Setting) -> str:
     is_rounded = isinstance(value, float) or (isinstance(value, int) and value >= 2**64)
     if is_rounded and setting.type is str and NUMBER not in notes:
         right = json.dumps(value) if isinstance(value, float) else None
-        reason = "is a number, which may have lost its last digits"
+        reason = "is read as a number and not as a string, so it may have lost its last digits"
         raise ParseError(reason, "put it in quotes", right)
     if isinstance(value, float) and value.is_integer():
         value = int(value)

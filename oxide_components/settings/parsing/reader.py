@@ -65,7 +65,10 @@ class Reader(Report):
                 if self.from_stack:
                     command = f'pulumi config set {key} "$(pulumi config get {key})"'
                     fix = f"set it without --secret: `{command}`"
-                reason = "is stored as a secret but shows up in names, plans and messages"
+                reason = (
+                    "cannot be kept secret, because it appears in resource names, plans and "
+                    "messages"
+                )
                 return self._invalid(key, raw, ParseError(reason, fix))
             if raw == "null":
                 # Pulumi passes an empty value as "null".
@@ -233,10 +236,10 @@ class Reader(Report):
     @staticmethod
     def accepts(setting: Setting, value: Any) -> bool:
         """
-        Return whether a scalar is a valid value for a setting.
+        Return whether a scalar is a valid value for a setting, and so is safe to show in a message.
 
-        Always return False for a string setting without a format, because any value would pass,
-        including a secret that must not be shown.
+        Always return False for a string setting without a format. Such a setting accepts any value,
+        so the value could be a secret.
         """
         is_free = setting.type is str and not (setting.form and setting.form.reason)
         if is_free or value is None or isinstance(value, dict | list):

@@ -28,8 +28,8 @@ class StackFile:
     name: str = "the stack file"
     texts: Collection[str] = tuple(SETTINGS_BY_KEY)
     """
-    The top-level settings that the file does not store as a YAML list or mapping, but for example
-    as one string or one secret. `pulumi config set --path` cannot set a part of them.
+    The top-level settings in which `pulumi config set --path` cannot set a nested key. The file
+    stores them not as a YAML list or mapping, but for example as one string or one secret.
     """
     mappings: set[str] = field(default_factory=set)
     """

@@ -88,7 +88,7 @@ def report_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
     fix = f"did you mean {where}?"
     if where in (name, key):
         where, fix = key, ""
-        reason = "is set for a key with a dot or a bracket in its name, because --path was missing"
+        reason = "was set without --path, so Pulumi stored the whole path as the name of one key"
     is_valid = reader.accepts(setting, value) and key not in reader.secret_keys
     is_single = not isinstance(value, dict | list)
     top = re.split(r"[.\[]", where)[0]

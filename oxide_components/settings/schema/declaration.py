@@ -59,8 +59,8 @@ NUMBER: Final = "number"
 """
 Marks a string setting that also accepts an unquoted YAML number.
 
-Use it only if YAML cannot drop digits from the value, as with a port, or if the setting's `Format`
-rejects a value that has lost digits, as with a version.
+YAML can drop digits: it reads `1.20` as 1.2. So use this marker only for whole numbers, such as
+ports, or if the setting's `Format` rejects the shortened value, as it does for versions.
 """
 
 UNIQUE: Final = "unique"
@@ -83,7 +83,10 @@ class Setting(NamedTuple):
     type: Any
     """The type without `Annotated` metadata and without `| None`."""
     optional: bool
-    """Whether the setting can be None. An empty string then selects the default."""
+    """
+    Whether the setting can be None. If it can, an empty string in the stack file selects the
+    default.
+    """
     notes: tuple[Any, ...]
     default: Any
     """The default value, or `MISSING` if the setting is required."""

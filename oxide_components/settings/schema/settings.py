@@ -538,8 +538,8 @@ class Settings(Part):
         """
         The CPU architectures that need a Talos image.
 
-        The architecture of an empty pool in `workerPools` is included, so that a `WorkerPool` in
-        another Pulumi program can use the image for that architecture.
+        A pool in `workerPools` counts even if it has no nodes. Users can thus add an empty pool to
+        get an image for a `WorkerPool` in another Pulumi program.
         """
         found = {self.control_plane_architecture}
         for pool in self.pools:

@@ -68,9 +68,12 @@ def condition_problems(
                 fix = f"set it, for example to {example}"
                 yield Problem(f"{path}.{key_of(name)}", "null", "is missing", fix)
         if str(condition.given("json_path")).startswith("{.items["):
-            reason = "is written for a list, but applies to each object"
+            reason = "starts with .items, but Oxide applies it to each object and not to the list"
             yield Problem(f"{path}.jsonPath", condition.json_path, reason, "remove .items[...]")
     if conditions and max_unavailable > 1:
-        reason = "lets several workers pass rollout.waitFor and go down at the same time"
+        reason = (
+            "lets several workers go down at the same time, because each finds rollout.waitFor "
+            "met before the others are drained"
+        )
         fix = "use 1, unless your storage tolerates that"
         yield Problem("rollout.maxUnavailable", str(max_unavailable), reason, fix, level=WARNING)
