@@ -218,7 +218,8 @@ def _prose(thing: Any) -> str:
     paragraphs = []
     for one in text.split("\n\n"):
         if re.match(r"    \w+: ", one):
-            paragraphs.append(re.sub(r"^    (\w+): ", r"- `\1`: ", one, flags=re.MULTILINE))
+            items = re.sub(r"\n {8}", " ", one)
+            paragraphs.append(re.sub(r"^    (\w+): ", r"- `\1`: ", items, flags=re.MULTILINE))
         elif one.startswith("    "):
             paragraphs.append(f"```python\n{textwrap.dedent(one)}\n```")
         else:
