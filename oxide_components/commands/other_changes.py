@@ -43,7 +43,8 @@ _REPLACEMENTS: Final = ("create-replacement", "delete-replaced")
 def other_changes(changed: Mapping[str, Step]) -> list[str]:
     """
     Return a phrase such as "update firewall prod-worker" for each preview step in `changed`, which
-    is keyed by URN. Servers and Oxide's internal resources are left out.
+    is keyed by URN. Oxide's internal resources are left out. So are servers that are created or
+    deleted, because the plan's table of nodes shows these.
     """
     return list(dict.fromkeys(_phrases(changed)))
 
@@ -56,7 +57,7 @@ def _phrases(changed: Mapping[str, Step]) -> Iterator[str]:
             yield "recreate missing objects of Helm releases"
         elif step.kind == Authorities.type_token and step.op != "delete":
             yield "update the credentials (CA rotation or renewal of client certificates)"
-        elif noun := _noun(step.kind):
+        elif (noun := _noun(step.kind)) and (step.kind != SERVER or step.op == "update"):
             verb = "replace" if step.op in _REPLACEMENTS else step.op
             yield f"{verb} {noun} {_name(urn, step)}".rstrip()
 
@@ -69,7 +70,7 @@ def _noun(kind: str) -> str:
     package, _, name = kind.split(":")
     if kind in _NOUNS:
         return _NOUNS[kind]
-    if package == "oxide" or kind == SERVER:
+    if package == "oxide":
         return ""
     return re.sub(r"(?<=.)([A-Z])", r" \1", name).lower() if package == "hcloud" else name
 

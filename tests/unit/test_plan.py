@@ -234,3 +234,6 @@ def test_other_changes_have_the_names_that_users_know() -> None:
         "update Secret hcloud, update Bucket backups"
     )
     assert text(inner).endswith("- The update only saves changed settings in the Pulumi state")
+    # For example, a new label or firewall. The node itself does not change.
+    server = step("hcloud:index/server:Server", "cluster-cp-1", name="prod-cp-1")
+    assert text(server).endswith("- Other changes: update server prod-cp-1")
