@@ -4,8 +4,8 @@ pool with fallback types.
 
 The only reliable way to learn whether a type is in stock is to try to create a server, but a failed
 `hcloud.Server` cannot be retried with another type in the same run. This resource therefore first
-creates temporary test servers, one for each new node and all at the same time, and then deletes
-them. A request that Hetzner rejects is free. Each test server that is created is billed for one
+creates temporary trial servers, one for each new node and all at the same time, and then deletes
+them. A request that Hetzner rejects is free. Each trial server that is created is billed for one
 hour.
 """
 
@@ -89,7 +89,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
 
     def diff(self, olds: ServerTypesProps, news: ServerTypesProps) -> bool:
         """
-        Return whether the nodes or types changed, a node has no server, or a temporary test server
+        Return whether the nodes or types changed, a node has no server, or a trial server
         was left behind.
         """
         before, after = ((one.nodes, one.server_type, one.fallback_types) for one in (olds, news))
@@ -122,7 +122,7 @@ class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):
         return replace(props, chosen=types)
 
     def delete(self, props: ServerTypesProps) -> None:
-        """Delete the temporary test servers that a killed run has left behind."""
+        """Delete the trial servers that a killed run has left behind."""
         _delete_trial_servers(props)
 
 
