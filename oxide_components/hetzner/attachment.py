@@ -96,7 +96,7 @@ def _rename(project: Project, server: BoundServer, name: str, say: Callable[[str
                 holder.update(name=f"{name}-{holder.id}")
             server.update(name=name)
     except ERRORS as error:
-        say(f"could not be renamed and is still named {server.name} at Hetzner: {error}")
+        say(f"the server could not be renamed and is still named {server.name} at Hetzner: {error}")
 
 
 def attached(server: BoundServer, subnet_id: str, address: str, say: Callable[[str], None]) -> str:
@@ -114,7 +114,8 @@ def attached(server: BoundServer, subnet_id: str, address: str, say: Callable[[s
     if found():
         return found()
     say(
-        f"{server.name} is not in the cluster's network, perhaps after a failed order: attaching it"
+        f"{server.name} is not in the cluster's network, perhaps because its creation failed "
+        "partway; attaching it"
     )
     try:
         server.attach_to_network(

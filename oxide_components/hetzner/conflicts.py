@@ -58,8 +58,8 @@ def conflicts(
             if one.name in wanted and (kind == "load balancer") == (one.name == balancer)
         ]
         found += [
-            f"{one.name}: the server of {node} was renamed to this name, which a new node needs. "
-            f"Restore its name: `hcloud server update {one.id} --name {node}`"
+            f"the server of {node} was renamed to {one.name}, but a new node needs that name. "
+            f"Restore the server's name: `hcloud server update {one.id} --name {node}`"
             for node, one in by_node(servers, {cluster_name: project.uid}, {}).items()
             if one.name in wanted.keys() - {node}
         ]
@@ -78,8 +78,8 @@ def _taken_addresses(
                 # own, with its labels removed. Skip it: the next run restores the labels.
                 if heir and heir != one.name and link.network.id in networks:
                     yield (
-                        f"{kind} {one.name} has {address} in the cluster's network, which {heir} "
-                        f"needs. Detach it (`hcloud {noun(kind)} detach-from-network "
-                        f"{shlex.quote(one.name)} --network {link.network.id}`); you can attach "
-                        "it again with a different IP address"
+                        f"{kind} {one.name} has {address} in the cluster's network, but {heir} "
+                        f"needs that IP address. Detach the {kind} (`hcloud {noun(kind)} "
+                        f"detach-from-network {shlex.quote(one.name)} --network "
+                        f"{link.network.id}`); you can attach it again with a different IP address"
                     )

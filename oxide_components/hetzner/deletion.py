@@ -61,7 +61,7 @@ class DeletionProps(Properties):
     is_composed: bool | None = None
     """
     Whether the server's `WorkerPool` was declared with the argument `control_plane` instead of
-    `join`.
+    `join`. It is stored so that a switch between the two arguments can be rejected.
     """
 
     @property
@@ -82,8 +82,9 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
                 if not _candidates(Project.of(olds.run, olds.cluster_name, LOOKUP_TIMEOUT), olds):
                     log_warning(
                         news.urn,
-                        f"{olds.name} has no server at Hetzner, so `--replace` fails to delete it. "
-                        "Run `pulumi up --refresh` instead, which creates a new server",
+                        f"{olds.name} has no server at Hetzner, so `--replace` will fail when it "
+                        "tries to delete the server. Run `pulumi up --refresh` instead, which "
+                        "creates a new server",
                     )
         refusal = olds and olds.kind == "server" and _takeover_refusal(olds, news)
         return [refusal] if refusal else []
@@ -103,7 +104,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
         except OxideError as error:
             raise OxideError(
                 f"{error}. Run the same command again. To keep {props.name} instead, revert the "
-                "setting and run `oxide recover`"
+                "change that removed it and run `oxide recover`"
             ) from None
 
 
@@ -122,14 +123,15 @@ def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
     """
     fix = (
         "Revert the change. To move the workloads, add a WorkerPool with a different component "
-        "name and pool name, and remove this one afterwards"
+        "name and pool name, then remove the old WorkerPool"
     )
     if olds.is_composed != news.is_composed:
         return f"the WorkerPool of {olds.name} cannot switch between control_plane and join. {fix}"
     if olds.cluster_name == news.cluster_name and is_known(news.name) and olds.name != news.name:
         return (
-            f"{olds.name} cannot become {news.name}: a pool's name cannot be changed. {fix}. To "
-            "rename only the component, use an alias, and set the argument `name` to the old name"
+            f"{olds.name} cannot be renamed to {news.name}: a pool's name cannot be changed. "
+            f"{fix}. To rename only the Pulumi component, use an alias, and set the argument "
+            "`name` to the old pool name"
         )
     return None
 
@@ -144,8 +146,8 @@ def _find(project: Project, props: DeletionProps) -> Any:
     Return the server or placement group that `props` describes, or None if it is not found.
 
     Look it up by ID if the ID is known, and otherwise by its name and labels. A `Deletion` does not
-    store the ID itself. Resources that depend on the object have the ID in their state, and pass it
-    on earlier in the same run.
+    store the ID. Resources that depend on the object do, and they copy the ID to the run's
+    `recorded_ids` before this function is called.
     """
     recorded = props.run.cluster(props.cluster_name).recorded_ids.get((props.kind, props.name))
     client = project.client.servers if props.kind == "server" else project.client.placement_groups
@@ -165,20 +167,21 @@ def _find(project: Project, props: DeletionProps) -> Any:
         if one not in own:
             log_warning(
                 props.urn,
-                f"{props.kind} {one.name} is kept, because nothing proves that this stack created "
-                f"it. If it is not needed, run `hcloud {noun(props.kind)} delete {one.id}`",
+                f"{props.kind} {one.name} is kept, because Oxide cannot verify that this stack "
+                "created it. If it is not needed, run "
+                f"`hcloud {noun(props.kind)} delete {one.id}`",
             )
     return own[0] if own else None
 
 
 def _renamed_group(project: Project, props: DeletionProps) -> Any:
     """
-    Find the placement group that `props` describes when its ID is unknown and no group has its
-    name, because a user may have renamed it.
+    Find the placement group that `props` describes, in case a user has renamed it.
 
-    The ID is unknown if an earlier run has deleted the group's servers. A group matches if it has
-    the expected labels, is empty and belongs to no other Pulumi resource. Return the matching
-    group, or None unless there is exactly one.
+    This is the last resort when no group has the expected name and the group's ID is unknown. The
+    ID is unknown if an earlier run has deleted the group's servers. A group matches if it has the
+    expected labels, is empty and belongs to no other Pulumi resource. Return None unless exactly
+    one group matches.
     """
     cluster = props.run.cluster(props.cluster_name)
     ids = {id_ for (kind, _), id_ in cluster.recorded_ids.items() if kind == props.kind}

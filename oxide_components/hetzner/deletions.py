@@ -17,16 +17,17 @@ from .project import Project
 
 _FREE: Final[dict[Kind, str]] = {
     "primary IP": (
-        "power off that server and give it a different IP address (`hcloud primary-ip unassign "
-        "{thing}`)"
+        "power off {server}, unassign the IP (`hcloud primary-ip unassign {thing}`), and give the "
+        "server a different IP address"
     ),
     "placement group": (
         "remove the server from the group (`hcloud server remove-from-placement-group {server}`)"
     ),
     "volume": "detach the volume (`hcloud volume detach {thing}`)",
     "firewall": (
-        "without a firewall, all its ports would be open. Give it its own firewall, then remove "
-        "this one (`hcloud firewall remove-from-resource {thing} --type {through}`)"
+        "without a firewall, all ports of that server would be open. Give the server its own "
+        "firewall, then detach the cluster's firewall (`hcloud firewall remove-from-resource "
+        "{thing} --type {through}`)"
     ),
 }
 
@@ -62,8 +63,8 @@ def protection_refusal(servers: Iterable[Any], others: Iterable[HetznerObject] =
         return None
     return (
         f"{names} cannot be removed: protected against deletion at Hetzner. Nothing was changed. "
-        f"To continue, disable the protection (`{command}`), then run Pulumi again. To keep it, "
-        "revert the setting."
+        f"To continue, disable the protection (`{command}`), then run Pulumi again. To cancel the "
+        "removal instead, revert your change."
     )
 
 

@@ -24,11 +24,12 @@ def firmware_warning(old: str, new: str, generation_setting: str | None) -> str 
     is_x86 = {server_type_architecture(old), server_type_architecture(new)} == {"x86"}
     if not is_x86 or _family(old) == _family(new):
         return None
-    avoid = f". To get new servers instead, also raise {generation_setting} by one"
+    avoid = f". To avoid the risk with new servers, also raise {generation_setting} by one"
     return (
-        f"{old} -> {new} may switch the firmware between BIOS and UEFI, and Talos keeps only the "
-        "boot loader of its first boot. If the node does not boot, the rollout stops there: go "
-        f"back to {old} and run `pulumi up`{avoid if generation_setting else ''}"
+        f"{old} -> {new} may switch the firmware between BIOS and UEFI. The node would then not "
+        "boot, because Talos keeps only the boot loader for its original firmware. If that "
+        f"happens, the rollout stops at that node: set the type back to {old} and run `pulumi up`"
+        f"{avoid if generation_setting else ''}"
     )
 
 

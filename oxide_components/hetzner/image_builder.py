@@ -33,9 +33,9 @@ _SNAPSHOT_TIMEOUT = 1200.0
 
 _OFFERS = 5
 """
-Limits how many combinations of server type and location are tried when creating the temporary
-server that builds a snapshot. Up to this many combinations that Hetzner lists as available are
-tried first, then up to this many that it lists as sold out.
+Limits the attempts to create the temporary server that builds a snapshot. Each attempt uses one
+combination of server type and location. Combinations that Hetzner lists as available are tried
+first, then those that it lists as sold out. The limit applies to each of the two groups.
 """
 
 _MIN_MEMORY = 2
@@ -139,9 +139,9 @@ def talos_snapshot(source: TalosSource, location: str, recorded: str | None = No
         there = hetzner.images.get_all(label_selector=owned_by(cluster, source.architecture))
         if recorded and not there and not project.namesakes():
             raise OxideError(
-                f"no Talos image for {source.architecture}: the Hetzner project has no resources "
-                f"of the cluster {cluster}; check that the token belongs to the right project "
-                f"({source.run.account.token_setting})"
+                f"no Talos image for {source.architecture} was built, because the Hetzner project "
+                f"has no resources of the cluster {cluster}. Check that the token belongs to the "
+                f"right project ({source.run.account.token_setting})"
             )
         # Look for a snapshot that an interrupted run created but did not record.
         ours = project.certain(there)
@@ -329,7 +329,7 @@ def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:
     writes = partial(source.tell, "writing the image to the server's disk")
     if problem := run_script(server, private_key, source.script, source.urn, writes):
         raise OxideError(
-            f"no Talos image for {source.architecture}: {source.address} cannot be written to a "
-            f"disk: {problem}; check talosVersion, talos.extensions and talos.schematicId, or try "
-            "again later"
+            f"no Talos image for {source.architecture}: downloading {source.address} and writing "
+            f"it to a disk failed ({problem}). Check talosVersion, talos.extensions and "
+            "talos.schematicId, or try again later"
         )

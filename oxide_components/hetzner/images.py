@@ -51,7 +51,8 @@ def _chosen(images: Images, server_type: str) -> Any:
         raise OxideError(
             f"there is no Talos image for {server_type}, whose architecture is {architecture}. If "
             "the type is right, remove talos.image to let Oxide create the images, or label your "
-            "own snapshot to match talos.image. For a separate WorkerPool, set server_type to a "
-            "type of the cluster's architecture, or add an empty pool of this type to the cluster"
+            "own snapshot to match talos.image. A separate WorkerPool can use only the cluster's "
+            "images: set its server_type to a type of the cluster's architecture, or add an empty "
+            "pool of this type to the cluster, so that the cluster provides the image"
         )
     return images[architecture]

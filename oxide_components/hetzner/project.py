@@ -97,10 +97,10 @@ class Project:
         Return the resources in `found` that certainly belong to this cluster, and not to another
         cluster with the same name.
 
-        A resource that is labelled with this cluster's unique ID (uid) is always included.
-        Resources without a uid label are included only in two cases: the Hetzner project has other
-        resources with this cluster's uid, or it has no servers, networks or similar resources of
-        any cluster with this name.
+        A resource that is labelled with this cluster's unique ID (uid) is always included. Whether
+        resources without a uid label are included depends on `namesakes`, the resources that are
+        labelled with this cluster's name. They are included if one of the namesakes has this
+        cluster's uid, or if there are no namesakes.
         """
         uid = self.uid
         marked = [one for one in found if uid and _uid(one) == uid]

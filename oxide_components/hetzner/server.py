@@ -95,7 +95,8 @@ class ServerPool:
     is_composed: bool = False
     """
     Whether the servers belong to a `WorkerPool` that was declared with the argument `control_plane`
-    instead of `join`.
+    instead of `join`. Each server's `Deletion` resource stores this value, and rejects a switch
+    between the two arguments.
     """
     _types: ServerTypes | None = None
     _addresses: list[hcloud.PrimaryIp] = field(default_factory=list)
@@ -364,8 +365,8 @@ def _warn_if_gone(server: hcloud.Server, name: pulumi.Input[str], error: Excepti
     """
     if re.search("not found|no server found", str(error), re.IGNORECASE):
         text = (
-            "is in the state, but Hetzner has dropped its order or deleted it. Run "
-            "`pulumi up --refresh`, which orders it again"
+            "is in the state, but does not exist at Hetzner: its creation failed, or it was "
+            "deleted. Run `pulumi up --refresh`, which creates it again"
         )
         computed(lambda name: pulumi.log.warn(f"{name} {text}", server), name)
 

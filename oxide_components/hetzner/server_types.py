@@ -201,7 +201,10 @@ class _Trial:
 
 
 def _delete_trial_servers(props: ServerTypesProps) -> None:
-    subject = f"cannot delete the trial servers of pool {props.pool}; run the same command again"
+    subject = (
+        "cannot delete the temporary servers that tested which server types are in stock for pool "
+        f"{props.pool}; run the same command again"
+    )
     with explained(subject):
         hetzner = cleaner(props.run.account, REMOVAL_TIMEOUT)
         found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={_TRIAL}")

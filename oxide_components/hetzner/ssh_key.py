@@ -135,8 +135,9 @@ class SshKeyLifeCycle(LifeCycle[SshKeyProps]):
         except ERRORS as error:
             log_warning(
                 props.urn,
-                f"cannot create the SSH key {name}: Hetzner: {error}. Hetzner emails a root "
-                "password for each new server, which Talos ignores. The next run tries again",
+                f"cannot create the SSH key {name}: Hetzner: {error}. Without the key, Hetzner "
+                "emails a root password for each new server. Talos ignores that password. The "
+                "next run tries to create the key again",
             )
             return replace(props, key_id="")
         return replace(props, key_id=str(key.id))

@@ -31,7 +31,9 @@ class TalosImageProps(TalosSource):
 
     @property
     def is_lost(self) -> bool:
-        """Whether the snapshot is gone."""
+        """
+        Whether the snapshot has no ID in the state, was deleted, or belongs to another cluster.
+        """
         return not self.image_id or is_gone(
             self.run.account, self.image_id, self.cluster_name, self.uid
         )
@@ -78,8 +80,8 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
                 raise
             log_warning(
                 news.urn,
-                f"{error}. New servers keep getting the image of Talos {olds.talos_version}, and "
-                "the next run tries again",
+                f"{error}. For now, new servers boot from the old image (Talos "
+                f"{olds.talos_version}). The next run tries to build the new image again",
             )
             return olds
 

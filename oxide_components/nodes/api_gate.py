@@ -40,8 +40,8 @@ _DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
 
 _CANNOT_REFRESH = (
     "the Kubernetes API at {server} is not ready ({why}), so Helm releases and Kubernetes objects "
-    "cannot be refreshed. Keep them in the state. `oxide recover` refreshes everything else and "
-    "then runs `pulumi up`"
+    "cannot be refreshed. Do not remove them from the state. Run `oxide recover`, which refreshes "
+    "all other resources and then runs `pulumi up`"
 )
 
 _CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
@@ -237,10 +237,10 @@ def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProp
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
     """
-    Log a warning if the kubeconfig or talosconfig is about to expire and this update renews it.
+    Log a warning if this update renews a kubeconfig or talosconfig that is about to expire.
 
-    Credentials that this update leaves unchanged are not checked. Oxide renews credentials before
-    they are old enough for the expiry warning, so unchanged ones cannot be about to expire.
+    Only the credentials that this update changes are checked, because an update always renews
+    credentials that are about to expire.
     """
     old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
     if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):

@@ -167,7 +167,7 @@ class Bootstrap(
     life_cycle=BootstrapLifeCycle,
     keeps_dependencies=("control_planes", "server_of"),
 ):
-    """The etcd bootstrap of a cluster, or its restore from a snapshot."""
+    """A resource that bootstraps a cluster's etcd, or restores etcd from a snapshot."""
 
     contact: pulumi.Output[str | None]
     """
@@ -290,16 +290,16 @@ def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
     """
     Power on an unreachable control plane's server, or warn that the server does not exist.
 
-    In a new cluster (`is_new`), also change the server's type if it is not a desired type. Normally
-    the `Repairs` resource changes the type of a broken node. It cannot do so here, because it needs
-    a kubeconfig, which only a running control plane can issue.
+    In a new cluster (`is_new`), also change the server to the configured type, unless it already
+    has that type or a fallback type. Normally the `Repairs` resource changes the type of a broken
+    node. But `Repairs` needs a kubeconfig, which only a running control plane can issue.
     """
     project = Project.of(props.run, props.cluster_name)
     # Servers without public IPs are created powered off, so a killed run can leave one off.
     if project.power(name, on=True):
         log_warning(props.urn, f"{name} was powered off; starting it")
     elif not project.with_server({name}):
-        log_warning(props.urn, f"{name} has no server: `pulumi up --refresh` creates a new one")
+        log_warning(props.urn, f"{name} has no server. Run `pulumi up --refresh` to create one")
     wanted = props.run.cluster(props.cluster_name).wanted.get(name)
     if is_new and wanted and (server := project.by_node().get(name)):
         has, needs = server.server_type.name, wanted.server_type

@@ -168,7 +168,7 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str
     if forgotten := sorted(existing & unknown - news.run.cluster(news.cluster_name).replacing):
         return (
             "These servers exist at Hetzner but are missing from the stack's state: "
-            f"{', '.join(forgotten)}. Nothing was changed: `oxide recover` imports them again"
+            f"{', '.join(forgotten)}. Nothing was changed. Run `oxide recover` to import them"
         )
     if existing or news.restore_from:
         return _address_refusal(olds, news, seen)
@@ -176,10 +176,11 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str
         return answering
     if not olds.has_leftovers():
         return (
-            "This token's project has none of the cluster's servers, primary IPs or placement "
-            f"groups. If it is the wrong project, {_set_token(olds)}; nothing was changed. If "
-            "they were all deleted, set backup.restoreFrom to an etcd snapshot to restore the "
-            "cluster (docs/backups.md, 'All control planes are lost')"
+            "The Hetzner project has none of the cluster's servers, primary IPs or placement "
+            "groups. Nothing was changed. If the API token belongs to the wrong project, "
+            f"{_set_token(olds)}. If these resources were all deleted, set backup.restoreFrom to "
+            "an etcd snapshot to restore the cluster (docs/backups.md, 'All control planes are "
+            "lost')"
         )
     return _ALL_LOST if _all_new(olds, news) else None
 
@@ -239,8 +240,8 @@ def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
             with suppress(TalosError):
                 ask(talosctl, node, "version", timeout=ANSWER_TIMEOUT)
                 return (
-                    f"Hetzner shows none of the cluster's servers, but {node.name} answers: the "
-                    "token belongs to another project. Nothing was changed: "
+                    f"Hetzner shows none of the cluster's servers, but {node.name} answers, so "
+                    "the token belongs to another project. Nothing was changed. To continue, "
                     f"{_set_token(recorded)}"
                 )
     return None
@@ -295,9 +296,9 @@ def lost_quorum(
         if not _missing_quorum(talosctl, left):
             return None
     return (
-        f"the servers of {', '.join(gone)} are gone, and etcd has lost its quorum, so new servers "
-        "cannot join. If a control plane is left, back up its etcd data. Then follow "
-        "docs/backups.md, 'All control planes are lost'"
+        f"the servers of {', '.join(gone)} are gone, so etcd has lost its quorum and new control "
+        "planes cannot join it. If a control plane still exists, back up its etcd data. Then "
+        "follow docs/backups.md, 'All control planes are lost'"
     )
 
 
@@ -329,8 +330,8 @@ def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | Non
         return (
             f"{', '.join(sorted(begun | replaced))} would be replaced in one run, and etcd would "
             f"lose its quorum. The server of {', '.join(sorted(replaced))} was not touched. "
-            "Replace one control plane per run. If one is already deleted, `pulumi up` recreates "
-            "it."
+            "Replace one control plane per run. If this run has already deleted a server, run "
+            "`pulumi up` to recreate it."
         )
     begun |= replaced
     return _quorum_refusal(news, replaced)
@@ -356,10 +357,11 @@ def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | No
             wait_until(f"etcd without {names}", news.urn, QUORUM_TIMEOUT, reason)
         except OxideError:
             return (
-                f"{names} cannot be replaced, etcd would lose its quorum: {'; '.join(found)}. Its "
-                "server was not touched. Repair the other control planes first (`hcloud server "
-                "reset`, docs/troubleshooting.md). If etcd has already lost its quorum, restore "
-                "a snapshot: docs/backups.md, 'All control planes are lost'."
+                f"{names} cannot be replaced, because etcd would lose its quorum: "
+                f"{'; '.join(found)}. The server of {names} was not touched. Repair the other "
+                "control planes first, for example with `hcloud server reset` "
+                "(docs/troubleshooting.md). If etcd has already lost its quorum, restore a "
+                "snapshot: docs/backups.md, 'All control planes are lost'."
             )
     return None
 
@@ -382,6 +384,7 @@ def _missing_quorum(talosctl: Talosctl, nodes: Sequence[Endpoint]) -> list[str]:
     if quorum.holds:
         return []
     return [
-        f"it needs {quorum.needed} of its {quorum.members} members and would have {quorum.voting}",
+        f"it needs {quorum.needed} of its {quorum.members} members to be healthy, and would have "
+        f"only {quorum.voting}",
         *unhealthy,
     ]

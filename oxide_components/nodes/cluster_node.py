@@ -96,7 +96,8 @@ class ClusterNode:
         targets = {n for n in nodes if NOT_A_LOAD_BALANCER_TARGET not in nodes[n].labels}
         if staying := found.staying:
             pods = f"no other node accepts {listed(staying)}"
-            log_warning(urn, f"{name} is not drained completely: {pods}; these pods stop with it")
+            text = f"{name} is not drained completely: {pods}. These pods stop when the node stops"
+            log_warning(urn, text)
         elif name in targets and any(nodes[other].is_ready for other in targets - {name}):
             stop_if_interrupted(f"draining {name}")
             self._exclude_from_services(BY_OXIDE)

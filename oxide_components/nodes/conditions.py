@@ -19,8 +19,8 @@ condition probably has a typo.
 """
 
 OF_REMOVED_POOL = (
-    "A removed pool uses the rollout.waitFor of its last update. To change that, add the pool "
-    "back for one `pulumi up`"
+    "Changes to rollout.waitFor do not apply to a pool that is being removed. To apply them, add "
+    "the pool back, run `pulumi up`, then remove the pool again"
 )
 
 
@@ -118,6 +118,6 @@ class _Watch:
 
 def _unmet(node_name: str, setting: str, reason: str) -> UnmetConditionError:
     return UnmetConditionError(
-        f"{node_name} is not drained: {setting} is not met after {reason}. Wait for the objects "
-        "to recover, or correct or remove the entry"
+        f"{node_name} is not drained: {setting} is not met after {reason}. Wait until the "
+        f"Kubernetes objects meet the condition, or correct or remove {setting}"
     )

@@ -1,13 +1,13 @@
 """
 Prevent the deletion of a server until its node has been removed from the cluster.
 
-The `Roster` resource drains and removes nodes, and normally Pulumi deletes nothing if that fails.
-But with `--continue-on-error` Pulumi would go on to delete the servers of undrained nodes, and with
-`--target` it may skip `Roster` altogether.
+The `Roster` resource drains and removes nodes. If that fails, Pulumi normally deletes nothing. But
+with `--continue-on-error`, Pulumi would still delete the servers of undrained nodes. With
+`--target`, it may skip `Roster` altogether.
 
-This module therefore tracks which nodes still have to be removed. Each node has an Oxide resource
-of type `Node`, which depends on the server and so is deleted first. Its deletion calls
-`refuse_deletion` and fails for such a node, which makes Pulumi keep the server.
+This module therefore tracks which nodes still have to be removed. Each node has a `Node` resource,
+which Pulumi deletes before the server. That deletion calls `refuse_deletion`, which raises if the
+node has not been removed yet. Pulumi then keeps the server.
 """
 
 from collections.abc import Iterable
@@ -46,10 +46,11 @@ def is_blocked(run: Run, names: Iterable[str]) -> bool:
 
 def refuse_deletion(run: Run, name: str) -> None:
     """
-    Raise OxideError to stop the deletion of a server whose node may still be part of the cluster.
+    Raise OxideError if the node `name` may still be part of the cluster, so that Pulumi keeps its
+    server.
     """
     if name in run.departing or (run.has_program and not run.has_roster):
         raise OxideError(
-            f"{name} has not been removed from the cluster, so its server was not deleted; run "
-            "`pulumi up` again, for the whole stack"
+            f"{name} has not been removed from the cluster, so its server was not deleted. Run "
+            "`pulumi up` again, without --target or --exclude"
         )

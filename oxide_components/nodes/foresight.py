@@ -40,7 +40,7 @@ def foresee(
 
     Args:
         recorded: The cluster's endpoints and credentials from the state.
-        wanted: The inputs of this run. Their `rollout.waitFor` conditions are checked.
+        wanted: This run's drain settings. Unmet `rollout.waitFor` conditions cause a warning.
         coming: Nodes that are created or restarted before the removal.
         staying: Existing nodes that remain.
         ended_pools: Names of the autoscaled pools that this run removes.
@@ -76,7 +76,8 @@ def foresee(
             return
     log_info(
         urn,
-        f"could not check whether the pods can be rescheduled, so the update will check: {reason}",
+        f"could not check whether the pods can be rescheduled ({reason}). The update repeats this "
+        "check before it removes a node",
     )
 
 
@@ -89,8 +90,8 @@ def _tell(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
     elif found.staying:
         log_warning(
             urn,
-            f"No other node accepts {listed(found.staying)} yet: these pods stop with their nodes, "
-            "without a drain and regardless of PDBs",
+            f"No other node accepts {listed(found.staying)} yet. These pods will stop when their "
+            "nodes are removed, without a drain and regardless of PDBs",
         )
     if found.claims:
         log_warning(urn, f"No remaining node can attach the volumes of PVCs {listed(found.claims)}")

@@ -89,15 +89,15 @@ class Health:
 
     def sign_of_life(self, name: str, reported_at: str | None = None) -> Callable[[], str | None]:
         """
-        Return a function for polling whether a node's kubelet is alive. The function returns None
-        once the kubelet has renewed its lease, and until then a reason to keep waiting.
+        Return a function for polling whether a node's kubelet is alive.
 
-        Only renewals after the function's first call count. The lease is used because the Ready
-        condition stays true for most of a minute after a kubelet loses its connection.
+        The function returns a reason to keep waiting, or None once the kubelet has renewed its
+        lease since the first call. The Ready condition cannot be used for this: it stays true for
+        most of a minute after a kubelet loses its connection.
 
-        After a config change that can restart the kubelet, pass the time of the kubelet's last node
-        status update as `reported_at`. One renewal is then not enough, because a crash-looping
-        kubelet also renews its lease at each start. The function instead requires a new status
+        After a config change that can restart the kubelet, one renewal is not enough, because a
+        crash-looping kubelet also renews its lease at each start. In that case, pass `reported_at`,
+        the time of the kubelet's last node status update. The function then requires a newer status
         update, or three renewals at the regular interval.
         """
         leases: list[str | None] = []

@@ -40,9 +40,9 @@ class JoinArgs(ClusterArgs):
     """Whether new servers get a public IPv6 network in addition to IPv4. Default: true."""
     identity: NotRequired[pulumi.Input[str]]
     """
-    URN of the cluster's `ClusterIdentity` resource, which exists as long as the cluster does. If a
-    run deletes both that resource and the pool, the whole cluster is being deleted, so the workers
-    are not drained.
+    URN of the cluster's `ClusterIdentity` resource, which exists as long as the cluster does. The
+    pool uses it to detect that a run deletes the whole cluster, in which case the workers are not
+    drained.
     """
     control_planes: NotRequired[pulumi.Input[Sequence[Mapping[str, pulumi.Input[str]]]]]
     """The `name`, `private_address` and `public_address` of each control plane."""

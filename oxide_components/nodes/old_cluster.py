@@ -55,9 +55,9 @@ def running_refusal(
         return None
     names = (f"{servers[one].name} ({one})" if one in servers else one for one in running)
     return (
-        f"the cluster that the snapshot comes from still runs: {', '.join(names)}. The two "
-        "clusters would compete for the same volumes and load balancers. Power off all its "
-        "servers (`hcloud server poweroff NAME`), then run `pulumi up` again"
+        f"the snapshot was taken from a cluster that is still running: {', '.join(names)}. The "
+        "two clusters would compete for the same volumes and load balancers. Power off all "
+        "servers of the old cluster (`hcloud server poweroff NAME`), then run `pulumi up` again"
     )
 
 

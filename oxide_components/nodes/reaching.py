@@ -14,8 +14,8 @@ from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 NEVER_UP = (
-    "If the cluster never came up, restore the previous node count, or delete the cluster with "
-    "`pulumi destroy`"
+    "If the cluster has never started, either restore the previous node count or delete the "
+    "cluster with `pulumi destroy`"
 )
 
 
@@ -58,8 +58,8 @@ def working_api(
         api.items("/api/v1/nodes?limit=1")
     except (ApiUnavailableError, TalosError) as error:
         raise UntouchedError(
-            f"{', '.join(names)} cannot be removed or added back, the Kubernetes API does not "
-            f"answer: {error}. Nothing was touched. Check the control planes (`talosctl service`, "
-            f"`talosctl etcd status`), then run `pulumi up` again. {NEVER_UP}"
+            f"{', '.join(names)} cannot be removed or added back, because the Kubernetes API does "
+            f"not answer: {error}. Nothing was touched. Check the control planes (`talosctl "
+            f"service`, `talosctl etcd status`), then run `pulumi up` again. {NEVER_UP}"
         ) from None
     return api

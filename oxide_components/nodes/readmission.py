@@ -101,7 +101,8 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
     wanted = cluster.run.cluster(cluster.cluster_name).wanted.get(name)
     if wanted is None or not wanted.config:
         raise OxideError(f"{name} has to be rebuilt; run `pulumi up` without --target")
-    log_info(node.urn, f"{name} was already removed from the cluster: rebuilding its server")
+    text = f"{name} was already removed from the cluster; rebuilding its server to add it back"
+    log_info(node.urn, text)
     rebuild(node, talosctl, image_id=wanted.image_id, config=wanted.config)
     # Mark the node's update as unfinished, so that its `Node` resource checks it later in this run:
     # the image may contain an older Talos version.

@@ -126,7 +126,9 @@ def _server(node: ClusterNode) -> BoundServer:
     if server.protection.get("rebuild"):
         # Hetzner only changes delete and rebuild protection together.
         command = f"hcloud server disable-protection {server.id} delete rebuild"
-        raise OxideError(f"its server is protected at Hetzner. To allow it, run `{command}`")
+        raise OxideError(
+            f"its server is protected at Hetzner. To disable the protection, run `{command}`"
+        )
     return server
 
 
@@ -155,8 +157,8 @@ def _healthy_majority(
     others = [one for one in node.cluster.control_planes if one != me]
     if not others:
         raise OxideError(
-            "it is the only control plane, and etcd's data is on its disk. Set controlPlanes to 3 "
-            f"first, or {_RESTORE}"
+            "it is the only control plane, and its disk holds the only copy of etcd's data. Set "
+            f"controlPlanes to 3 first, so that other nodes have a copy, or {_RESTORE}"
         )
     healthy: list[Endpoint] = []
 

@@ -134,7 +134,7 @@ def _ready_to_leave(
         _refuse_without_server(project, removed, staying, recorded)
     if not reachable:
         raise UntouchedError(
-            f"{', '.join(names)} cannot be removed, no remaining control plane answers: "
+            f"{', '.join(names)} cannot be removed, because no remaining control plane answers: "
             f"{why_silent}. Nothing was touched. Check that your IP address is in adminCidrs and "
             f"that the control planes are running, then run `pulumi up` again. {NEVER_UP}"
         )
@@ -188,8 +188,9 @@ def _refuse_without_server(
     if there and (gone := [node.name for node in staying if node.name not in there]):
         raise UntouchedError(
             f"{', '.join(names)} cannot be removed, because {', '.join(gone)} has no server. "
-            f"Nothing was changed. Set controlPlanes back to {len(recorded)} and run `pulumi up "
-            "--refresh`, which creates the server. Then lower controlPlanes again"
+            "All remaining control planes must be healthy for a removal. Nothing was changed. "
+            f"Set controlPlanes back to {len(recorded)} and run `pulumi up --refresh`, which "
+            "creates the server. Then lower controlPlanes again"
         )
 
 
@@ -218,7 +219,7 @@ def _refuse_unhealthy(
         problem = str(error)
     if problem:
         raise UntouchedError(
-            f"{', '.join(removed)} cannot be removed, {problem}. Nothing was touched. Repair or "
+            f"{', '.join(removed)} cannot be removed: {problem}. Nothing was touched. Repair or "
             "replace the unhealthy control plane first (docs/troubleshooting.md), then run "
             "`pulumi up` again"
         )
@@ -339,7 +340,9 @@ class RemovedNode(ClusterNode):
         if not lives:
             what = "etcd and Kubernetes" if self.is_control_plane else "Kubernetes"
             log_warning(
-                self.urn, f"{self.name} does not answer: it is removed from {what} without a reset"
+                self.urn,
+                f"{self.name} does not answer, so it is removed from {what} without a reset, and "
+                "its disk is not wiped",
             )
         # Never reset a control plane gracefully: it would try to leave etcd again, and stay powered
         # on when that fails.
@@ -370,10 +373,13 @@ class RemovedNode(ClusterNode):
                 return True
         except silence as silent:
             raise OxideError(
-                f"it answered once, then was unreachable for {DEAD_AFTER:.0f} s ({silent}); run "
-                "`pulumi up` again"
+                "its IP address answered, but the check whether that address still belongs to the "
+                f"node timed out after {DEAD_AFTER:.0f} s ({silent}). Run `pulumi up` again"
             ) from None
-        text = f"the IP address of {self.name} now belongs to another server: {self._address}"
+        text = (
+            f"the IP address of {self.name} now belongs to another server: {self._address}. That "
+            "server is left unchanged"
+        )
         log_warning(self.urn, text)
         return False
 
@@ -406,7 +412,8 @@ class RemovedNode(ClusterNode):
 
     def _wait_off(self) -> None:
         """
-        Wait until Hetzner reports the server as off, or the reset has failed.
+        Wait until Hetzner reports the server as off. Log a warning if the wait times out, or if the
+        node rejoins etcd, which shows that the reset has failed.
 
         An unreachable Talos API does not prove that the reset has finished: Talos stops the API
         before it wipes the disk, and reboots if the wipe fails.
@@ -427,7 +434,8 @@ class RemovedNode(ClusterNode):
             stop_if_interrupted("its server was off")
             log_warning(self.urn, f"{self.name} may not be wiped: {error}")
         if has_rejoined:
-            log_warning(self.urn, f"{self.name} is not wiped: it has rebooted and rejoined etcd")
+            text = f"{self.name} is not wiped: its reset failed, so it rebooted and rejoined etcd"
+            log_warning(self.urn, text)
 
     def _is_off(self) -> bool:
         servers = self.project.servers([self.name])

@@ -41,8 +41,8 @@ class ReplacedWorkersProps(DrainInputs):
     """
     pool: Sequence[PlannedNode] = ()
     """
-    All workers of the pool, if this resource belongs to a `WorkerPool` that can be deleted without
-    its cluster. Empty otherwise. Deleting this resource removes these workers from the cluster.
+    All workers of the pool. Deleting this resource removes them from the cluster. Empty unless this
+    resource belongs to a `WorkerPool` that a user can delete while its cluster keeps running.
     """
 
 

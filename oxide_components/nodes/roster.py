@@ -35,7 +35,7 @@ from .readmission import readmit
 from .removal import leaving_order, remove_nodes
 from .roster_refusals import kind_refusal, move_refusal, quorum_refusal, taken_refusal
 
-_STEPS = "reset, removed from Kubernetes, then its server is deleted"
+_STEPS = "reset and removed from Kubernetes. Then its server is deleted"
 
 
 @record
@@ -307,7 +307,8 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
     for name in _readmitted(olds, news):
         log_info(
             news.urn,
-            f"{name} stays: if it was already removed from etcd or wiped, its server is rebuilt",
+            f"{name} stays in the cluster. If an earlier run has already wiped it or removed it "
+            "from etcd, its server will be rebuilt",
         )
     for node in leaving_order(superseded):
         log_info(
@@ -401,8 +402,8 @@ def _project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
     with suppress(OxideError):
         if news.project().network(network_id) is None:
             return (
-                f"The network {network_id} of the cluster {news.cluster_name} is not in this "
-                "pool's Hetzner project. Use the token of the cluster's project "
+                f"The network {network_id} of the cluster {news.cluster_name} is not in the "
+                "Hetzner project of this pool's API token. Use the token of the cluster's project "
                 f"({news.run.account.token_setting}), or give the pool the cluster's hcloud "
                 "provider in `opts.providers`"
             )

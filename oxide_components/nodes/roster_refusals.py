@@ -26,8 +26,8 @@ def taken_refusal(nodes: Iterable[PlannedNode], taken_pools: Sequence[str]) -> s
     if not both:
         return None
     return (
-        f"The cluster already has a pool {both[0]}, and the nodes of the two pools could not be "
-        "told apart. Use a different name."
+        f"The cluster already has a pool {both[0]}, and pool names must be unique in a cluster. "
+        "Give this WorkerPool a different name."
     )
 
 
@@ -42,10 +42,11 @@ def kind_refusal(
     changed = sorted((was_fixed & {*scaled_after}) | ({*scaled_before} & is_fixed))
     if not changed:
         return None
+    way = "autoscaled to fixed-size" if changed[0] in scaled_before else "fixed-size to autoscaled"
     return (
-        f"Pool {changed[0]} is {'autoscaled' if changed[0] in scaled_before else 'fixed'} and "
-        "cannot be converted: its nodes would be removed before new ones exist. Add a pool with "
-        "a different name, and remove this one once the new nodes run pods."
+        f"Pool {changed[0]} cannot be converted from {way}: its nodes would be removed before new "
+        "ones exist. Add a pool with a different name, and remove the old pool once the new nodes "
+        "run pods."
     )
 
 
@@ -72,8 +73,8 @@ def quorum_refusal(olds: Iterable[PlannedNode], news: Iterable[PlannedNode]) -> 
         way = " -> ".join(str(step) for step in [*steps, len(after)])
         return (
             f"{len(gone)} of {len(before)} control planes would be removed at once "
-            f"({', '.join(sorted(gone))}), which risks etcd's quorum. Scale {way} in separate "
-            "runs of `pulumi up`."
+            f"({', '.join(sorted(gone))}), which risks etcd's quorum. Scale down in steps "
+            f"({way}), with one `pulumi up` for each step."
         )
     return None
 
@@ -104,7 +105,7 @@ def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> s
         )
         return (
             f"The workers of pool {node.pool} run in {here}, and a server cannot move to {there}. "
-            f"Increase {setting} by one in the same change: new workers are created in {there} "
-            "first, then the old ones are removed. Or revert the location."
+            f"To replace the workers, also increase {setting} by one: new workers are created in "
+            f"{there} first, then the old ones are removed. Otherwise, revert the location."
         )
     return None

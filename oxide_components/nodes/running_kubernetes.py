@@ -1,13 +1,13 @@
 """
 Determine the Kubernetes version for new servers: the one that the API servers already run.
 
-The version cannot be an ordinary resource output. The `KubernetesVersion` resource, which upgrades
-Kubernetes, runs only after the servers are created. And if a resource that runs before the servers
-had the version as an output, that output would be stale after the upgrade, so the next run would
-show a change.
+The version cannot be an ordinary resource output. It cannot come from the `KubernetesVersion`
+resource, which upgrades Kubernetes, because that resource runs only after the servers are created.
+The output of an earlier resource would be stale after the upgrade, so the next run would show a
+change.
 
 The `RunningKubernetes` resource therefore never reports a diff. It stores the observed version in
-its inputs, which Pulumi saves in every run, and the program reads the version through an invoke.
+its inputs, which Pulumi saves in every run. The program reads the version through an invoke.
 """
 
 from collections.abc import Iterable
@@ -62,8 +62,8 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
     def __init__(self) -> None:
         self._checked: dict[str | None, str] = {}
         """
-        The Kubernetes version for new servers that `filled` has determined, by resource URN. `call`
-        returns it to the program.
+        The Kubernetes version for new servers, by resource URN. The `filled` method stores it
+        during Pulumi's check, and the `call` method returns it to the program.
         """
 
     def filled(
@@ -112,10 +112,11 @@ class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKube
 
 def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
     """
-    Return the lowest API server version in the configs of the reachable control planes.
+    Return the lowest API server version in the configs of the reachable control planes, or None if
+    no version can be read.
 
-    If `is_new` is set and no control plane has a server, the cluster is new, so return the desired
-    version.
+    For a new cluster, return the desired version. A cluster is new if `is_new` is set and none of
+    its control planes has a server yet.
     """
     if not (props.talosconfig and is_known(props.talosconfig)):
         return None

@@ -120,14 +120,14 @@ class PlannedPool:
     The `Roster` resource, which removes nodes that are no longer desired. Each of the pool's
     servers depends on it.
 
-    The dependency is set on the servers, not on the pool component. On the component, it would
-    lengthen the dependency chain, and a destroy would then delete the workers before the control
-    planes instead of in parallel with them.
+    The pool component itself does not depend on it, because that would lengthen the dependency
+    chain. A destroy would then delete the workers before the control planes instead of in parallel
+    with them.
     """
     ordered_after: Sequence[pulumi.Resource] = ()
     """
-    Servers that must be created before this pool's servers. They then take priority if Hetzner's
-    capacity or the project's quota is not enough for all.
+    Servers that must be created before this pool's servers. If Hetzner's capacity or the project's
+    quota is not enough for all servers, the ones listed here get priority.
     """
     is_composed: bool = False
     """

@@ -103,8 +103,9 @@ class ClusterNetwork(Properties):
             if kind == "server" and one.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
         ]
         found = [
-            f"{kind} {one.name}: not the cluster's, but attached to its network, which blocks the "
-            f"network's deletion. Detach it (`hcloud {noun(kind)} detach-from-network "
+            f"{kind} {one.name} does not belong to the cluster, but is attached to its network, "
+            "so the network cannot be deleted. "
+            f"Detach the {kind} (`hcloud {noun(kind)} detach-from-network "
             f"{shlex.quote(one.name)} --network {self.network_id}`)"
             for kind, one in things
             if kind != "server" or one.name not in joined
@@ -112,9 +113,9 @@ class ClusterNetwork(Properties):
         if not (names := " ".join(joined)):
             return found
         return [
-            f"{names}: nodes of the cluster that this stack does not manage. Run `pulumi destroy` "
-            "in the program that created them; if it no longer exists, delete them (`hcloud "
-            f"server delete {names}`)",
+            f"the cluster has nodes that this stack does not manage: {names}. Run `pulumi destroy` "
+            "in the program that created them. If that program no longer exists, delete their "
+            f"servers (`hcloud server delete {names}`)",
             *found,
         ]
 
@@ -169,8 +170,8 @@ class Leftovers:
         if self._kept and self._props.encrypted_volumes:
             log_warning(
                 self._urn,
-                "a destroy deletes the passphrase of encrypted volumes, and the volumes that are "
-                f"kept cannot be decrypted without it. Save it first: {SAVE_PASSPHRASE}",
+                "a destroy deletes the passphrase of encrypted volumes. Without it, you cannot "
+                f"decrypt the volumes that are kept. Save the passphrase first: {SAVE_PASSPHRASE}",
             )
 
     def clear(self) -> list[str]:
@@ -241,8 +242,9 @@ class Leftovers:
         )
         log_warning(
             self._urn,
-            "routes into podCidr are kept, because the state does not record whether the cluster "
-            f"used native routing. If it did, delete them: `{' && '.join(commands)}`",
+            "the network's routes into podCidr are kept, because the state does not record whether "
+            "this cluster created them. If the cluster used native routing, delete the routes: "
+            f"`{' && '.join(commands)}`",
         )
 
     def _delete_volume(self, volume: BoundVolume) -> None:
@@ -265,8 +267,8 @@ class Leftovers:
         if self._props.encrypted_volumes:
             log_warning(
                 self._urn,
-                "encrypted volumes among them need the passphrase that was in this stack's "
-                "state: if you have not saved it, recover it from a backup of the state",
+                "to read a kept volume that is encrypted, you need the passphrase that was in this "
+                "stack's state. If you have not saved it, recover it from a backup of the state",
             )
 
 

@@ -51,8 +51,9 @@ class DestroyGuardProps(ClusterNetwork):
     """Whether a destroy also deletes the cluster's volumes."""
     is_gone: bool | None = None
     """
-    Whether the last refresh found none of the cluster's objects at Hetzner. If so, a destroy
-    proceeds, instead of failing on the suspicion that the token belongs to another project.
+    Whether the last refresh found none of the cluster's objects at Hetzner. A destroy that finds no
+    objects normally fails, because the token may belong to another project. If this is true, the
+    destroy proceeds.
     """
 
     def is_own(self, server: BoundServer, *, is_marked: bool) -> bool:
@@ -77,9 +78,9 @@ def obstacles(project: Project, props: DestroyGuardProps) -> list[str]:
     """
     Return error messages for the Hetzner objects that make a destroy impossible or unsafe.
 
-    These are objects with delete protection, servers and load balancers that this stack does not
-    manage but that are attached to the cluster's network, and objects of the cluster that other
-    servers still use.
+    There are three kinds. The first is objects with delete protection. The second is servers and
+    load balancers that are attached to the cluster's network, but that this stack does not manage.
+    The third is objects of the cluster that other servers still use.
 
     Other stacks can add workers to the cluster, so each server has a label that identifies its
     stack. If no server has this stack's label, the cluster is assumed to be partly destroyed
@@ -188,7 +189,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
             ) from None
         if is_unseen:
             raise OxideError(
-                f"Hetzner shows nothing of the cluster {props.cluster_name}, so the token may "
+                f"Hetzner lists no resources of the cluster {props.cluster_name}, so the token may "
                 "belong to a different project. Nothing was deleted. Check "
                 f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, "
                 f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then `pulumi "
@@ -197,8 +198,8 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         if found:
             # Put the reasons first, because terminals may cut off the end.
             end = (
-                "Then run `pulumi destroy` again: nothing was deleted, because the destroy would "
-                "have failed halfway"
+                "Nothing was deleted, because the destroy would have failed halfway. Fix the "
+                "problems above, then run `pulumi destroy` again"
             )
             raise OxideError("\n  ".join([*found, end]))
 

@@ -656,7 +656,7 @@ def test_a_cluster_that_answers_while_hetzner_does_not_know_it_has_another_token
     monkeypatch.setattr(BootstrapProps, "seen", lambda *_: others)
     (refusal,) = _refusals(_props(), _on_servers(*ids))
 
-    assert "demo-cp-2 answers: the token belongs to another project" in refusal
+    assert "demo-cp-2 answers, so the token belongs to another project" in refusal
     assert "hcloud:token" in refusal
     # The refresh must fail in its preview, before it empties the state.
     with pytest.raises(OxideError, match="the token belongs to another project"):
@@ -830,7 +830,7 @@ def test_a_new_control_plane_has_no_vote_in_a_replacement(talos: FakeTalos) -> N
     news = _asked_before_a_replacement(1)
     news["way_to_demo-cp-3"] = {"private_address": "10.0.0.13", "public_address": UNKNOWN}
 
-    with pytest.raises(OxideError, match="it needs 2 of its 2 members and would have 1"):
+    with pytest.raises(OxideError, match=r"it needs 2 of its 2 members .* would have only 1"):
         ByText(BootstrapLifeCycle()).diff("demo", {}, news)
 
 

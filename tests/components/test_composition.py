@@ -312,7 +312,7 @@ def test_a_pool_cannot_get_a_new_name() -> None:
     )
     (refusal,) = _refusals(olds, news)
 
-    assert "c-db-1 cannot become c-data-1" in refusal
+    assert "c-db-1 cannot be renamed to c-data-1" in refusal
 
 
 def _named_pool(name: str) -> None:

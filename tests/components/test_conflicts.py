@@ -62,7 +62,7 @@ def test_a_taken_address_is_refused_with_the_name_of_who_has_it(
     first, second, third = sorted(_refusals(NODES, GROWN))
 
     assert first.startswith("load balancer front has 10.0.0.9")
-    assert "which demo-api needs" in first
+    assert "but demo-api needs that IP address" in first
     assert second.startswith("server vpn has 10.0.0.3")
     assert "`hcloud server detach-from-network vpn --network 7`" in second
     # A further address of the same server.
@@ -102,7 +102,7 @@ def test_an_own_server_that_has_got_the_name_of_a_new_one_is_named(
     provider = ByText(RosterLifeCycle())
     (refusal,) = provider.check(roster_props(1, 1), roster_props(1, 2)).failures
 
-    assert "the server of demo-worker-1 was renamed to this name" in refusal.reason
+    assert "the server of demo-worker-1 was renamed to demo-worker-2, but" in refusal.reason
     assert "`hcloud server update demo-worker-2 --name demo-worker-1`" in refusal.reason
 
 

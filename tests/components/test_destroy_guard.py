@@ -91,8 +91,10 @@ def test_everything_in_the_way_is_named_at_once(monkeypatch: pytest.MonkeyPatch)
         server("neighbour", address="10.0.3.7"),
     )
 
-    assert said.startswith("demo-batch-1 demo-old-1: nodes of the cluster")
-    assert "nothing was deleted" in said
+    assert said.startswith(
+        "the cluster has nodes that this stack does not manage: demo-batch-1 demo-old-1."
+    )
+    assert "Nothing was deleted" in said
     assert "`hcloud server delete demo-batch-1 demo-old-1`" in said
     assert "`hcloud server detach-from-network bastion --network 7`" in said
     assert "`hcloud server disable-protection demo-worker-1 delete rebuild`" in said

@@ -88,7 +88,9 @@ def test_the_load_balancer_of_a_different_cluster_in_the_workers_subnet_is_kept(
         finish(balancer.attach_to_network(network, ip=address))
     finish(balancer.add_target(LoadBalancerTarget("server", theirs, use_private_ip=True)))
 
-    with pytest.raises(OxideError, match="load balancer theirs: not the cluster's") as refused:
+    with pytest.raises(
+        OxideError, match="load balancer theirs does not belong to the cluster"
+    ) as refused:
         ByText(DestroyGuardLifeCycle()).delete("demo", _props(network))
     ByText(CloudCleanupLifeCycle()).delete("demo", _props(network))
 

@@ -76,7 +76,7 @@ def _refusals(olds: dict[str, Any] | None = None, **more: Any) -> list[str]:
 
 def test_an_old_control_plane_that_answers_is_named(talos: HTTPServer) -> None:
     (refusal,) = _refusals(moved_from=["10.0.0.11", OLD])
-    assert f"the cluster that the snapshot comes from still runs: {OLD}. " in refusal
+    assert f"taken from a cluster that is still running: {OLD}. " in refusal
     assert "hcloud server poweroff" in refusal
 
 
@@ -120,4 +120,4 @@ def test_hetzner_tells_what_a_firewall_hides(
 ) -> None:
     _hetzner(monkeypatch, [_server(cluster, status, "192.0.2.1")])
     refusals = _refusals(moved_from=["192.0.2.1"])
-    assert ["still runs: old-cp-1 (192.0.2.1). " in one for one in refusals] == [True] * runs
+    assert ["still running: old-cp-1 (192.0.2.1). " in one for one in refusals] == [True] * runs

@@ -281,7 +281,7 @@ def test_a_worker_that_answers_no_more_may_be_itself_and_stays(
     monkeypatch.setattr(removal, "DEAD_AFTER", 0.01)
 
     with pytest.raises(
-        OxideError, match="demo-worker-3: it answered once, then was unreachable for"
+        OxideError, match=r"demo-worker-3: its IP address answered, but the check .* timed out"
     ):
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
@@ -512,7 +512,7 @@ def test_more_than_two_are_refused_with_the_steps_to_take() -> None:
     (reason,) = _refusals(roster_props(7, 3), roster_props(1, 3))
 
     assert "6 of 7 control planes" in reason
-    assert "Scale 7 -> 5 -> 3 -> 1" in reason
+    assert "in steps (7 -> 5 -> 3 -> 1)" in reason
 
 
 def test_a_cluster_without_any_of_its_control_planes_is_refused() -> None:
@@ -584,9 +584,9 @@ def test_a_pool_stays_fixed_or_autoscaled() -> None:
     node = {"name": "demo-batch-1", "role": "worker", "pool": "batch", "index": 1}
     fixed, scaled = {"nodes": [node]}, {"nodes": [], "autoscaled_pools": ["batch"]}
 
-    for olds, news, kind in ((fixed, scaled, "fixed"), (scaled, fixed, "autoscaled")):
+    for olds, news, kind in ((fixed, scaled, "fixed-size"), (scaled, fixed, "autoscaled")):
         (failure,) = ByText(RosterLifeCycle()).check(olds, news).failures
-        assert failure.reason.startswith(f"Pool batch is {kind} and cannot be converted")
+        assert failure.reason.startswith(f"Pool batch cannot be converted from {kind} to ")
     assert not ByText(RosterLifeCycle()).check(scaled, scaled).failures
 
 

@@ -149,7 +149,8 @@ def test_a_cluster_that_does_not_answer_fails_no_preview(
 
     assert ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 2)).changes
     assert said == [
-        "could not check whether the pods can be rescheduled, so the update will check: https://192.0.2.1:6443: timed out"
+        "could not check whether the pods can be rescheduled (https://192.0.2.1:6443: timed out). "
+        "The update repeats this check before it removes a node"
     ]
 
 
@@ -352,7 +353,7 @@ def test_another_location_is_refused_with_the_generation_as_the_way() -> None:
 
     assert "pool worker run in fsn1" in reason
     assert "cannot move to nbg1" in reason
-    assert "Increase rollout.workersGeneration by one" in reason
+    assert "also increase rollout.workersGeneration by one" in reason
     assert _refusals(here, _generation(roster_props(3, 2), 2, "nbg1")) == []
 
 

@@ -301,7 +301,7 @@ def test_a_preview_asks_for_the_next_node_where_hetzner_has_refused_to_tell_of_o
     ("name", "wanted", "pending", "end"),
     [
         (NAME, "ccx13", False, "also raise rollout.workersGeneration by one"),
-        ("demo-cp-1", "cpx22", False, "go back to cpx21 and run `pulumi up`"),
+        ("demo-cp-1", "cpx22", False, "set the type back to cpx21 and run `pulumi up`"),
         (NAME, "cpx31", False, None),
         (NAME, "ccx13", True, None),
     ],

@@ -85,7 +85,7 @@ def test_swapped_names_are_set_back_and_those_of_strangers_stay(cloud: Client) -
     assert [names[one.id] for one in servers.values()] == ["demo-worker-1", "demo-worker-2", "db"]
     assert names[stranger.id] == "demo-worker-3"
     (reason,) = said
-    assert reason.startswith("could not be renamed and is still named db at Hetzner: ")
+    assert reason.startswith("the server could not be renamed and is still named db at Hetzner: ")
 
 
 def test_a_new_server_leaves_the_name_of_its_node_to_the_one_before_it(cloud: Client) -> None:

@@ -32,6 +32,6 @@ def test_one_plain_up_works_from_a_new_address(new_stack: Callable[..., Stack]) 
     assert shown.returncode == 0, shown.stdout + shown.stderr
 
     stack.set("workers", "0")
-    assert "so the update will check" in stack.ok("up", "--yes").text
+    assert "could not check whether the pods" in stack.ok("up", "--yes").text
     assert stack.agreed() == ["laptop-cp-1"]
     stack.destroy()

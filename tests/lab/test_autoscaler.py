@@ -239,7 +239,7 @@ def test_a_pool_cannot_become_a_fixed_one(scaled: Stack) -> None:
     _add_pool(scaled)
 
     assert run.code != 0
-    assert "Pool burst is autoscaled and cannot be converted" in run.text
+    assert "Pool burst cannot be converted from autoscaled to fixed-size" in run.text
     assert TRACEBACK not in run.text
 
 

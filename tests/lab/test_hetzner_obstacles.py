@@ -131,4 +131,4 @@ def test_a_taken_address_names_who_has_it(
     finish(cluster.shop.attach_to_network(cluster.network, ip="10.0.0.9"))
     wanted = {"demo-cp-1": str(cluster.node.private_net[0].ip), "demo-api": "10.0.0.9"}
     (reason,) = conflicts.conflicts(Run(), "demo", wanted)
-    assert reason.startswith("server shop has 10.0.0.9 in the cluster's network, which demo-api")
+    assert reason.startswith("server shop has 10.0.0.9 in the cluster's network, but demo-api")

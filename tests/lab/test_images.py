@@ -49,7 +49,7 @@ def test_an_image_that_cannot_be_had_is_one_error_and_leaves_no_server(stack: St
     stack.set("talosVersion", "v1.14.7")
 
     assert run.code != 0
-    assert "v1.14.99/hcloud-amd64.raw.xz cannot be written to a disk: curl: (22)" in run.text
+    assert "v1.14.99/hcloud-amd64.raw.xz and writing it to a disk failed (curl: (22)" in run.text
     assert TRACEBACK not in run.text
     assert (_helpers(stack), _snapshots(stack)) == ([], {})
 

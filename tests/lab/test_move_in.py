@@ -252,7 +252,7 @@ def test_a_cluster_moves_in_with_all_its_objects(
 
     refused = stack.run("preview")
     assert refused.code != 0
-    assert f"the cluster that the snapshot comes from still runs: {old.prefix}" in refused.text
+    assert f"taken from a cluster that is still running: {old.prefix}" in refused.text
     assert TRACEBACK not in refused.text
     old.switch_off()
     stack.up()

@@ -82,7 +82,7 @@ def test_beside_a_control_plane_that_is_gone_no_other_is_replaced(down: Stack) -
     run = down.run("up", "--yes", "--skip-preview", *replace)
 
     assert run.code != 0
-    assert "down-cp-2 cannot be replaced, etcd would lose its quorum" in run.text
+    assert "down-cp-2 cannot be replaced, because etcd would lose its quorum" in run.text
     assert "down-cp-1: " in run.text
     assert TRACEBACK not in run.text
     assert _ids(down) == before

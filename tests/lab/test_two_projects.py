@@ -115,7 +115,7 @@ def test_a_pool_without_the_provider_of_its_cluster_is_rejected(stack: Stack) ->
     program.write_text(PROGRAM)
 
     assert refused.code != 0
-    assert "is not in this pool's Hetzner project" in refused.text
+    assert "is not in the Hetzner project of this pool's API token" in refused.text
     assert planned["create", SERVER] == 1
 
 

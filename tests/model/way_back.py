@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 
 _MOST_RUNS = 10
 _CAN_BE_BAD = (*PATCHES, "control_plane_type", "type", "talos", "extensions")
-_IN_STEPS = re.compile(r"Scale \d+ -> (\d+) -> \d+ in separate runs")
+_IN_STEPS = re.compile(r"Scale down in steps \(\d+ -> (\d+) -> \d+\)")
 _SERVER_FIRST = re.compile(r"Set controlPlanes back to (\d+) and run `pulumi up --refresh`")
 _NO_SERVER = re.compile(f"{NO_STOCK}|{LIMIT}|sold out")
 _REVERT_FIRST = "If a setting is the cause, revert it. Otherwise"
-_OLD_NUMBER = "If the cluster never came up, restore the previous node count"
+_OLD_NUMBER = "If the cluster has never started, either restore the previous node count"
 
 
 def corrected(wish: Wish, good: Wish) -> Wish:

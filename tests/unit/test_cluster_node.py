@@ -129,7 +129,8 @@ def test_pods_that_no_other_node_accepts_stay_with_a_warning(
     assert api.evicted == []
     assert api.nodes["one"]["metadata"]["labels"] == {}, "its pods still serve"
     assert said == [
-        "one is not drained completely: no other node accepts default/web; these pods stop with it"
+        "one is not drained completely: no other node accepts default/web. "
+        "These pods stop when the node stops"
     ]
 
 
