@@ -31,7 +31,8 @@ class _Users(NamedTuple):
 
 
 _FREE_VOLUMES = (
-    "Delete their PVCs (kubectl get pvc -A) and wait until the volumes are gone, or enable it again"
+    "Delete their PVCs (kubectl get pvc -A) and wait until the volumes are gone, or keep the "
+    "setting enabled"
 )
 
 _USERS = {
@@ -40,19 +41,19 @@ _USERS = {
         # A Service with a loadBalancerClass belongs to a different controller.
         lambda spec: spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass"),
         "{count} of type LoadBalancer would leave behind unmanaged load balancers that are still "
-        "billed ({names}). Delete these Services or change their type, or enable it again",
+        "billed ({names}). Delete these Services, change their type, or keep the setting enabled",
     ),
     CSI: _Users(
         "PersistentVolume",
         lambda spec: (spec.get("csi") or {}).get("driver") == CSI_DRIVER,
-        f"{{count}} of {CSI_DRIVER} could no longer be mounted or deleted ({{names}}). "
-        f"{_FREE_VOLUMES}",
+        f"without the CSI driver, {{count}} of {CSI_DRIVER} could no longer be mounted or deleted "
+        f"({{names}}). {_FREE_VOLUMES}",
     ),
     ENCRYPTION: _Users(
         "PersistentVolume",
         lambda spec: spec.get("storageClassName") == ENCRYPTED_VOLUMES,
-        f"the passphrase would be deleted, and {{count}} of {ENCRYPTED_VOLUMES} could never be "
-        f"decrypted again ({{names}}). {_FREE_VOLUMES}",
+        f"that would delete the encryption passphrase, so {{count}} of {ENCRYPTED_VOLUMES} could "
+        f"never be decrypted again ({{names}}). {_FREE_VOLUMES}",
     ),
 }
 
@@ -77,8 +78,8 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
         except OxideError as error:
             refusals.append(
                 f"oxide:addons.{name} cannot be disabled: Oxide cannot check whether it is in "
-                f"use, because the cluster does not answer: {error}. Enable it again, or repair "
-                "the cluster first"
+                f"use, because the cluster does not answer: {error}. Repair the cluster first, "
+                "or keep the setting enabled"
             )
             continue
         if names := [_name(one["metadata"]) for one in found if users.are(one["spec"])]:

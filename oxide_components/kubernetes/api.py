@@ -48,10 +48,11 @@ class ApiUnavailableError(OxideError):
 
 
 class KubernetesApi:
-    """A client for the Kubernetes API that uses all servers in a kubeconfig.
+    """
+    A client for the Kubernetes API that fails over between the API servers in a kubeconfig.
 
-    `timeout` is in seconds, per request and server. Methods raise ApiUnavailableError if no server
-    responds or the request is rejected.
+    `timeout` is in seconds, and applies to each request to each server. Methods raise
+    ApiUnavailableError if no server responds, and also if a server rejects the request.
     """
 
     def __init__(self, kubeconfig: str, timeout: float = 10) -> None:

@@ -128,10 +128,10 @@ class HelmHistory:
         And after a failed upgrade, Helm computes its changes against the last successful revision,
         so it never reverts what the failed upgrade has changed.
 
-        If `pulumi up` started the pending operation, it is assumed to have been killed, because a
-        stack has only one update at a time. If a user started it with Helm, this method raises an
-        error, unless the operation is older than `abandoned_after`. `end_orphans` is called to stop
-        the processes that a killed run has left on this machine.
+        A stack has only one update at a time, so a pending revision from `pulumi up` must belong to
+        a killed run. `end_orphans` is called to stop the processes that such a run has left on this
+        machine. A pending revision from a user's `helm` command may still be in progress, so this
+        method raises an error until that revision is older than `abandoned_after`.
         """
         revisions = self.revisions()
         killed = revisions[-1] if revisions and revisions[-1].status in _UNFINISHED else None
@@ -141,9 +141,9 @@ class HelmHistory:
             if not ours and now < (free := began.astimezone(UTC) + abandoned_after):
                 raise OxideError(
                     f"another Helm operation is in progress on {self._release} (revision "
-                    f"{killed.number}, {killed.status}), not started by this stack; run `pulumi "
-                    f"up` again when it has ended, or after {free:%Y-%m-%d %H:%M} UTC, when it "
-                    "is assumed to be abandoned"
+                    f"{killed.number}, {killed.status}). This stack did not start it. Wait for "
+                    f"it to end, then run `pulumi up` again. After {free:%Y-%m-%d %H:%M} UTC, "
+                    "Oxide treats the operation as abandoned and continues anyway"
                 )
             end_orphans()
             # Read again: a process that was just stopped may have changed or finished the revision.
@@ -195,10 +195,10 @@ class HelmHistory:
         path = f"{_SECRETS}/{revision.metadata['name']}"
         status, answer = self._api.request(method, path, change, MERGE_PATCH)
         if status not in (200, 202):
-            reason, fix = refusal_text(status, answer), "; run"
+            reason, fix = refusal_text(status, answer), ". Run"
             if "webhook" in reason:
                 fix = ". Repair that webhook, or exempt the namespace kube-system from it, then run"
             raise OxideError(
-                f"revision {revision.number} of {self._release} in Helm's history cannot be "
-                f"changed: {reason}{fix} `pulumi up` again"
+                f"cannot prepare the Helm release {self._release}, because its revision "
+                f"{revision.number} cannot be changed: {reason}{fix} `pulumi up` again"
             )

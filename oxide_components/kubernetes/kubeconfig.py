@@ -15,7 +15,10 @@ from oxide_components.facts.ports import KUBERNETES_API_PORT
 from oxide_components.formats import go_yaml
 
 # This message replaces the YAML parser's error, which could quote the private key.
-_UNREADABLE = "kubeconfig: not a kubeconfig with an embedded client key"
+_UNREADABLE = (
+    "kubeconfig: the value is not a kubeconfig, or has no embedded CA, client certificate and key. "
+    "Use the cluster's `kubeconfig` output"
+)
 
 
 @dataclass(frozen=True, kw_only=True)

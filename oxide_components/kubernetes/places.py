@@ -124,8 +124,8 @@ class Placement:
     """
     has_other_workers: bool = False
     """
-    Whether any worker of a fixed-size (not autoscaled) pool remains after the removal. If none
-    remains, Oxide allows ordinary pods to run on the control planes.
+    Whether the cluster still has a worker in a fixed-size (not autoscaled) pool once the nodes are
+    removed. If it has none, Oxide allows ordinary pods to run on the control planes.
     """
 
     def pods(self, answer: Answer) -> list[Verdict]:
@@ -154,7 +154,8 @@ class Placement:
             else "Repair or replace one of these nodes"
         )
         return (
-            f"No other node can run {listed([*map(str, pods)])} of {listed(_nodes_of(pods))} now: "
+            f"No other node can run {listed([*map(str, pods)])} (now on "
+            f"{listed(_nodes_of(pods))}), because "
             f"{listed([f'{name} {text}' for name, text in problems.items()])}. {fix} first. "
             f"{self.let_wait(pods)}"
         )
@@ -361,8 +362,9 @@ def _verdict(
     """
     Decide whether one pod can be rescheduled on one of the nodes in `others` or `scalable`.
 
-    `scalable` holds the nodes that the cluster autoscaler could create. These are considered only
-    if no node in `others` fits the pod, because the autoscaler may never create them.
+    `others` holds the cluster's other nodes, and `scalable` the nodes that the cluster autoscaler
+    could create. It is not certain that the autoscaler creates a node, so `scalable` is used only
+    if the pod fits no node in `others`.
     """
     bonds = [(f"PVC {one[1]}", affinity[one]) for one in sorted(claims_of(pod) & affinity.keys())]
     if terms := selector_terms(pod):
@@ -455,10 +457,10 @@ def _not_joined(expected: Iterable[PlannedNode], nodes: Collection[str]) -> list
 
 def _not_located(places: Iterable[Place]) -> list[Place]:
     """
-    Return a copy, marked as unavailable, of each node that has no location label yet.
+    Return a `Place`, marked as unavailable, for each new node that has no location label yet.
 
-    Such a node is new, and its location is unknown. The copy matches any required location, so a
-    pod that needs one waits for the label instead of being reported as unschedulable.
+    Such a `Place` matches any location. A pod that requires a location therefore counts as waiting
+    for that node, rather than as unschedulable.
     """
     return [
         replace(place, is_planned=True, problem="has not reported its location")

@@ -40,7 +40,7 @@ def unpublished_reason(api: KubernetesApi, authority: str) -> str | None:
     """
     found = api.call("GET", f"/api/v1/namespaces/{NAMESPACE}/configmaps/kube-root-ca.crt") or {}
     has_it = authority.strip() in (found.get("data") or {}).get("ca.crt", "")
-    return None if has_it else "the controller manager has not published it"
+    return None if has_it else "the ConfigMap kube-root-ca.crt does not contain the new CA yet"
 
 
 def workloads(api: KubernetesApi) -> list[str]:

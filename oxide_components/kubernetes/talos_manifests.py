@@ -48,7 +48,7 @@ def coredns_reset_warning(api: KubernetesApi) -> str | None:
     if not changed:
         return None
     return (
-        f"the upgrade resets your changes to CoreDNS ({' and '.join(changed)}) to the defaults of "
-        "Talos, unless a patch has set cluster.coreDNS.disabled. Save them first: "
-        "`kubectl -n kube-system get configmap,deployment coredns -o yaml`"
+        f"the upgrade resets your changes to CoreDNS ({' and '.join(changed)}) to the Talos "
+        "defaults. Save them first: `kubectl -n kube-system get configmap,deployment coredns -o "
+        "yaml`. If your config patches set cluster.coreDNS.disabled, ignore this warning"
     )

@@ -260,7 +260,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             known = replace(news, control_planes=olds.control_planes)
             found = list(filter(news.is_outdated, known.servers(LOOKUP_TIMEOUT)))
         except OxideError as error:
-            log_warning(news.urn, f"{error}; the update will check again for outdated nodes")
+            text = f"cannot list the pool's outdated nodes: {error}. `pulumi up` will try again"
+            log_warning(news.urn, text)
             found = []
         if not news.held:
             _refuse_protected(found)
@@ -377,9 +378,10 @@ class AutoscaledPool(Resource[AutoscaledPoolProps], life_cycle=AutoscaledPoolLif
 
 def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
     """
-    Return the properties whose change requires an update even if no node is outdated.
+    Return the properties that must stay current in the Pulumi state.
 
-    The update saves their new values as outputs in the Pulumi state.
+    If one of them changes, the resource is updated to save the new value, even if no node is
+    outdated.
     """
     return (
         props.config,

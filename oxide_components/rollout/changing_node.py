@@ -171,9 +171,8 @@ class ChangingNode(WatchedNode):
         node.
 
         The caller adds the taints inside the `with` block, and calls `finish` afterwards. Unlike a
-        drain for a restart, this also evicts pods that fit on no other node. Kubernetes would
-        delete these pods anyway once the taints are set, and would ignore their PDBs, which an
-        eviction respects.
+        drain for a restart, this also evicts pods that fit on no other node. Otherwise Kubernetes
+        would delete these pods once the taints are set, without respecting their PDBs.
         """
         if not new_taints or (self.is_down and not ((node := self.node()) and node.is_ready)):
             yield

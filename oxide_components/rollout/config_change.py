@@ -100,7 +100,7 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
     if not is_known(after):
         return "its config depends on values that are not known until the update", Effect.SERVING
     if not before:
-        return "its config will be compared with the running node", Effect.SERVING
+        return "its current config is not in the state, so the update checks it", Effect.SERVING
     # Compare the strings first: they are usually equal, and parsing configs is slow.
     if before == after:
         return None
@@ -113,8 +113,8 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
     if any(key.startswith(_OF_MANIFESTS) for key in keys):
         # Talos updates existing objects only during `talosctl upgrade-k8s`.
         text = (
-            "Talos only creates missing objects from changed manifests; use `kubectl apply` to "
-            "update existing ones"
+            "the manifests have changed. Talos creates their new objects, but does not update "
+            "objects that already exist. Update those with `kubectl apply`"
         )
         log_warning(node.urn, text)
     for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
@@ -138,9 +138,9 @@ def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
         return False
     log_warning(
         node.urn,
-        f"the encryption of the system disk of {node.node_name} changes only when the disk is "
-        f"erased; after the update, run `oxide replace {node.node_name}` (docs/talos.md, "
-        "'Encrypting the system disks')",
+        f"the new encryption settings take effect only when the system disk of {node.node_name} "
+        f"is erased. To erase it, run `oxide replace {node.node_name}` after this update "
+        "(docs/talos.md, 'Encrypting the system disks')",
     )
     return True
 
@@ -154,9 +154,10 @@ def warn_of_type_change(node: NodeInputs, config: str) -> None:
     if "nodeID" in config and encrypted_volumes(config):
         log_warning(
             node.urn,
-            f"{node.node_name}: its disk is encrypted with a key from the server's UUID, and it is "
-            "untested whether Hetzner keeps the UUID with a new type. If the node does not come "
-            "back, see docs/talos.md, 'Changing the type of an encrypted node'",
+            f"{node.node_name} may be unable to unlock its disk after the type change. The disk's "
+            "key is derived from the server's UUID, and it is untested whether Hetzner keeps the "
+            "UUID. If the node does not come back, see docs/talos.md, 'Changing the type of an "
+            "encrypted node'",
         )
 
 
@@ -170,7 +171,8 @@ def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: s
     if parts := unreadable_parts(config, talos_version):
         raise OxideError(
             f"{node.node_name} stays on Talos {talos_version} because of {held}, and that version "
-            f"cannot read {summary(parts)}; add them after the upgrade, or remove {held}"
+            f"cannot read {summary(parts)}. Add this config after the node is upgraded, or remove "
+            f"{held} to upgrade it now"
         )
 
 
@@ -178,8 +180,8 @@ def refuse(node: NodeInputs, live: str, wanted: str) -> None:
     """
     Raise if it is unsafe to replace the node's current machine config (`live`) with `wanted`.
 
-    It is unsafe if `wanted` would bring back a CA or token that has since been rotated, or would
-    make the data on the node's disk unusable.
+    It is unsafe if `wanted` has outdated or different CAs or tokens, for example from before a
+    rotation. It is also unsafe if `wanted` would make the data on the node's disk unusable.
     """
     if reason := outdated_reason(live, wanted):
         raise OxideError(f"{node.node_name} {reason}")
@@ -194,7 +196,7 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
     """
     fix = "put the patch in the configPatches of a new pool, or increase the pool's generation"
     if node.is_control_plane:
-        fix = "the patch can only apply to new control planes"
+        fix = "revert the patch, which can only apply to new control planes"
     if reasons := [*fixed_changes(before, with_encryption_of(before, after))]:
         lines = (f"{node.node_name}: {one} while the server exists; {fix}" for one in reasons)
         raise OxideError("\n  ".join(lines))

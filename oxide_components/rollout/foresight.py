@@ -31,7 +31,8 @@ def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
     log_warning(
         node.urn,
         f"{node.node_name} is down and will be updated first, without a drain. If its Talos API "
-        "does not answer after a reset, its server is rebuilt, unless it has local volumes",
+        "does not answer, its server is reset. If the reset does not help, its server is rebuilt, "
+        "which erases the disk. A node with local volumes is not rebuilt",
     )
     return True
 

@@ -48,7 +48,7 @@ class Gate:
         cluster: ChangeInputs,
         meanwhile: Callable[[], object] = lambda: None,
     ) -> None:
-        """`meanwhile` is a callback that runs once a minute while a check keeps failing."""
+        """`meanwhile` is called once a minute while Oxide waits for a safety check to pass."""
         self._talosctl, self._api, self._urn = talosctl, api, cluster.urn
         self._control_planes, self._skipped = cluster.control_planes, cluster.skip_nodes
         self._change = Change(staying=cluster.run.cluster(cluster.cluster_name).staying)
@@ -212,15 +212,15 @@ class Gate:
         if relied_on and quorum.holds:
             return None
         reason = (
-            f"etcd needs {quorum.needed} of its {quorum.members} members for quorum and has "
-            f"{quorum.voting} without this node"
+            f"etcd needs {quorum.needed} of its {quorum.members} members for quorum, but only "
+            f"{quorum.voting} would be healthy without this node"
         )
         voters = {member.name for member in found if not member.learner}
         if missing := sorted(voters & set(self._skipped) - {node.name for node in relied_on}):
             # Fail immediately: Oxide never repairs a skipped node, so waiting cannot help.
             raise OxideError(
-                f"{reason}: rollout.skipNodes lists {', '.join(missing)}; repair or replace the "
-                "skipped nodes first"
+                f"{reason}. rollout.skipNodes lists {', '.join(missing)}, and skipped nodes do "
+                "not count as healthy. Repair or replace them, and remove them from that list"
             )
         return reason
 

@@ -80,8 +80,8 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         before, after = olds.version, news.version
         if before != after and not news.is_chosen:
             raise OxideError(
-                f"kubernetesVersion is not set: the cluster runs {before}, and the last run "
-                f"requested {after}. To stay on {before}, run `pulumi config set "
+                f"kubernetesVersion is not set, but an upgrade from {before} to {after} is "
+                f"unfinished. To stay on {before}, run `pulumi config set "
                 f"kubernetesVersion {before}`. To continue the upgrade, set it to {after}"
             )
         # Validate the upgrade path here, because `diff` gets the version that the cluster has
@@ -146,7 +146,8 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         """
         Mark the upgrade as unfinished if a node does not run the recorded Kubernetes version.
 
-        That happens, for example, when a node is reinstalled with its original config.
+        That happens, for example, when a node is reinstalled with the config that its server was
+        created with, which has an older version.
         """
         # A refresh must succeed even if the cluster is down.
         with suppress(Exception):
@@ -163,10 +164,9 @@ class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesV
 
 class _ManifestsError(OxideError):
     """
-    `talosctl upgrade-k8s` failed, although no component is known to be still on the old version.
+    `talosctl upgrade-k8s` failed, but Oxide found no component on the old version.
 
-    The failure is then assumed to be in talosctl's last step, which updates the bootstrap
-    manifests.
+    Oxide then assumes that only talosctl's last step failed, which updates the bootstrap manifests.
     """
 
 
@@ -194,10 +194,10 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
         raise OxideError(f"kubernetesVersion: {problem}")
     if dead := [node.name for node in nodes if not node.is_ready and node.name in skipped]:
         raise OxideError(
-            f"{', '.join(dead)} (rollout.skipNodes) is not Ready, and talosctl cannot upgrade a "
-            "cluster with an unreachable node. Delete the Node object (`kubectl delete node "
-            f"{' '.join(dead)}`; the node registers again when it is back), or remove the node by "
-            "scaling down"
+            f"{', '.join(dead)} is not Ready. talosctl cannot upgrade Kubernetes while a node is "
+            "unreachable, even a node in rollout.skipNodes. Remove the node by scaling down, or "
+            f"run `kubectl delete node {' '.join(dead)}`. That command deletes only the Node "
+            "object, and the node registers again when it is back"
         )
     with props.locked() as talosctl:
         if problem := talosctl_problem(talosctl.client_version(), props.talos_version):

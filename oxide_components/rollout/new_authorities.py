@@ -48,10 +48,9 @@ def _request_certificate(node: ChangingNode) -> None:
     """
     Make a worker request a new Talos certificate and list of trusted CAs from the control planes.
 
-    During a CA rotation, a new or repaired worker gets its new machine config before the control
-    planes get theirs. The control planes then send it a certificate and CA list for the previous
-    step of the rotation, and the worker caches these for 12 hours. After the rotation's next step,
-    the control planes could no longer connect to that worker.
+    During a CA rotation, a new or repaired worker is updated before the control planes. It
+    therefore gets a certificate and CA list from the rotation's previous step, and caches them for
+    12 hours. Without a new request, the control planes could not connect to it after the next step.
 
     Talos sends a new request only after a config change, so this function adds a dummy certificate
     SAN and removes it again.

@@ -103,8 +103,9 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         if not props.has_deletion and _is_gone(props):
             log_warning(
                 props.urn,
-                f"the server of {props.node_name} is gone, and Pulumi fails to delete it. Run "
-                "`pulumi refresh --target '**hcloud:index/**'`, then this command again",
+                f"the server of {props.node_name} is gone but is still in the state, so deleting "
+                "it will fail. Run `pulumi refresh --target '**hcloud:index/**'`, then repeat "
+                "your command",
             )
 
     def read(self, props: NodeProps) -> NodeProps:
@@ -186,10 +187,10 @@ def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
     if reason:
         command = f"oxide replace {olds.node_name}"
         raise OxideError(
-            f"{reason}, so {olds.node_name} may not get a new server. Its server was not deleted. "
-            f"`{command}` reuses the server and needs no free capacity, and `{command} "
-            "--new-server` also tries fallbackServerTypes. To try anyway, set "
-            f"{IGNORE_STOCK}=true in the environment"
+            f"{reason}, so {olds.node_name} may not get a new server. Oxide has therefore kept "
+            f"the current server. To reinstall that server, run `{command}`. To get a new server "
+            f"that can also be one of the fallbackServerTypes, run `{command} --new-server`. To "
+            f"skip this check, set {IGNORE_STOCK}=true in the environment"
         )
 
 
@@ -321,8 +322,8 @@ def _check_step(before: str, news: NodeProps) -> None:
         return
     if not news.is_chosen:
         raise OxideError(
-            f"talosVersion is not set: {news.node_name} runs {before}, and the last run requested "
-            f"{after}. To return all nodes to {before}, run `pulumi config set talosVersion "
+            f"talosVersion is not set, but an upgrade to {after} is unfinished: {news.node_name} "
+            f"runs {before}. To return all nodes to {before}, run `pulumi config set talosVersion "
             f"{before}`. To continue the upgrade, set it to {after}"
         )
     if problem := talos_step_problem(before, after, runs_etcd=news.is_control_plane):
@@ -336,7 +337,7 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
     A change with an empty description is applied, but not shown in the preview.
     """
     if olds.server_id != news.server_id:
-        yield "a new server joins under this name", Effect.CREATED
+        yield "a new server replaces the old one", Effect.CREATED
         return
     # Report only drift that differs from the last run's. Drift that an update has already repaired
     # stays in the state until the next refresh.
@@ -344,8 +345,8 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
         yield f"restores missing settings of its server: {news.lacks}", Effect.SERVING
     if needs_new_type(olds, news):
         change = (
-            f"{olds.server_type} -> {news.server_type}, keeping its disk size, billed at the "
-            "current price"
+            f"{olds.server_type} -> {news.server_type}, keeping its disk size, billed at the new "
+            "type's current price"
         )
         yield change, Effect.REBOOTED
     # The version is unknown in a preview if it comes from another stack's cluster.

@@ -80,7 +80,10 @@ class NodeConfigProps(Properties):
 
 
 class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
-    """Validates a node's config, and shares its desired state with the run's other resources."""
+    """
+    Validates a node's machine config, and stores the node's desired state in memory, where other
+    resources of the same run read it.
+    """
 
     tells_changes = True
 
@@ -102,8 +105,8 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         Reject newly added machine config fields that Talos would silently ignore.
 
         Only existing nodes are checked here. The `Node` resource does the same check for new nodes.
-        If the config is valid, the node's desired state is also made available to the run's other
-        resources.
+        If the config is valid, this method also stores the node's desired state in memory, where
+        other resources of the same run read it.
         """
         if not (is_known(news.cluster_name) and is_known(news.node_name)):
             return []
@@ -133,9 +136,8 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         Always return False. This resource needs no update, because Pulumi records its new inputs
         anyway.
 
-        In a state from Oxide 0.3 or older, this resource's outputs hold the machine config that was
-        last applied. This method passes that config on to the `Node` resource, which records it in
-        current versions.
+        Oxide 0.3 and older stored the last applied machine config in this resource's outputs. The
+        `Node` resource stores it now, so this method passes such a config on to that resource.
         """
         if olds.machine_configuration:
             reached = olds.machine_configuration, bool(olds.pending)

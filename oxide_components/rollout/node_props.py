@@ -28,8 +28,8 @@ class NodeProps(NodeInputs):
     """
     lacks: ServerDrift = field(default_factory=ServerDrift)
     """
-    Drift of the node's server: the labels, firewalls, network attachment or name that it should
-    have, but does not have according to the Pulumi state. An update restores them.
+    The labels, firewalls, network attachment or name that the node's server is missing, according
+    to the Pulumi state. An update restores them.
     """
     talos_version: str
     schematic_id: str = ""

@@ -26,7 +26,9 @@ from .turn import History, Turn
 
 
 def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
-    """Update the node to its desired state, and return the properties to record."""
+    """
+    Update the node to its desired state, and return the properties to save in the Pulumi state.
+    """
     had = olds if olds and olds.server_id == news.server_id else None
     if news.is_skipped:
         return _unfinished(news, olds, None)
@@ -153,7 +155,10 @@ def _warn_of_changes_by_hand(news: NodeProps, found: NodeProps) -> None:
     if found.talos_version != news.talos_version and not news.held:
         differences.append(f"runs Talos {found.talos_version}, not {news.talos_version}")
     if differences:
-        fix = "Change the setting, or run `pulumi up` again to change the node"
+        fix = (
+            "It was changed outside Oxide. To keep the change, update your settings to match. To "
+            "revert it, run `pulumi up` again"
+        )
         log_warning(news.urn, f"{news.node_name} {', and '.join(differences)}. {fix}")
 
 

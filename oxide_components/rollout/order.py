@@ -67,9 +67,9 @@ def broken_nodes_first(
 
     `Repairs` updates the nodes that are down before any healthy node is changed.
 
-    These resources must not depend on a server or on the Kubernetes API. Every server depends on
-    the `Roster` resource (the list of desired nodes), and `Roster` depends on `Repairs`, so there
-    would be a dependency cycle.
+    These resources must not depend on a server or on the Kubernetes API, because that would create
+    a cycle. Every server already depends on `Repairs`, through the `Roster` resource (the list of
+    desired nodes).
     """
     options = scope.options()
     configs = [NodeConfig.of(node, rollout.cluster_name, system, options) for node in nodes]

@@ -48,9 +48,9 @@ def unschedulable_reason(
         return found.erased_reason() or found.not_now_reason()
     nodes = listed(sorted({one.node for one in pods}))
     return (
-        f"{listed([*map(str, pods)])}: no node will match once {nodes} is replaced, because new "
-        f"nodes of pool {pool} are different. Revert the setting, or change the pods' "
-        f"requirements. {found.let_wait(pods)}"
+        f"No node could run {listed([*map(str, pods)])} after replacing {nodes}, because the new "
+        f"nodes of pool {pool} have different labels or taints. Revert your change to the pool, "
+        f"or change the pods' requirements. {found.let_wait(pods)}"
     )
 
 
@@ -61,8 +61,8 @@ def wait_for_places(
     Wait until the pods that replace the evicted pods are no longer pending.
 
     `owners` holds the UIDs of the evicted pods' controllers, such as ReplicaSets. `waited` is the
-    number of these controllers' pods that were already pending before the drain; that many pods may
-    stay pending. Raises PendingPodsError on timeout.
+    number of their pods that were already pending before the drain. The wait ends when at most
+    `waited` pods are pending. Raises PendingPodsError on timeout.
     """
     looks = 0
 
@@ -94,10 +94,9 @@ def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
     Other pods are ignored, because they can be pending for unrelated reasons, such as a pool at its
     maximum size.
 
-    A pod that is scheduled but not yet running also counts as pending, because it may have been
-    scheduled on a node whose server was just deleted. The Node object of such a node remains for up
-    to a minute. The autoscaler taints it to keep pods away, but removes that taint when it
-    restarts.
+    A pod that is scheduled but not yet running also counts as pending, because its node may no
+    longer exist. A Node object outlives its deleted server by up to a minute. The autoscaler taints
+    that object, but removes the taint when it restarts, so pods can still be scheduled there.
     """
     pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
     return {pod_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}

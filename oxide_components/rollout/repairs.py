@@ -46,7 +46,7 @@ from .turn import Turn
 @record
 class RepairsProps(ChangeInputs):
     """
-    Properties of the `Repairs` resource, which updates those of the listed `nodes` that are down.
+    Properties of the `Repairs` resource, which updates each node in `nodes` that is down.
 
     The `kubeconfig` input is empty, because the resource runs before the Kubernetes API is known to
     be ready. The resource fetches a kubeconfig from Talos instead.
@@ -72,8 +72,7 @@ class RepairsProps(ChangeInputs):
 
     Each `Node` resource records the last ID that it has seen, and is updated if the ID here
     differs. This matters if a run fails after a repair but before the `Node` resource is updated.
-    The repair has then changed the node without changing its state in Pulumi, so the next run could
-    otherwise find no difference.
+    That resource's outputs are then outdated, and without the ID the next run might not update it.
     """
 
 
@@ -198,9 +197,10 @@ def _awaits_bootstrap(
 
 def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
     """
-    Repair other nodes that are down, because they may block the update of the `waiting` node.
+    Repair the nodes that are down and may therefore block the update of the node `waiting`.
 
-    Only nodes with the same role (control plane or worker) are repaired.
+    Only nodes with the same role as `waiting` (control plane or worker) are repaired. `waiting`
+    itself is left out.
     """
     declared = waiting.run.cluster(waiting.cluster_name).wanted
     names = [name for name, one in declared.items() if one.role == waiting.role]
@@ -374,9 +374,9 @@ class _Repair:
         Return whether a node's powered-off server can safely be started.
 
         At the start of a run, a server may be off because an earlier run removed its node from the
-        cluster and wiped its disk. Such a server must be rebuilt rather than started, which the
-        `Roster` resource does later in the run. This cannot be the case for a node with an
-        unfinished change, or for the first control plane, which is never removed.
+        cluster and wiped its disk. Such a server is not started: the `Roster` resource rebuilds it
+        later in the run. Two kinds of nodes can always be started: a node with an unfinished
+        change, and the first control plane, which is never removed.
         """
         is_never_removed = node.name == self._cluster.control_planes[0].name
         return not self._is_first or node.mark is not None or is_never_removed

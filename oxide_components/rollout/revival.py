@@ -14,7 +14,9 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
 REGISTRATION_TIMEOUT = 20.0
-"""Seconds to wait for a missing Node object before restarting the node's kubelet."""
+"""
+Seconds for which a node's Node object can be missing before Oxide restarts the node's kubelet.
+"""
 
 
 class Revival:
@@ -43,8 +45,8 @@ class Revival:
         was rebooted.
 
         The only way to restart etcd is to reboot the node. The reboot does not affect quorum,
-        because the node's etcd member is already down. It is skipped if the node has etcd data and
-        may still be running pods.
+        because the node's etcd member is already down. A node that has etcd data and may still be
+        running pods is not rebooted.
         """
         with suppress(TalosError):
             revive_kubelet(self._machine, self._urn)
@@ -80,8 +82,8 @@ class Revival:
         """
         Return whether pods may be running on the node.
 
-        That is assumed unless Oxide has cordoned the node, it has no Node object, or the Kubernetes
-        API is down.
+        Return False if Oxide has cordoned the node, if the node has no Node object, or if the
+        Kubernetes API is down. Otherwise assume that there are pods.
         """
         if is_api_down(self._api, self._name):
             return False

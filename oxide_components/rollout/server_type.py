@@ -68,8 +68,8 @@ def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | N
         is_default = node.pool == naming.DEFAULT_WORKER_POOL
         key = "workerServerType" if is_default else f"serverType of pool {node.pool}"
         fix = (
-            f"also increase {_generation(node)} by one, so that new workers of that type replace "
-            f"the old ones, or use an {before} type"
+            f"use an {before} type. Or keep {wanted} and increase {_generation(node)} by one, "
+            "which replaces the workers with new servers"
         )
     reason = f"runs on {before}, and a server cannot change its architecture ({wanted} is {after})"
     return f"{key}: {wanted}: {node.node_name} {reason}; {fix}"
@@ -138,13 +138,18 @@ def _obstacles(
     if (kind.disk or 0) < (server.primary_disk_size or 0):
         own = server.server_type.name
         fix = (
-            f"choose a type with a large enough disk, or keep {own} by listing it in "
-            "fallbackServerTypes"
+            f"choose a type with a large enough disk, or add {own} to fallbackServerTypes so "
+            "that this server keeps its type"
         )
         if not node.is_control_plane:
-            fix += f", or also increase {_generation(node)} by one to replace the workers"
-        sizes = f"a disk of {kind.disk} GB, but the server's disk has {server.primary_disk_size} GB"
-        return f"{wanted} has {sizes} and cannot shrink; {fix}", ""
+            fix += (
+                f". To replace the workers with new {wanted} servers instead, increase "
+                f"{_generation(node)} by one"
+            )
+        return (
+            f"{wanted} has a {kind.disk} GB disk, but the server's disk is "
+            f"{server.primary_disk_size} GB and cannot shrink; {fix}"
+        ), ""
     here = server.location.name
     offer = next((one for one in kind.locations or () if one.location.name == here), None)
     if offer is None:
@@ -156,8 +161,10 @@ def _obstacles(
             "type"
         ), ""
     if offer.available is False:
-        risk = f"If Hetzner rejects the change, the node restarts as {server.server_type.name}"
-        return "", f"{wanted} is listed as sold out in {here}. {risk}, and the update fails"
+        return "", (
+            f"{wanted} is listed as sold out in {here}, so Hetzner may reject the change. In that "
+            f"case, the node restarts as {server.server_type.name} and the update fails"
+        )
     return "", ""
 
 
@@ -219,8 +226,8 @@ class TypeChange:
         """
         Request the type change, and wait until Hetzner has finished it.
 
-        The wait reacts to Ctrl-C only once a minute. Most changes finish within that time, and
-        stopping earlier would leave the server powered off.
+        Ctrl-C takes up to a minute to end the wait. The delay lets most type changes finish,
+        because stopping in the middle of a change leaves the server powered off.
         """
         action = self.server.change_type(ServerType(name=self.wanted), upgrade_disk=False)
         for _ in range(0, STEP_TIMEOUT, _CHANGE_TIME):
@@ -257,8 +264,8 @@ def prepare(node: ChangingNode, server: BoundServer, wanted: str) -> TypeChange:
     Check that the server can change to the type `wanted`, and return a `TypeChange` that makes the
     change.
 
-    If the change is impossible, raise an error. Before raising, return the node to service with its
-    current type, and start the server if it is powered off.
+    If the change is impossible, start the server if it is off, return the node to service with its
+    current type, and raise an error.
     """
     with explained(node.name):
         client = hetzner_api.client(node.props.run.account)

@@ -67,7 +67,8 @@ def _fix() -> Iterator[None]:
         yield
     except OxideError as error:
         raise OxideError(
-            f"backup.restoreFrom: {error}; correct this setting or backup.bucket, or remove it"
+            f"backup.restoreFrom: {error}; correct this setting or backup.bucket. If you do not "
+            "need a restore, remove backup.restoreFrom"
         ) from None
 
 

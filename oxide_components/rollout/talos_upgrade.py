@@ -78,7 +78,8 @@ class TalosUpgrade:
         etcd_snapshot.take_once(node.talosctl, replace(node.props, control_planes=others_first))
 
     def run(self, restart: Callable[[], None]) -> None:
-        """Install the desired Talos and call `restart`.
+        """
+        Install the desired Talos version, then restart the node through the `restart` callback.
 
         If an error occurs before the node goes down, reinstall the old version.
         """
@@ -151,10 +152,7 @@ class TalosUpgrade:
         Reinstall the old Talos version, so that a later reboot does not start the new one
         unexpectedly.
         """
-        risk = (
-            f"Talos {self.wanted.version} may be installed and start with the next reboot of "
-            f"{self.node.name}"
-        )
+        risk = f"{self.node.name} may boot Talos {self.wanted.version} on its next reboot"
         with self._installing_again(old.version, f"{reason}. {risk}"):
             self._install(old)
 
@@ -190,8 +188,8 @@ class TalosUpgrade:
                 raise
             except OxideError as error:
                 raise OxideError(
-                    f"{error}. Talos may finish the installation of {system.version}, which then "
-                    f"starts with the next reboot of {node.name}"
+                    f"{error}. Talos may finish the installation of {system.version} anyway. If "
+                    f"it does, {node.name} boots that version on its next reboot"
                 ) from None
             return None
 
@@ -205,8 +203,8 @@ class TalosUpgrade:
         Prepare the etcd cluster for this node's change of etcd version, for example by enabling a
         downgrade.
 
-        Each Talos version includes a specific etcd minor version. Return the reason why etcd is not
-        ready for the one in the desired Talos version, or None once it is ready.
+        The desired Talos version determines the new etcd minor version. Return None once the etcd
+        cluster is ready for that version, otherwise the reason why it is not.
         """
         minor = etcd_of(self.wanted.version)
         if minor is None or not self.node.props.is_control_plane:
@@ -224,10 +222,11 @@ class TalosUpgrade:
         brings = etcd_of(version)
         if needed is None or brings is None or brings >= needed:
             return
-        fix = "Update Oxide, set a newer talosVersion"
+        fix = "Install a newer version of Oxide and set a newer talosVersion"
         if newer := talos_with_etcd(needed):
             fix = f"Run {set_command('talosVersion', newer)}"
         raise OxideError(
             f"etcd on {node.name} cannot start: its data needs etcd {needed}, and Talos {running} "
-            f"has an older version. {fix} and `pulumi up`; after that, you can change to {version}"
+            f"has an older version of etcd. {fix}, then run `pulumi up`. Once etcd is running "
+            f"again, you can change to Talos {version}"
         )

@@ -54,7 +54,7 @@ class History:
     has_old_taints: bool = False
     """Whether the Node object may have outdated taints, for example from an earlier server."""
     created_as: str = ""
-    """The server's type if it was just created, otherwise empty."""
+    """The type of the node's server if that server was just created, otherwise empty."""
     expects_type: bool = True
     """
     Whether the preview showed a change of the server type.
@@ -65,8 +65,7 @@ class History:
     """
     Whether the preview showed a change of the Talos version.
 
-    If not, and a different version was installed outside Oxide, this update does not change it
-    back.
+    If False, this update keeps a Talos version that was installed outside Oxide.
     """
 
 
@@ -102,8 +101,11 @@ class Turn:
     @property
     def wanted(self) -> WantedNode:
         """
-        The node's desired state, adjusted for any unfinished change that an earlier run has
-        recorded in the Node object's `oxide/change` annotation.
+        The node's desired state: `planned`, adjusted to the node's history.
+
+        The result says whether an earlier run left a change unfinished, and whether this run
+        reverts that change. If no change is unfinished, it keeps a server type or Talos version
+        that was changed outside Oxide, unless the preview showed a change of that value.
         """
         planned, observed, mark = self.planned, self.observed, self.node.mark
         is_unfinished = planned.is_unfinished or bool(self._was_marked)
@@ -317,9 +319,11 @@ class Turn:
                 self._restart([Step.DRAIN, Step.REBOOT], config)
 
     def _refuse_version(self) -> None:
-        """Raise if Talos cannot go from the running to the desired version.
+        """
+        Raise if there is no supported path from the running Talos version to the desired one.
 
-        The preview checked only the version in the state, which can differ from the running one.
+        The preview has the same check, but uses the version in the Pulumi state, which can differ
+        from the running version.
         """
         node, running = self.node, self.observed.talos_version or ""
         version = self.planned.talos_version
@@ -356,7 +360,8 @@ class Turn:
 
     def _snapshot_if_encrypted(self, config: str) -> None:
         """
-        Take an etcd snapshot before a server type change if the node's disk is encrypted.
+        If the node's disk is encrypted, take an etcd snapshot. Call this before a server type
+        change.
 
         The encryption key can depend on the server's UUID, which may change with the type. The node
         could then no longer unlock the disk that holds its etcd data.
@@ -366,10 +371,10 @@ class Turn:
 
     def _remove_unreadable(self, config: str, version: str) -> None:
         """
-        Before a downgrade to Talos `version`, apply the new machine config (`config`) if that
-        version cannot read the node's current config.
+        Prepare a downgrade to Talos `version`: if the older Talos cannot read the node's current
+        machine config, apply the new one (`config`) now.
 
-        This has to happen before the older version is installed, because from then on any reboot
+        Call this before installing the older Talos, because any reboot after the installation
         starts it.
         """
         if unreadable_parts(self.observed.config or "", version):

@@ -45,10 +45,10 @@ to be healthy.
 
 JOIN_TIMEOUT = 180.0
 """
-Seconds to wait for a control plane's etcd member to start, if it has been added to etcd but has no
-name yet because it has never started.
+Seconds to wait for a control plane's etcd member that has been added to etcd but has never started.
 
-After that time, Oxide assumes that the node's previous server added the member, and removes it.
+After that time, Oxide assumes that the member belongs to the node's previous server, and removes
+it.
 """
 
 
@@ -67,8 +67,8 @@ class WatchedNode(ClusterNode):
         """Whether the server was just created, so that no pods run on it yet."""
         self.is_down = False
         """
-        Whether the node is already down. If so, its update does not wait for the other nodes to be
-        healthy, and the Kubernetes API may be unavailable.
+        Whether the node is already down. The update of such a node does not wait for the other
+        nodes to be healthy, and tolerates an unreachable Kubernetes API.
         """
         self.was_awaited = False
         """Whether a wait for the node's boot has timed out, so that waiting again is pointless."""
@@ -171,7 +171,8 @@ class WatchedNode(ClusterNode):
         by renewing its lease.
 
         If the config change may restart the kubelet, pass the Node object from before the change as
-        `before`. The check is then stricter, so that a crash-looping kubelet does not pass it.
+        `before`. `finish` then requires a new node status or several regular lease renewals,
+        because a crash-looping kubelet also renews its lease at each start.
         """
         self._sign_of_life = self.health.sign_of_life(
             self.name, before.reported_at if before else None
@@ -302,7 +303,10 @@ class WatchedNode(ClusterNode):
                 return "its etcd member has not started"
             if reasons := etcd.unhealthy_reasons(self.talosctl, others):
                 why = "; ".join(reasons)
-                return f"the etcd member of its previous server cannot be removed: {why}"
+                return (
+                    "the etcd member of its previous server must be removed first, which needs "
+                    f"healthy etcd on the other control planes: {why}"
+                )
             log_warning(self.urn, f"{self.name}: removing the etcd member of its previous server")
             etcd.remove_member(self.talosctl, others[0], member)
             return None

@@ -9,10 +9,9 @@ Machine configs and credentials are computed from this resource's output. Each n
 therefore saved in the Pulumi state before any node gets it, and a pass is an ordinary rolling
 update of the machine configs.
 
-Each `pulumi up` does at most one pass. The credentials from one pass still work during the next
-pass, but not during the pass after that. Pulumi records the providers' credentials only once per
-run, and the stack's outputs only at the end of the run, so two passes in one run would leave them
-invalid.
+Each `pulumi up` does at most one pass, because credentials remain valid only until the end of the
+next pass. Pulumi saves the providers' credentials and the stack's outputs only once per run, so a
+run with two passes could leave invalid credentials in the state.
 """
 
 import json
@@ -39,12 +38,14 @@ from .progress import is_finished, lagging_reason
 
 _EFFECTS: Final = {
     Pass.ACCEPT: (
-        "A rotation takes three runs and cannot be cancelled. Each Kubernetes provider of your own "
-        "needs a clusterIdentifier first, or Pulumi replaces all of its resources"
+        "A rotation takes three runs and cannot be cancelled. Before you start, set "
+        "clusterIdentifier on every Kubernetes provider that you declare for this cluster. "
+        "Otherwise Pulumi replaces all resources of that provider"
     ),
     Pass.ISSUE: (
-        "Kubeconfigs and talosconfigs from before the rotation stop working. Pods lose the "
-        "Kubernetes API until they restart, and Oxide restarts only those in kube-system"
+        "Kubeconfigs and talosconfigs from before the rotation stop working. Pods cannot connect "
+        "to the Kubernetes API until they restart. Oxide restarts the pods in kube-system, and "
+        "you must restart any others that use the API"
     ),
     Pass.DROP: "The cluster then rejects all certificates of the old CAs",
 }

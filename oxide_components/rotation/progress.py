@@ -55,9 +55,10 @@ def lagging_reason(api: KubernetesApi, stage: Stage) -> str | None:
     nodes = api.list_nodes()
     if behind := [node.name for node in nodes if _stage_of(node) < stage]:
         return (
-            f"{stage.last_pass} has not reached {listed(behind)}. For a pool of another program, "
-            "run `pulumi up` there. Otherwise remove rollout.skipNodes, rollout.pause and "
-            "rollout.canary, or delete the Node object if its server is gone"
+            f"{stage.last_pass} has not reached {listed(behind)}. If another Pulumi program "
+            "manages a node, run `pulumi up` in that program. If rollout.skipNodes, rollout.pause "
+            "or rollout.canary is set, remove it. If a node's server is gone, delete its Node "
+            "object"
         )
     if stage.is_rotating and (down := [node.name for node in nodes if not node.is_ready]):
         return f"not all nodes are Ready: {listed(down)}. `oxide diagnose` names the problem"

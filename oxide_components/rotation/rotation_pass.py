@@ -87,10 +87,9 @@ def _finish(props: RotationPassProps, *, is_repeated: bool) -> RotationPassProps
     Record that the stack has finished one of the three steps (passes) of a CA rotation, and tell
     the user what to do next.
 
-    Some nodes may not have reached this step, such as worker pools in other Pulumi programs. The
-    run that first applies the step then only logs a warning. That run has to succeed, because the
-    other programs need its stack outputs to update their nodes. If a later run is still at the same
-    step (`is_repeated`) and nodes are still behind, this function raises an error.
+    Some nodes may still be at an earlier step, such as workers that other Pulumi programs manage.
+    In the first run of a step, this is only a warning: the other programs need that run's stack
+    outputs to update their nodes. If the step is run again (`is_repeated`), it is an error.
     """
     api, stage = KubernetesApi(props.kubeconfig), Stage.parse(props.stage)
     note_finished(api, stage)

@@ -318,7 +318,7 @@ def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
     assert life_cycle.diff("demo", props, props).changes
     assert need in pool.living.said[-1]
     for _ in range(2):
-        with pytest.raises(OxideError, match=r"default/web .* new nodes of pool worker are diff"):
+        with pytest.raises(OxideError, match=r"default/web .* new nodes of pool worker have diff"):
             life_cycle.update("demo", props, props)
     assert pool.cluster.done == []
 
@@ -326,7 +326,7 @@ def test_a_node_whose_pods_no_new_one_would_take_is_not_touched(
     pool.servers.pop()
     pool.cluster.nodes["demo-worker-3"]["spec"]["taints"] = []
     pool.cluster.nodes["demo-worker-3"]["metadata"]["labels"] = node
-    with pytest.raises(OxideError, match="new nodes of pool worker are diff"):
+    with pytest.raises(OxideError, match="new nodes of pool worker have diff"):
         life_cycle.update("demo", props, props)
 
     fitting = pool.props(expected={"labels": node})

@@ -1,5 +1,6 @@
 """The health gates before and after a node is changed."""
 
+import re
 from collections.abc import Collection
 from contextlib import nullcontext
 from datetime import timedelta
@@ -145,7 +146,7 @@ def test_beside_a_skipped_control_plane_only_what_keeps_the_quorum_is_allowed(
     gate.before_control_plane("demo-cp-1", goes_down=False)
     with pytest.raises(
         OxideError,
-        match=r"etcd needs 2 of its 3 members for quorum and has 1 without this node: rollout.skipNodes lists demo-cp-3; repair",
+        match=r"etcd needs 2 of its 3 members for quorum, but only 1 would be healthy without this node\. rollout.skipNodes lists demo-cp-3, .* Repair",
     ):
         gate.before_control_plane("demo-cp-1", goes_down=True)
     # Waiting would change nothing.
@@ -225,12 +226,12 @@ def test_the_only_working_worker_is_not_restarted_with_its_pods(
         cluster.kill("demo-worker-2")
     skipped = ["demo-worker-2"] if "skipped" in problem else []
     changes = {**config(name, **NEEDS_REBOOT), "skip_nodes": skipped}
-    reason = "No other node can run pod default/pod-on-demo-worker-1 of demo-worker-1 now"
+    reason = r"No other node can run pod default/pod-on-demo-worker-1 \(now on demo-worker-1\)"
     life_cycle = Owner()
 
     with pytest.raises(OxideError, match=reason) if is_refused_in_preview else nullcontext():
         life_cycle.diff(name, living.props(name), living.props(name, **changes))
-        assert reason in living.said[-1]
+        assert re.search(reason, living.said[-1])
     with pytest.raises(OxideError, match=reason):
         update(living, name, **changes)
     assert cluster.done == []

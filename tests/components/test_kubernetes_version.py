@@ -106,7 +106,7 @@ def test_a_dead_node_that_is_left_out_is_named_before_talosctl_stumbles_over_it(
     )
 
     with pytest.raises(
-        OxideError, match=r"demo-worker-2 \(rollout.skipNodes\).*kubectl delete node"
+        OxideError, match=r"demo-worker-2 is not Ready.*rollout.skipNodes.*kubectl delete node"
     ):
         ByText(KubernetesVersionLifeCycle()).update("demo", {**props, "version": "1.35.4"}, props)
 

@@ -66,7 +66,7 @@ def test_another_server_type_is_announced_with_what_it_does(
     (text,) = living.said
     assert (
         text
-        == "cpx21 -> cpx31, keeping its disk size, billed at the current price (drained and rebooted)"
+        == "cpx21 -> cpx31, keeping its disk size, billed at the new type's current price (drained and rebooted)"
     )
     assert living.cluster.calls == []
 
@@ -133,7 +133,7 @@ def test_a_new_server_is_announced_as_a_new_node(living: Living) -> None:
     olds = living.props("demo-worker-1")
 
     assert living.preview(Owner(), olds, {**olds, "server_id": "12"})
-    assert living.said == ["a new server joins under this name (created)"]
+    assert living.said == ["a new server replaces the old one (created)"]
 
 
 def test_a_version_that_nobody_has_set_moves_no_node(living: Living) -> None:
@@ -144,7 +144,9 @@ def test_a_version_that_nobody_has_set_moves_no_node(living: Living) -> None:
     olds = living.props("demo-worker-1", talos_version="v1.13.8")
     news = {**olds, "talos_version": "v1.13.9", "is_chosen": False}
 
-    with pytest.raises(OxideError, match=r"talosVersion is not set: demo-worker-1 runs v1\.13\.8"):
+    with pytest.raises(
+        OxideError, match=r"talosVersion is not set, .*: demo-worker-1 runs v1\.13\.8"
+    ):
         living.preview(Owner(), olds, news)
     assert living.preview(Owner(), olds, {**news, "is_chosen": True})
     # A refresh runs no program, so it has no desired values and no credentials from one.
@@ -323,7 +325,9 @@ def test_without_the_others_in_health_no_member_is_removed(
     olds, news = _replaced(living, "demo-cp-2")
     living.cluster.sick.add("demo-cp-3")
 
-    with pytest.raises(OxideError, match=r"member of its previous server cannot be removed.*cp-3"):
+    with pytest.raises(
+        OxideError, match=r"member of its previous server must be removed first.*cp-3"
+    ):
         Owner().update("demo-cp-2", olds, news)
 
     assert "demo-cp-2" in living.cluster.members
@@ -425,7 +429,7 @@ def test_a_skipped_node_is_left_alone_and_picked_up_later(
     assert not living.preview(provider, olds, skipped)
     outs = provider.create(skipped).outs or {}
 
-    assert living.said == ["skipped (rollout.skipNodes); a new server joins under this name"]
+    assert living.said == ["skipped (rollout.skipNodes); a new server replaces the old one"]
     assert living.cluster.calls == []
     assert outs["pending"] is True
     assert living.preview(provider, outs, news)

@@ -85,7 +85,7 @@ def test_the_preview_tells_that_talos_updates_no_manifest(living: Living) -> Non
     news = living.props(name, machine_configuration=yaml.safe_dump_all([main, hostname]))
 
     assert living.preview(Owner(), living.props(name), news)
-    assert "use `kubectl apply` to update existing ones" in living.said[0]
+    assert "Update those with `kubectl apply`" in living.said[0]
 
 
 def test_the_preview_tells_that_etcd_takes_its_settings_with_a_reboot(living: Living) -> None:

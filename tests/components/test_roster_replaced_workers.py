@@ -101,7 +101,7 @@ def test_the_only_working_worker_is_not_removed(
             cluster.nodes["demo-worker-1"]["spec"]["unschedulable"] = True
         case _:
             del cluster.nodes["demo-worker-1"]
-    reason = f"of demo-worker-2 now: demo-worker-1 {problem}"
+    reason = f"because demo-worker-1 {problem}"
 
     with pytest.raises(LeftBehindError, match=reason):
         ByText(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 1))

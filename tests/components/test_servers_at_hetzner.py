@@ -225,9 +225,9 @@ def test_nothing_is_known_while_hetzner_is_silent(monkeypatch: pytest.MonkeyPatc
 @pytest.mark.parametrize(
     ("pool", "fix"),
     [
-        ("cp", "choose a type with a large enough disk, or keep cx33 [^,]*$"),
-        ("worker", "or also increase rollout.workersGeneration by one"),
-        ("arm", "or also increase the pool's generation by one"),
+        ("cp", "choose a type with a large enough disk, or add cx33 [^,]*$"),
+        ("worker", "new cx23 servers instead, increase rollout.workersGeneration by one"),
+        ("arm", "new cx23 servers instead, increase the pool's generation by one"),
     ],
 )
 def test_the_way_to_a_smaller_disk_is_one_that_the_node_has(
@@ -249,7 +249,7 @@ def test_the_way_to_a_smaller_disk_is_one_that_the_node_has(
 @pytest.mark.parametrize(
     ("wanted", "reason"),
     [
-        ("cx23", "disk of 40 GB, but the server's disk has 80 GB"),
+        ("cx23", "a 40 GB disk, but the server's disk is 80 GB"),
         ("cax21", "a different architecture"),
         ("cpx1", "no server type cpx1"),
     ],

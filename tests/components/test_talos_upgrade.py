@@ -234,7 +234,7 @@ def test_a_node_that_cannot_take_its_new_talos_back_is_in_service(living: Living
     _, reason = _failed(living, "demo-cp-2", **NEW)
 
     assert "demo-cp-3" in reason
-    assert "Talos v1.13.8 may be installed and start with the next reboot of demo-cp-2" in reason
+    assert "demo-cp-2 may boot Talos v1.13.8 on its next reboot" in reason
     assert living.cluster.cordoned() == []
 
 
@@ -400,7 +400,7 @@ def test_an_etcd_that_is_left_behind_is_named_with_the_talos_that_brings_it_back
     _, reason = _failed(newer, "demo-cp-1", olds, **alone, **OLD)
 
     assert "its data needs etcd 3.7, and Talos v1.13.9 has an older version" in reason
-    assert "`pulumi config set talosVersion v1.14.8` and `pulumi up`" in reason
+    assert "`pulumi config set talosVersion v1.14.8`, then run `pulumi up`" in reason
 
 
 def test_a_node_that_never_returns_stays_cordoned_and_the_error_tells_what_to_do(

@@ -62,7 +62,7 @@ def test_the_rotation_waits_for_the_pool_and_cannot_be_undone(cluster: Stack) ->
     cluster.ok("config", "set", "--path", SETTING, "2")
 
     assert run.code
-    assert "run `pulumi up` there" in run.text
+    assert "run `pulumi up` in that program" in run.text
     assert stages(cluster) == {CP: "2-accept", WORKER: None}
     assert undone.code
     assert f"`pulumi config set --path {SETTING} 2`" in undone.text

@@ -214,7 +214,7 @@ def test_a_node_stays_that_pods_need_as_it_is(scaled: Stack) -> None:
     scaled.set("workerPools[0].labels.kind", "other")
     for run in (scaled.run("up", "--yes", "--skip-preview") for _ in range(2)):
         assert run.code != 0
-        assert "new nodes of pool burst are different" in run.text
+        assert "new nodes of pool burst have different labels or taints" in run.text
         assert _available(scaled) == 1
     scaled.set("workerPools[0].labels.kind", "burst")
 

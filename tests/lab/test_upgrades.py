@@ -270,7 +270,7 @@ def test_beside_a_dead_control_plane_that_is_skipped_no_other_goes_down(up: Stac
     run = _failed(up)
     up.unset("rollout.skipNodes")
 
-    assert "etcd needs 2 of its 3 members for quorum and has 1 without this node" in run.text
+    assert "etcd needs 2 of its 3 members for quorum, but only 1 would be healthy" in run.text
     assert f"rollout.skipNodes lists {SECOND}" in run.text
     assert touched(up, before) == set()
     assert recorded(up) == STOPPED

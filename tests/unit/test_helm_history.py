@@ -131,7 +131,7 @@ def test_where_nothing_was_deployed_a_failed_install_can_be_upgraded(status: str
 @pytest.mark.parametrize("status", ["pending-upgrade", "pending-rollback"])
 def test_an_operation_of_somebody_else_is_waited_for_until_it_must_be_dead(status: str) -> None:
     storage = Storage("deployed", status, ours=False)
-    with pytest.raises(OxideError, match=r"revision 2.*after 2026-01-01 12:15 UTC"):
+    with pytest.raises(OxideError, match=r"revision 2.*After 2026-01-01 12:15 UTC"):
         _clear(storage, after=TIMEOUT - timedelta(seconds=1))
     assert storage.statuses() == ["deployed", status]
 
@@ -186,7 +186,7 @@ def test_an_operation_that_goes_on_meanwhile_is_not_overwritten() -> None:
         return found
 
     storage.items = moves_on  # type: ignore[method-assign]
-    with pytest.raises(OxideError, match="HTTP 409; run `pulumi up` again"):
+    with pytest.raises(OxideError, match=r"HTTP 409\. Run `pulumi up` again"):
         _clear(storage)
 
 
