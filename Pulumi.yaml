@@ -20,13 +20,13 @@ config:
     description: 'Name of the cluster, and prefix of its resources'' names at Hetzner: lowercase letters, digits and inner hyphens. Must be unique in the Hetzner project. Default: the stack''s name. Cannot be changed later.'
   location:
     default: nbg1
-    description: 'Hetzner location of the control planes and load balancers, and default location of the pools: nbg1, fsn1, hel1, ash, hil or sin. For new nodes only.'
+    description: 'Hetzner location of the control planes and load balancers, and default location of the pools: nbg1, fsn1, hel1, ash, hil or sin. A change that would move an existing node is rejected. For new nodes only.'
   controlPlanes:
     default: 3
     description: 'Number of control planes: 1, 3, 5, 7 or 9. Even numbers are rejected, because four etcd members tolerate no more failures than three.'
   controlPlaneLocations:
     default: []
-    description: 'Locations over which the control planes are spread round-robin, such as [nbg1, fsn1, hel1]. All must be in one network zone. Default: location. For new nodes only.'
+    description: 'Locations over which the control planes are spread round-robin, such as [nbg1, fsn1, hel1]. All must be in one network zone. Default: location. A change that would move an existing node is rejected. For new nodes only.'
   controlPlaneServerType:
     default: cx33
     description: Hetzner server type of the control planes. cax types are Arm, all others x86. A change drains the nodes.

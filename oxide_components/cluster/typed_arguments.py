@@ -58,7 +58,7 @@ class WorkerPoolDict(TypedDict, total=False):
     location: str | None
     """
     Hetzner location, which must be in the cluster's network zone. Default: the cluster's
-    `location`. For new nodes only.
+    `location`. A change that would move an existing node is rejected. For new nodes only.
     """
     generation: int | None
     """
@@ -545,7 +545,8 @@ class ClusterDict(TypedDict, total=False):
     location: str | None
     """
     Hetzner location of the control planes and load balancers, and default location of the pools:
-    `nbg1`, `fsn1`, `hel1`, `ash`, `hil` or `sin`. For new nodes only. Default: `nbg1`.
+    `nbg1`, `fsn1`, `hel1`, `ash`, `hil` or `sin`. A change that would move an existing node is
+    rejected. For new nodes only. Default: `nbg1`.
     """
     control_planes: int | None
     """
@@ -555,7 +556,8 @@ class ClusterDict(TypedDict, total=False):
     control_plane_locations: Sequence[str] | None
     """
     Locations over which the control planes are spread round-robin, such as `[nbg1, fsn1, hel1]`.
-    All must be in one network zone. Default: `location`. For new nodes only.
+    All must be in one network zone. Default: `location`. A change that would move an existing node
+    is rejected. For new nodes only.
     """
     control_plane_server_type: str | None
     """

@@ -74,9 +74,10 @@ class CiliumRelease(pulumi.ComponentResource):
 
         CiliumRelease("cilium", {"control_plane": plane, "hubble": "ui"})
 
-    Declare it after all other components of the cluster. With `control_plane`, it validates the
-    arguments of all these components and declares their resources. It also declares the rolling
-    update of the nodes, which must follow Cilium because nodes are only Ready with a CNI.
+    Declare it after all other components of the cluster. If you pass `control_plane`, the other
+    components create their resources only at this point, once the arguments of the whole cluster
+    have been validated together. The rolling update of the nodes is declared here too, because
+    nodes are only Ready once Cilium runs.
     """
 
     status: pulumi.Output[str]

@@ -104,7 +104,8 @@ class ControlPlaneSettings(TypedDict, total=False):
     location: str | None
     """
     Hetzner location of the control planes and load balancers, and default location of the pools:
-    `nbg1`, `fsn1`, `hel1`, `ash`, `hil` or `sin`. For new nodes only. Default: `nbg1`.
+    `nbg1`, `fsn1`, `hel1`, `ash`, `hil` or `sin`. A change that would move an existing node is
+    rejected. For new nodes only. Default: `nbg1`.
     """
     count: int | None
     """
@@ -114,7 +115,8 @@ class ControlPlaneSettings(TypedDict, total=False):
     locations: Sequence[str] | None
     """
     Locations over which the control planes are spread round-robin, such as `[nbg1, fsn1, hel1]`.
-    All must be in one network zone. Default: `location`. For new nodes only.
+    All must be in one network zone. Default: `location`. A change that would move an existing node
+    is rejected. For new nodes only.
     """
     server_type: str | None
     """
@@ -360,7 +362,7 @@ class WorkerPoolSettings(TypedDict, total=False):
     location: str | None
     """
     Hetzner location, which must be in the cluster's network zone. Default: `location` of the
-    ControlPlane. For new nodes only.
+    ControlPlane. A change that would move an existing node is rejected. For new nodes only.
     """
     generation: int | None
     """

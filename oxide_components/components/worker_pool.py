@@ -111,10 +111,12 @@ class WorkerPool(Part):
 
 def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
     """
-    Return the `ControlPlane` in the argument `control_plane`.
+    Return the `ControlPlane` in the argument `control_plane`, and check that workers can still be
+    added to it.
 
-    Raises RunError if the argument is not a `ControlPlane` or is a standalone one, or if a
-    `CiliumRelease` has already completed its cluster.
+    Raises RunError if the argument has another type, or if the `ControlPlane` was created from IDs
+    and credentials instead of other components. Also raises if the cluster's `CiliumRelease`, which
+    must come last, has already been declared.
     """
     plane = args["control_plane"]
     if not isinstance(plane, ControlPlane) or plane.spec is None:

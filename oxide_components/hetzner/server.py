@@ -82,8 +82,8 @@ class ServerPool:
     server_type: pulumi.Input[str]
     fallback_types: Sequence[str] = ()
     """
-    The server types to try for new servers if `server_type` is sold out. They take effect only in
-    the `ServerPool` that `with_types` returns.
+    The server types to try for new servers if `server_type` is sold out. Setting this field is not
+    enough: call `with_types`, and use the pool that it returns.
     """
     image: pulumi.Input[str]
     subnet_id: pulumi.Input[str]

@@ -68,7 +68,10 @@ class ServerTypesProps(Properties):
         return {**labels, naming.LABEL_IMAGE: _TRIAL}
 
     def is_trial(self, server: BoundServer) -> bool:
-        """Return whether a server is one of the temporary servers that test this pool's types."""
+        """
+        Return whether a server was created only to find out which of this pool's server types are
+        in stock.
+        """
         return bool(self.trial_labels.items() <= server.labels.items())
 
     def servers(self, timeout: float) -> dict[str, BoundServer]:

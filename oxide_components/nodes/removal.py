@@ -377,8 +377,8 @@ class RemovedNode(ClusterNode):
                 f"node timed out after {DEAD_AFTER:.0f} s ({silent}). Run `pulumi up` again"
             ) from None
         text = (
-            f"the IP address of {self.name} now belongs to another server: {self._address}. That "
-            "server is left unchanged"
+            f"the IP address of {self.name} now belongs to another server, so the server at "
+            f"{self._address} is left unchanged"
         )
         log_warning(self.urn, text)
         return False

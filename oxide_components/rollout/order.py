@@ -38,11 +38,11 @@ class DeferredRepairs:
 @contextmanager
 def deferred_repairs() -> Iterator[DeferredRepairs]:
     """
-    Yield a placeholder for the `Repairs` resource, which the `with` block is expected to declare.
+    Let other resources depend on the `Repairs` resource before it is declared.
 
-    On exit, the placeholder's output is resolved to the resource that the block has stored in
-    `declared`. The output is also resolved if the block raises, because Pulumi would otherwise wait
-    for it forever.
+    Yields a `DeferredRepairs` object. The `with` block declares `Repairs` and stores it in the
+    object's field `declared`. On exit, the object's output resolves to that resource. The output
+    also resolves if the block raises, because Pulumi would otherwise wait for it forever.
     """
     output: pulumi.Output[Any]
     resolve: Callable[[pulumi.Output[Any]], None]

@@ -68,9 +68,11 @@ def is_requested() -> bool:
 
 def send(*, config: DesiredConfig | None = None, secrets: Sequence[Any] = ()) -> None:
     """
-    Send a machine config to the `oxide config` command, and wait until it has been received.
+    Send data from a Pulumi preview to the `oxide config` process that started it, over a Unix
+    socket.
 
-    The command masks every string in `secrets` in its output.
+    `config` is a node's machine config, and `secrets` are values that the command masks in its
+    output. Either can be omitted. Returns once the command has received the data.
     """
     message = {"config": config and asdict(config), "secrets": list(strings_in(secrets))}
     with socket.socket(socket.AF_UNIX) as connection:

@@ -219,7 +219,7 @@ class Reader(Report):
             elif inner is None and self.is_secret(path):
                 # Hide the key's name. YAML splits an unquoted secret at a comma, so the "key" may
                 # be the second half of a secret.
-                fix = "add the value, or put values that contain a comma in quotes"
+                fix = "give each key a value; if a value contains a comma, quote the value"
                 self.add(Problem(path, SECRET_TEXT, "has a key without a value", fix))
             elif (read := self._read(inside(path, name), inner, setting.entry)) is not INVALID:
                 found[name] = read

@@ -73,7 +73,7 @@ class WorkerPoolConfig(Part):
     location: kinds.Location = ""
     """
     Hetzner location, which must be in the cluster's network zone. Default: the cluster's
-    `location`. For new nodes only.
+    `location`. A change that would move an existing node is rejected. For new nodes only.
     """
     generation: kinds.Generation = 1
     """

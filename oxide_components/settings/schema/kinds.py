@@ -148,7 +148,7 @@ def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form
     Return the `Annotated` metadata for a setting that holds a version.
 
     Parsed versions get a `v` prefix if `example` has one. `releases` maps each minor version to its
-    newest release, which error messages suggest if the patch number is missing.
+    newest release. If a user omits the patch number, the error suggests that release.
     """
     mark = "v" * example.startswith("v")
 

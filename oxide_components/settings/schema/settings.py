@@ -351,7 +351,8 @@ class Settings(Part):
     location: kinds.Location = "nbg1"
     """
     Hetzner location of the control planes and load balancers, and default location of the pools:
-    `nbg1`, `fsn1`, `hel1`, `ash`, `hil` or `sin`. For new nodes only.
+    `nbg1`, `fsn1`, `hel1`, `ash`, `hil` or `sin`. A change that would move an existing node is
+    rejected. For new nodes only.
     """
     control_planes: Annotated[int, Between(1, MAX_CONTROL_PLANES)] = 3
     """
@@ -361,7 +362,8 @@ class Settings(Part):
     control_plane_locations: tuple[kinds.Location, ...] = ()
     """
     Locations over which the control planes are spread round-robin, such as `[nbg1, fsn1, hel1]`.
-    All must be in one network zone. Default: `location`. For new nodes only.
+    All must be in one network zone. Default: `location`. A change that would move an existing node
+    is rejected. For new nodes only.
     """
     control_plane_server_type: kinds.ServerType = "cx33"
     """
