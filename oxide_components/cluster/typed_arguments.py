@@ -393,7 +393,7 @@ class WaitConditionDict(TypedDict, total=False):
     value: Required[str]
     """Required. The value that the field at `json_path` must have in every selected object."""
     other_values: Sequence[str] | None
-    """Additional values that satisfy the condition."""
+    """Values of the field at `json_path` that are accepted in addition to `value`."""
     stable_for: int | None
     """
     Seconds for which the condition must hold without interruption. This matters because an object

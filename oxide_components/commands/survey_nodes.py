@@ -201,8 +201,8 @@ def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collect
     """
     Check each node's health as a rolling update does, and store the result in the node's report.
 
-    `skipped` names the control planes whose API server is not ready. Such a control plane is
-    checked only if its Node object is not Ready.
+    `skipped` names the control planes whose API server is failing. Their health check is skipped,
+    unless Kubernetes also reports the node as NotReady.
     """
 
     def check(report: NodeReport) -> None:

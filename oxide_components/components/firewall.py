@@ -34,8 +34,8 @@ from .spec_types import FirewallSpec
 
 class FirewallArgs(TypedDict):
     """
-    The arguments of a standalone `Firewall`. To pass the `Firewall` to a `ControlPlane`, use
-    `FirewallSpec` instead.
+    The arguments of a standalone `Firewall`. A `Firewall` that you pass to a `ControlPlane` takes
+    `FirewallSpec` instead of these arguments.
     """
 
     cluster_name: str

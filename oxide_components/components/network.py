@@ -16,8 +16,8 @@ from .spec_types import NetworkSpec
 
 class NetworkArgs(TypedDict):
     """
-    The arguments of a standalone `Network`. The CIDRs cannot be changed later. To pass the
-    `Network` to a `ControlPlane`, use `NetworkSpec` instead.
+    The arguments of a standalone `Network`. The CIDRs cannot be changed later. A `Network` that you
+    pass to a `ControlPlane` takes `NetworkSpec` instead of these arguments.
     """
 
     cluster_name: str

@@ -17,8 +17,8 @@ from .spec_types import TalosSecretsSpec
 
 class TalosSecretsArgs(TypedDict):
     """
-    The arguments of a standalone `TalosSecrets`. To pass the `TalosSecrets` to a `ControlPlane`,
-    use `TalosSecretsSpec` instead.
+    The arguments of a standalone `TalosSecrets`. A `TalosSecrets` that you pass to a
+    `ControlPlane` takes `TalosSecretsSpec` instead of these arguments.
     """
 
     config_contract: pulumi.Input[str]

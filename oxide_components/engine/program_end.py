@@ -46,14 +46,14 @@ def at_program_end(
     function: Callable[[], _T], *, or_when: Callable[[], bool] = bool
 ) -> pulumi.Output[_T]:
     """
-    Call `function` when the Pulumi program's own code has finished, or as soon as `or_when` returns
-    true. Return the result as an Output.
+    Call `function` when the Pulumi program's own code has finished, and return the result as an
+    Output.
 
-    An ordinary `apply` can run too early: a blocking call such as `hcloud.get_image` runs the event
-    loop in the middle of the program.
+    An ordinary `apply` can run too early, because a blocking call such as `hcloud.get_image` runs
+    the event loop in the middle of the program.
 
-    Pulumi reports only one error. So if the program has failed and `function` raises too, the
-    program's error is raised instead of the function's.
+    If `or_when` is given, `function` is called earlier, as soon as `or_when` returns true. If both
+    the program and `function` raise, the program's error is the one that Pulumi reports.
     """
     program = running_program()
 

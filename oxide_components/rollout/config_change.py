@@ -196,7 +196,7 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
     """
     fix = "put the patch in the configPatches of a new pool, or increase the pool's generation"
     if node.is_control_plane:
-        fix = "revert the patch, which can only apply to new control planes"
+        fix = "revert the patch: a control plane's disk layout is set when its server is created"
     if reasons := [*fixed_changes(before, with_encryption_of(before, after))]:
         lines = (f"{node.node_name}: {one} while the server exists; {fix}" for one in reasons)
         raise OxideError("\n  ".join(lines))

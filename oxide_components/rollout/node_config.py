@@ -89,11 +89,11 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
 
     def filled(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> NodeConfigProps:
         """
-        Return the new inputs, with `had_other_schematic` set if the Image Factory schematic changes
-        in this run or has changed in an earlier one.
+        Return the new inputs, and record in `had_other_schematic` whether the Image Factory
+        schematic (the set of Talos extensions) has ever changed.
 
-        If the node is later repaired because it is down, the flag makes Oxide check which schematic
-        the node runs.
+        A bad extension can keep a node down even after the user has reverted the setting. With this
+        flag, the repair of such a node checks whether the node still runs the wrong schematic.
         """
         # Inputs of Oxide 0.3 and older have no schematic.
         if olds and (olds.had_other_schematic or olds.schematic_id not in ("", news.schematic_id)):

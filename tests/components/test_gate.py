@@ -381,7 +381,7 @@ def test_a_node_whose_node_object_was_deleted_gets_its_kubelet_restarted(
 
     assert restarted == [name]
     assert living.said == [
-        f"{name} had no Node object in Kubernetes; its kubelet was restarted to register it again"
+        f"{name} had no Node object in Kubernetes; its kubelet was restarted to register the node again"
     ]
 
 

@@ -108,9 +108,12 @@ def _meant(name: str, settings: dict[str, Setting], other_names: dict[str, str])
     """
     Return the path of the setting that the unknown key `name` probably means, or None.
 
-    In this order, `name` is compared with the full paths of the settings, with the names that other
-    tools use, and with the last segment of each path. If none is equal, the most similar full path
-    is used, unless `name` looks like the name of a credential.
+    The first match wins:
+
+    1. A setting whose full path equals `name`.
+    2. The entry for `name` in `other_names`, which maps other installers' settings to Oxide's.
+    3. A setting whose path ends in `name`.
+    4. The most similar path. This step is skipped if `name` looks like the name of a credential.
     """
     keys = [setting.key for setting in settings.values()]
     paths = {bare(one.key): path for path, one in settings.items() if keys.count(one.key) == 1}

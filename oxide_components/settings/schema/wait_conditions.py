@@ -46,7 +46,7 @@ class WaitCondition(Part):
     value: kinds.AnyText = ""
     """Required. The value that the field at `jsonPath` must have in every selected object."""
     other_values: tuple[kinds.AnyText, ...] = ()
-    """Additional values that satisfy the condition."""
+    """Values of the field at `jsonPath` that are accepted in addition to `value`."""
     stable_for: Annotated[int, Between(0, 86400), kinds.DURATION] = 30
     """
     Seconds for which the condition must hold without interruption. This matters because an object
