@@ -148,12 +148,13 @@ def load(kind: type[_T], recorded: Mapping[str, Any] | _T) -> _T:
 
 def _entries(value: Any) -> Iterator[tuple[str, Any]]:
     for one in fields(value):
+        # Skip these before reading them: `run` is large, and other threads change it.
+        if one.name in ("urn", "run"):
+            continue
         inner = dump(getattr(value, one.name))
         if _FLAT in one.metadata:
             yield from ((f"{one.name}_{key}", entry) for key, entry in inner.items())
-        elif one.name not in ("urn", "run") and (
-            isinstance(value, Properties) or inner not in (one.default, [], {})
-        ):
+        elif isinstance(value, Properties) or inner not in (one.default, [], {}):
             yield one.name, inner
 
 

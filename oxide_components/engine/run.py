@@ -14,6 +14,8 @@ from oxide_components.facts.nodes import PlannedNode, WantedNode
 class ClusterRun:
     """
     In-memory data that the resources of one cluster share during one Pulumi operation (a run).
+
+    Resources run in parallel threads, so copy a dictionary or set before you iterate over it.
     """
 
     uid: str | None = None

@@ -184,7 +184,7 @@ def _renamed_group(project: Project, props: DeletionProps) -> Any:
     one group matches.
     """
     cluster = props.run.cluster(props.cluster_name)
-    ids = {id_ for (kind, _), id_ in cluster.recorded_ids.items() if kind == props.kind}
+    ids = {id_ for (kind, _), id_ in cluster.recorded_ids.copy().items() if kind == props.kind}
     found = [
         one
         for one in project.all(props.kind)

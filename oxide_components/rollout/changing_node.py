@@ -115,8 +115,8 @@ class ChangingNode(WatchedNode):
             self.gate.before_worker(name, props.pool, props.max_unavailable, timeout, expected)
 
     def _planned_peers(self) -> list[str]:
-        wanted = self.props.run.cluster(self.props.cluster_name).wanted.values()
-        return [one.name for one in wanted if one.pool == self.props.pool]
+        wanted = self.props.run.cluster(self.props.cluster_name).wanted.copy()
+        return [one.name for one in wanted.values() if one.pool == self.props.pool]
 
     @property
     def _gate_timeout(self) -> float:

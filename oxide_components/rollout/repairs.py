@@ -202,7 +202,7 @@ def repair_others(talosctl: Talosctl, waiting: NodeInputs) -> None:
     Only nodes with the same role as `waiting` (control plane or worker) are repaired. `waiting`
     itself is left out.
     """
-    declared = waiting.run.cluster(waiting.cluster_name).wanted
+    declared = waiting.run.cluster(waiting.cluster_name).wanted.copy()
     names = [name for name, one in declared.items() if one.role == waiting.role]
     with suppress(ApiUnavailableError, TalosError):
         if others := [name for name in names if name != waiting.node_name]:
