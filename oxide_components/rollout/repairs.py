@@ -66,6 +66,16 @@ class RepairsProps(ChangeInputs):
     """
     pending: bool | None = None
     """Whether a repair of a control plane has failed."""
+    may_be_down: bool | None = None
+    """
+    Output: whether a control plane was down and was not repaired, for example because it was
+    unreachable. Later runs then check the control planes, and try again if one is still down.
+    """
+    changed: Sequence[str] | None = None
+    """
+    Output: the nodes whose settings had changed in a run that was interrupted during the repairs.
+    The next run needs these names, because it no longer sees the previous settings.
+    """
     repair_ids: Mapping[str, str] | None = None
     """
     Output: a random ID for the latest repair of each node, by node name.
@@ -100,7 +110,9 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         news.run.cluster(olds.cluster_name).repair_ids.update(olds.repair_ids or {})
         # Also run repairs if control planes are about to be removed. A control plane that has gone
         # down since the last run would otherwise block the removal forever.
-        return bool(olds.pending or news.removed) or olds.wanted != news.wanted
+        if olds.pending or news.removed or olds.wanted != news.wanted:
+            return True
+        return bool(olds.may_be_down) and news.run.has_program and not _are_ready(olds)
 
     def create(self, props: RepairsProps) -> RepairsProps:
         return self.update(props, props)
@@ -112,7 +124,10 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         If a repair fails, this update still succeeds. The error is reported later in the run, by
         the `Node` resource of the affected node.
         """
-        is_done, kubeconfig = True, olds.last_kubeconfig
+        is_done, may_be_down, kubeconfig = True, True, olds.last_kubeconfig
+        wanted = news.run.cluster(news.cluster_name).wanted
+        for name in wanted.keys() & set(olds.changed or ()):
+            wanted[name] = replace(wanted[name], has_changed=True)
         # Changing the number of control planes changes every node's machine config. If etcd has not
         # been bootstrapped yet, the nodes appear to be down, but must not be restarted because of
         # that change.
@@ -120,18 +135,37 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         news = replace(news, control_planes=[*news.control_planes, *(news.removed or ())])
         try:
             servers = Project.of(news.run, news.cluster_name, LOOKUP_TIMEOUT).by_node()
-            if not servers.keys().isdisjoint(news.nodes):
-                with news.locked() as talosctl:
-                    kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
-                    if kubeconfig and not (
-                        is_resized and _awaits_bootstrap(talosctl, olds, servers)
-                    ):
-                        cluster = replace(news, kubeconfig=kubeconfig)
-                        is_done = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
+            if servers.keys().isdisjoint(news.nodes):
+                return _recorded(news, kubeconfig, is_done=True)
+            with news.locked() as talosctl:
+                kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
+                if kubeconfig and is_resized and _awaits_bootstrap(talosctl, olds, servers):
+                    return _recorded(news, kubeconfig, is_done=True)
+                if kubeconfig:
+                    cluster = replace(news, kubeconfig=kubeconfig)
+                    repair = _Repair(talosctl, cluster, servers, is_first=True)
+                    is_done, may_be_down = repair.run(news.nodes), repair.left_control_plane_down
         except OxideError as error:
             if is_interrupted():
-                raise UnfinishedError(str(error), _recorded(news, kubeconfig, False)) from None
-        return _recorded(news, kubeconfig, is_done)
+                changed = [
+                    name for name in news.nodes if name in wanted and wanted[name].has_changed
+                ]
+                left = _recorded(replace(news, changed=changed or None), kubeconfig, is_done=False)
+                raise UnfinishedError(str(error), left) from None
+        news = replace(news, may_be_down=may_be_down or None)
+        return _recorded(news, kubeconfig, is_done=is_done)
+
+
+def _are_ready(props: RepairsProps) -> bool:
+    """Return whether Kubernetes reports all control planes as Ready, except the skipped ones."""
+    names = set(props.nodes) - set(props.skip_nodes)
+    if not (ways := [one for one in props.control_planes if one.name in names]):
+        return True
+    with suppress(OxideError), Talosctl(props.talosconfig) as talosctl:
+        kubeconfig = fresh_kubeconfig(talosctl, ways, props.cluster_name, LOOK_UP_TIMEOUT)
+        nodes = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT).list_nodes()
+        return {one.name for one in ways} <= {node.name for node in nodes if node.is_ready}
+    return False
 
 
 def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
@@ -152,7 +186,7 @@ def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
     return found
 
 
-def _recorded(props: RepairsProps, kubeconfig: str, is_done: bool) -> RepairsProps:
+def _recorded(props: RepairsProps, kubeconfig: str, *, is_done: bool) -> RepairsProps:
     run = props.run.cluster(props.cluster_name)
     for name in props.nodes:
         if name in run.wanted and run.wanted[name].is_unfinished:
@@ -263,6 +297,8 @@ class _Repair:
         self._run = cluster.run.cluster(cluster.cluster_name)
         self._cluster = cluster
         self._failed: set[str] = set()
+        self.left_control_plane_down = False
+        """Whether a control plane was not known to be healthy, and was not repaired."""
 
     def run(self, names: Sequence[str]) -> bool:
         """
@@ -311,6 +347,12 @@ class _Repair:
             if turn.node.was_awaited and turn.node.next_mark:
                 # Stop: the change left this node unable to boot, and could do the same to others.
                 break
+        self.left_control_plane_down |= any(
+            one.node.is_control_plane
+            and one.node.name not in self._run.repaired
+            and (listed is None or one.observed.is_down)
+            for one in found
+        )
         # Wait for the nodes only after all are repaired: a control plane may not recover until a
         # second one is back and etcd has quorum.
         for node in repaired:

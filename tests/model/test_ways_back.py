@@ -408,3 +408,16 @@ def test_bad_extensions_are_reverted_on_a_node_that_the_first_revert_has_skipped
     life.up(replace(good, skip=frozenset({"demo-worker-1", "demo-worker-2"})))
 
     _reverts(life, good)
+
+
+def test_a_control_plane_that_was_unreachable_during_the_revert_is_repaired_later() -> None:
+    life = _started(SINGLE, Flaw("udev", "api"))
+    assert not life.up(replace(SINGLE, udev=BAD)).ok
+    assert not life.up(replace(SINGLE, udev=BAD, pools={"worker": Pool(count=1, generation=2)})).ok
+    server = life.world.server_named("demo-cp-1")
+    server.dead = True
+    assert not life.up(SINGLE).ok
+    life.world.boot(server)
+    life.world.sleep(100)
+
+    _reverts(life, SINGLE)
