@@ -21,7 +21,7 @@ BUDGET = 3600
 _LOOK_UPS = {
     f"GET /{kind}"
     for kind in ("images", "locations", "server_types", "load_balancer_types", "servers")
-}
+} | {"GET /ssh_keys/{id}"}
 
 
 def measure(directory: Path) -> str:
