@@ -138,6 +138,7 @@ class Gate:
         run = self._cluster.run.cluster(self._cluster.cluster_name)
         left_out = {name, *self._skipped, *run.removed}
         unavailable: list[str] = []
+        not_ready: list[str] = []
 
         def reason() -> str | None:
             nodes = self._api.list_nodes()
@@ -152,12 +153,13 @@ class Gate:
             if len(out) + len(missing) < most:
                 return None
             unavailable[:] = [*(node.name for node in out), *missing]
+            not_ready[:] = [node.name for node in out if not node.is_ready]
             names = ", ".join(unavailable)
             why = f"{names} of pool {pool} not in service (rollout.maxUnavailable is {most})"
             return why + _uncordon_hint(out)
 
         def cause() -> str:
-            return self._gone_reason(unavailable) if timeout else ""
+            return (self._gone_reason(unavailable) or _skip_hint(not_ready)) if timeout else ""
 
         what = f"the other workers before {name}"
         wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
@@ -232,3 +234,13 @@ def _uncordon_hint(out: Sequence[KubeNode]) -> str:
     """
     ready = " ".join(node.name for node in out if node.is_ready)
     return f"; if no maintenance is in progress, run `kubectl uncordon {ready}`" if ready else ""
+
+
+def _skip_hint(not_ready: Sequence[str]) -> str:
+    """Return advice on how to continue without these workers, or "" if there are none."""
+    if not not_ready:
+        return ""
+    return (
+        "`oxide diagnose` shows the cause. To update the other nodes first, add "
+        f"{', '.join(not_ready)} to rollout.skipNodes"
+    )

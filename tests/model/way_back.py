@@ -29,6 +29,7 @@ _MOST_RUNS = 10
 _CAN_BE_BAD = (*PATCHES, "control_plane_type", "type", "talos", "extensions")
 _IN_STEPS = re.compile(r"Scale down in steps \(\d+ -> (\d+) -> \d+\)")
 _SERVER_FIRST = re.compile(r"Set controlPlanes back to (\d+) and run `pulumi up --refresh`")
+_SKIP = re.compile(r"To update the other nodes first, add (.+?) to rollout.skipNodes")
 _NO_SERVER = re.compile(f"{NO_STOCK}|{LIMIT}|sold out")
 _REVERT_FIRST = "If a setting is the cause, revert it. Otherwise"
 _OLD_NUMBER = "If the cluster has never started, either restore the previous node count"
@@ -106,6 +107,10 @@ def come_back(life: "Life", wish: Wish) -> bool:
             # Such an error asks to repair a node and to run `up` again.
             is_new = (said := str(run.failures)) not in followed
             followed.add(said)
+            if not is_new and (skip := _SKIP.search(said)) and skip[0] not in followed:
+                followed.add(skip[0])
+                life.up(replace(wish, skip=wish.skip | set(skip[1].split(", "))))
+                continue
             assert _end_outage(life) or is_new, f"up does not converge, and has no advice: {said}"
         elif not has_looked and (_end_outage(life) or missing(life) or not life.world.has_cilium):
             # A run without changes queries no node, so only a refresh detects changes outside of
