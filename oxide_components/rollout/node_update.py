@@ -83,9 +83,12 @@ def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
         # may have created the server before the user changed the system extensions.
         return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
     attempted = replace(wanted, config=unpack(had.machine_configuration))
+    # A repair may have installed a schematic that this resource has never recorded.
+    declared = news.run.cluster(news.cluster_name).wanted.get(news.node_name)
+    is_uncertain = bool(had.boots_other or (had.pending and declared and declared.needs_schematic))
     return replace(
         wanted,
-        needs_schematic=had.schematic_id != news.schematic_id or bool(had.boots_other),
+        needs_schematic=had.schematic_id != news.schematic_id or is_uncertain,
         is_held=bool(news.held),
         has_changed=bool(had.pending) and digest(attempted) != digest(wanted),
         is_unfinished=wanted.is_unfinished or bool(had.pending),
