@@ -260,6 +260,10 @@ class Life:
             return False
         if self.world.nodes.keys() - nodes.keys() and self._has_no_place(wish):
             return False
+        staying = {name for name in nodes if pool_of(name) == "cp"}
+        if staying <= set(replace) and len(self.world.voters()) > len(staying):
+            # The other control planes cannot be removed while the only remaining one is replaced.
+            return False
         changes = {n for n in self._concerned(wish) | set(replace) if n in nodes} - wish.skip
         pools = {pool_of(name) for name in changes}
         for server in self.broken():
