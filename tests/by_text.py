@@ -6,7 +6,7 @@ from functools import cache
 from types import SimpleNamespace
 from typing import Any, get_type_hints
 
-from oxide_components import plugin
+from oxide_components import resource_types
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import dump, load
 from oxide_components.engine.run import Run
@@ -113,5 +113,5 @@ class ByText:
         return SimpleNamespace(id=found.id, outs=self._outs(news, found))
 
 
-LIFE_CYCLES = {kind: ByText(one) for kind, one in plugin.LIFE_CYCLES.items()}
+LIFE_CYCLES = {kind: ByText(one) for kind, one in resource_types.LIFE_CYCLES.items()}
 """Life cycles by the type of their resources."""

@@ -18,7 +18,7 @@ from pulumi.runtime.rpc import UNKNOWN
 import oxide_components
 from oxide_components.engine.properties import SECRET, load
 from oxide_components.engine.resource import Resource
-from oxide_components.plugin import LIFE_CYCLES, RESOURCES
+from oxide_components.resource_types import LIFE_CYCLES, RESOURCES
 from tests.by_text import whole
 from tests.certificates import kubeconfig
 

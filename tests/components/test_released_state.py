@@ -14,7 +14,7 @@ import pytest
 
 from oxide_components import Cluster, WorkerPool
 from oxide_components.cluster import identity
-from oxide_components.plugin import RESOURCES
+from oxide_components.resource_types import RESOURCES
 from tests.recorded import cluster, merged, missing, shape
 from tests.released import MOVED_TO_NODE, VERSIONS, golden
 

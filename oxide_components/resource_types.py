@@ -1,0 +1,52 @@
+"""Lists the resource types that Oxide's provider plugin implements."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from .addons import cloud_nodes, gateway_api, random_secrets, release_drift
+from .cluster import identity, running_versions
+from .engine.life_cycle import LifeCycle
+from .engine.resource import Resource
+from .hetzner import deletion, server_types, ssh_key, talos_image
+from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
+from .rollout import autoscaled_pool, kubernetes_version, node, node_config, repairs
+from .rotation import authorities, rotation_pass
+from .teardown import cloud_cleanup, destroy_guard
+
+RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
+    api_gate.ApiGate,
+    authorities.Authorities,
+    autoscaled_pool.AutoscaledPool,
+    bootstrap.Bootstrap,
+    cloud_cleanup.CloudCleanup,
+    cloud_nodes.CloudNodes,
+    config_check.ConfigCheck,
+    deletion.Deletion,
+    destroy_guard.DestroyGuard,
+    gateway_api.GatewayApi,
+    identity.ClusterIdentity,
+    kubernetes_version.KubernetesVersion,
+    node.Node,
+    node_config.NodeConfig,
+    random_secrets.IpsecKey,
+    random_secrets.Passphrase,
+    repairs.Repairs,
+    release_drift.ReleaseDrift,
+    replaced_workers.ReplacedWorkers,
+    roster.Roster,
+    rotation_pass.RotationPass,
+    server_types.ServerTypes,
+    running_kubernetes.RunningKubernetes,
+    running_versions.RunningVersions,
+    ssh_key.SshKey,
+    talos_image.TalosImage,
+)
+"""All resource types that the plugin implements."""
+
+LIFE_CYCLES: Final[Mapping[str, LifeCycle[Any]]] = {
+    resource.type_token: resource.life_cycle() for resource in RESOURCES
+}
+"""
+The handler that implements create, update, delete and the other provider operations of each
+resource type, by Pulumi type token.
+"""
