@@ -17,18 +17,17 @@ import asyncio
 import json
 import os
 import signal
-from collections.abc import Mapping
+from collections.abc import Callable
 from typing import Any, Final
 
 import grpc
 from pulumi.provider import Provider
 from pulumi.runtime.proto import provider_pb2_grpc
 
-from .engine.life_cycle import LifeCycle
+from .engine.life_cycle import LifeCycles
 from .engine.progress import report_to
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
-from .resource_types import LIFE_CYCLES
 
 VERSION: Final = "0.4.0"
 
@@ -71,7 +70,19 @@ class Components(Provider):
         return construct(name, resource_type, inputs, options)
 
 
-def main(life_cycles: Mapping[str, LifeCycle[Any]] = LIFE_CYCLES) -> None:
+def own_life_cycles() -> LifeCycles:
+    """
+    Import and return the handlers of Oxide's resource types.
+
+    The import is half of the plugin's start time. It is deferred because the engine starts no other
+    plugin until this one has responded.
+    """
+    from .resource_types import LIFE_CYCLES
+
+    return LIFE_CYCLES
+
+
+def main(life_cycles: Callable[[], LifeCycles] = own_life_cycles) -> None:
     """
     Run the plugin's gRPC server until the Pulumi engine exits.
 
@@ -88,7 +99,7 @@ def main(life_cycles: Mapping[str, LifeCycle[Any]] = LIFE_CYCLES) -> None:
     asyncio.run(_serve(engine, life_cycles))
 
 
-async def _serve(engine: str, life_cycles: Mapping[str, LifeCycle[Any]]) -> None:
+async def _serve(engine: str, life_cycles: Callable[[], LifeCycles]) -> None:
     server = grpc.aio.server(options=_GRPC_OPTIONS)
     servicer = Servicer(life_cycles, Components(), engine)
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)

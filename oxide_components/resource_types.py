@@ -1,11 +1,10 @@
 """Lists the resource types that Oxide's provider plugin implements."""
 
-from collections.abc import Mapping
 from typing import Any, Final
 
 from .addons import cloud_nodes, gateway_api, random_secrets, release_drift
 from .cluster import identity, running_versions
-from .engine.life_cycle import LifeCycle
+from .engine.life_cycle import LifeCycles
 from .engine.resource import Resource
 from .hetzner import deletion, server_types, ssh_key, talos_image
 from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
@@ -43,7 +42,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
 )
 """All resource types that the plugin implements."""
 
-LIFE_CYCLES: Final[Mapping[str, LifeCycle[Any]]] = {
+LIFE_CYCLES: Final[LifeCycles] = {
     resource.type_token: resource.life_cycle() for resource in RESOURCES
 }
 """

@@ -8,15 +8,17 @@ cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from oxide_components.engine.properties import record
 from oxide_components.facts.hetzner_limits import Architecture
 from oxide_components.facts.kubernetes_labels import argument_entries
 from oxide_components.formats.paths import as_text, find, value_at
-from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.config_diff import documents_by_name, taints_of
+
+if TYPE_CHECKING:
+    from oxide_components.settings.cluster_config import ClusterConfig
+    from oxide_components.settings.schema.settings import WorkerPoolConfig
 
 ARCHITECTURES: Final[Mapping[Architecture, str]] = {"x86": "amd64", "arm": "arm64"}
 """Maps Hetzner's architecture names to those of Go and Kubernetes."""
@@ -60,7 +62,7 @@ class ExpectedNode:
 
 
 def expected_node(
-    config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str
+    config: "ClusterConfig", pool: "WorkerPoolConfig", machine_config: str
 ) -> dict[str, Any]:
     """Return the labels and taints of a pool's new nodes, as a serialized `ExpectedNode`."""
     taints = taints_of(machine_config)
@@ -70,7 +72,9 @@ def expected_node(
     }
 
 
-def _labels(config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str) -> dict[str, str]:
+def _labels(
+    config: "ClusterConfig", pool: "WorkerPoolConfig", machine_config: str
+) -> dict[str, str]:
     architecture = ARCHITECTURES[pool.architecture]
     found = {
         # Set by the kubelet. Kubernetes adds the beta names.

@@ -6,6 +6,9 @@ from typing import Any, NotRequired, TypedDict
 import pulumi
 import pulumi_kubernetes as kubernetes
 
+# The SDK would import this module when it registers the first policy, while the whole run waits.
+import pulumi_kubernetes.meta.v1.outputs
+
 from oxide_components.addons.gateway_api import GatewayApi, GatewayApiProps, digest
 from oxide_components.addons.metadata_policy import metadata_rules
 from oxide_components.addons.objects import named, options_after

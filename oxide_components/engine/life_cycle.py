@@ -1,6 +1,6 @@
 """Defines the base class of the lifecycle (CRUD) handlers of Oxide's custom resources."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar, Generic, TypeVar, get_args, get_origin
 
 from oxide_components.errors import OxideError
@@ -111,3 +111,7 @@ class LifeCycle(Generic[P]):
     def read(self, props: P) -> P:
         """Return the properties to save after a refresh."""
         return props
+
+
+LifeCycles = Mapping[str, LifeCycle[Any]]
+"""The handler of each resource type, by Pulumi type token."""

@@ -147,9 +147,14 @@ def start_plugin(name: str, *, protected: bool) -> None:
     with suppress(ImportError):
         from pulumi.runtime.sync_await import _sync_await
 
-        # Run the event loop briefly, so that the provider's registration is sent as soon as the
-        # stack has been registered.
-        _sync_await(asyncio.sleep(0.05))
+        _sync_await(_send_registrations())
+
+
+async def _send_registrations() -> None:
+    """Wait until the stack is registered, then let the SDK send the requests that waited for it."""
+    if stack := runtime.get_root_resource():
+        await stack.urn.future()
+    await asyncio.sleep(0.005)
 
 
 def with_own_provider(

@@ -3,7 +3,7 @@
 # ruff: noqa: ARG002, N802  names and parameters are the protocol's
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
@@ -18,7 +18,7 @@ from pulumi.runtime.proto import provider_pb2, status_pb2
 from oxide_components.errors import OxideError
 from oxide_components.private_names import require
 
-from .life_cycle import LifeCycle, P, UnfinishedError
+from .life_cycle import LifeCycle, LifeCycles, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
 from .progress import end_progress, interrupt
 from .properties import Properties, dump, load
@@ -97,11 +97,14 @@ class Servicer(ProviderServicer):
 
     def __init__(
         self,
-        life_cycles: Mapping[str, LifeCycle[Any]],
+        life_cycles: Callable[[], LifeCycles],
         components: Provider,
         engine: str,
     ) -> None:
-        """Set up the service. `engine` is the engine's host and port."""
+        """
+        Set up the service. `life_cycles` returns the handlers, and may be slow on its first call.
+        `engine` is the engine's host and port.
+        """
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
         self._version = installed_version(components.version or "")
@@ -128,6 +131,8 @@ class Servicer(ProviderServicer):
         self._run = Run(account=configured_account(values))
         if values.get(PROTECTED):
             explain_protection()
+        # Load the handlers now. The engine starts other plugins while it waits for this response.
+        self._life_cycles()
         return proto.ConfigureResponse(
             acceptSecrets=not values.get(FOR_RESOURCES), supportsPreview=True
         )
@@ -218,9 +223,9 @@ class Servicer(ProviderServicer):
 
     def _life_cycle(self, request: Any) -> LifeCycle[Any]:
         kind = getattr(request, "tok", "") or request.urn.split("::")[2].rpartition("$")[2]
-        if kind not in self._life_cycles:
+        if (life_cycle := self._life_cycles().get(kind)) is None:
             raise OxideError(f"{kind} is not a resource type of this version of the plugin")
-        return self._life_cycles[kind]
+        return life_cycle
 
     def _both(self, life_cycle: LifeCycle[P], request: Any) -> tuple[P, P]:
         """Return the old and the new properties of a request."""

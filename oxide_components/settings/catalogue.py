@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Network
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from hcloud import Client
 
@@ -18,7 +18,9 @@ from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN_DATA, 
 
 from .groups import groups, server_names
 from .schema.invalid_values import known
-from .schema.settings import Settings
+
+if TYPE_CHECKING:
+    from .schema.settings import Settings
 
 TIMEOUT = 10.0
 """The total timeout in seconds for all Hetzner API requests of one `Hetzner.look` call."""
@@ -146,7 +148,7 @@ class Catalogue:
 class Hetzner(Account):
     """A Hetzner account against which the settings are validated."""
 
-    def look(self, settings: Settings) -> Catalogue | None:
+    def look(self, settings: "Settings") -> Catalogue | None:
         """
         Query Hetzner for the server types, locations and resources needed to validate `settings`.
 
@@ -159,7 +161,7 @@ class Hetzner(Account):
         return _look(client, settings)
 
 
-def _look(client: Client, settings: Settings) -> Catalogue:
+def _look(client: Client, settings: "Settings") -> Catalogue:
     cluster = known(lambda: settings.cluster_name, "")
     own: frozenset[str] = known(lambda: server_names(settings), frozenset[str]())
     has_balancer = known(lambda: settings.api.load_balancer != "none", False)
@@ -231,7 +233,7 @@ def catalogue_of(server_types: Sequence[Any]) -> Catalogue:
     )
 
 
-def _has_orders(settings: Settings, nodes: Mapping[str, Any]) -> bool:
+def _has_orders(settings: "Settings", nodes: Mapping[str, Any]) -> bool:
     for _, pool, names, *_ in groups(settings):
         types = (pool.server_type, *pool.fallback_types)
         if any(name not in nodes or nodes[name].server_type.name not in types for name in names):

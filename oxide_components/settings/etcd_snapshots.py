@@ -5,12 +5,14 @@ import os
 import re
 from contextlib import suppress
 from struct import Struct
-from typing import BinaryIO, Final, TypedDict
+from typing import TYPE_CHECKING, BinaryIO, Final, TypedDict
 from urllib.parse import unquote, urlsplit
 
 from oxide_components.formats.user_files import whole_path
 
-from .schema.settings import SnapshotBucket
+if TYPE_CHECKING:
+    from .schema.settings import SnapshotBucket
+
 
 IN_STORAGE: Final = "s3://"
 """The prefix of a snapshot's S3 URL."""
@@ -65,7 +67,7 @@ class Bucket(TypedDict):
     """The public age key with which uploads are encrypted. Empty for no encryption."""
 
 
-def bucket_of(settings: SnapshotBucket | None, cluster_name: str = "") -> Bucket | None:
+def bucket_of(settings: "SnapshotBucket | None", cluster_name: str = "") -> Bucket | None:
     """
     Convert the `backup.bucket` settings to a `Bucket`, which can be passed to a resource.
 
@@ -86,7 +88,7 @@ def bucket_of(settings: SnapshotBucket | None, cluster_name: str = "") -> Bucket
     )
 
 
-def snapshot_source(text: str, bucket: SnapshotBucket | None) -> str:
+def snapshot_source(text: str, bucket: "SnapshotBucket | None") -> str:
     """
     Normalize `backup.restoreFrom` to a local path or to `s3://BUCKET/KEY`.
 

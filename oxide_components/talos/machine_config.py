@@ -7,7 +7,7 @@ because Talos rejects JSON patches for a config with several documents.
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, NotRequired
+from typing import TYPE_CHECKING, Any, NotRequired
 
 import pulumi
 
@@ -19,7 +19,9 @@ from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET, POOL_NODE_
 from oxide_components.facts.ports import KUBEPRISM_PORT, KUBERNETES_API_PORT
 from oxide_components.formats import go_yaml
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
-from oxide_components.settings.schema.settings import Settings
+
+if TYPE_CHECKING:
+    from oxide_components.settings.schema.settings import Settings
 
 Document = dict[str, Any]
 
@@ -82,7 +84,7 @@ class ClusterFacts(Ranges):
     """Trim the filesystems once a week. Needs Talos 1.14. Default: false."""
 
 
-def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFacts:
+def facts_of(settings: "Settings", talos_version: pulumi.Input[str]) -> ClusterFacts:
     """Return the cluster-wide values for machine configs, computed from a stack's settings."""
     plan = settings.address_plan
     addresses = plan.control_plane_addresses(settings.control_planes)

@@ -77,7 +77,7 @@ class Version(LifeCycle[ThingProps]):
 class Newest(LifeCycle[ThingProps]):
     reads_inputs = True
 
-plugin.main({
+plugin.main(lambda: {
     "toy:index:Thing": Thing(),
     "toy:index:Node": Node(),
     "toy:index:Gate": Gate(),
@@ -264,15 +264,22 @@ def test_every_resource_of_ours_is_served() -> None:
     assert "oxide:index:Node" in LIFE_CYCLES
 
 
-def test_the_plugin_starts_without_the_sdks_that_only_programs_use() -> None:
-    program = "import sys, oxide_components.plugin; print(*sys.modules)"
-    done = subprocess.run(
-        [sys.executable, "-c", program], check=True, capture_output=True, text=True
-    )
+def _imported_by(module: str) -> list[str]:
+    program = f"import sys, oxide_components.{module}; print(*sys.modules)"
+    return subprocess.check_output([sys.executable, "-c", program], text=True).split()
 
-    assert {"pulumi_hcloud", "pulumi_kubernetes", "pulumiverse_talos"}.isdisjoint(
-        done.stdout.split()
-    )
+
+def test_the_plugin_responds_before_it_imports_its_handlers() -> None:
+    assert {"hcloud", "oxide_components.resource_types"}.isdisjoint(_imported_by("plugin"))
+
+
+def test_the_plugin_runs_without_the_sdks_that_only_programs_use() -> None:
+    sdks = {"pulumi_hcloud", "pulumi_kubernetes", "pulumiverse_talos"}
+    assert sdks.isdisjoint(_imported_by("resource_types"))
+
+
+def test_the_plugin_runs_without_the_declarations_of_the_settings() -> None:
+    assert "oxide_components.settings.schema.settings" not in _imported_by("resource_types")
 
 
 _WITH_TALOSCTL = """

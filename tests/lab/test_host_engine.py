@@ -66,7 +66,7 @@ class Thing(LifeCycle[ThingProps]):
             wait_until("the thing", props.urn, 60, lambda: "it is slow", interval=0.1)
         return props
 
-plugin.main({"toy:index:Thing": Thing()})
+plugin.main(lambda: {"toy:index:Thing": Thing()})
 """
 
 Pulumi = Callable[..., Any]

@@ -45,7 +45,7 @@ def test_a_provider_server_without_its_internals_is_named(
 ) -> None:
     monkeypatch.delattr(ProviderServicer, name)
     context = AsyncMock()
-    servicer = Servicer({}, plugin.Components(), "127.0.0.1:1")
+    servicer = Servicer(dict, plugin.Components(), "127.0.0.1:1")
 
     asyncio.run(servicer.Construct(None, context))
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Network, ip_network
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from oxide_components.errors import WARNING, Problem, show
 from oxide_components.facts import firewall_rules, hetzner_limits
@@ -19,14 +19,16 @@ from oxide_components.facts.firewall_rules import (
 )
 from oxide_components.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
-from oxide_components.settings.schema.settings import ExtraRule, Role, Settings
+
+if TYPE_CHECKING:
+    from oxide_components.settings.schema.settings import ExtraRule, Role, Settings
 
 _KEY: Final = "firewall.rules"
 _EXAMPLE: Final = "192.0.2.255/32"
 _PRIVATE: Final = (*RFC1918, IPv4Network("100.64.0.0/10"))
 
 
-def admin_problems(settings: Settings) -> Iterator[Problem]:
+def admin_problems(settings: "Settings") -> Iterator[Problem]:
     if settings.admin_cidrs is not None:
         yield from admin_cidr_problems(
             # Replace `current` with an example IPv4 address, so that the other entries keep their
@@ -38,7 +40,7 @@ def admin_problems(settings: Settings) -> Iterator[Problem]:
         )
 
 
-def opening_problems(settings: Settings) -> Iterator[Problem]:
+def opening_problems(settings: "Settings") -> Iterator[Problem]:
     rules, ports = settings.firewall.rules, settings.firewall.worker_ports
     yield from rule_problems(rules)
     admins: tuple[str, ...] = ()
@@ -116,13 +118,13 @@ def _range_problems(setting: str, cidrs: Sequence[object]) -> Iterator[Problem]:
 
 
 @check
-def rule_problems(rules: Sequence[ExtraRule]) -> Iterator[Problem]:
+def rule_problems(rules: Sequence["ExtraRule"]) -> Iterator[Problem]:
     """Yield the errors of each of the user's firewall rules, checked on its own."""
     for index, extra in enumerate(rules):
         yield from _entry_problems(f"{_KEY}[{index}]", extra)
 
 
-def valid_rules(rules: Sequence[ExtraRule], role: Role) -> tuple[Rule, ...]:
+def valid_rules(rules: Sequence["ExtraRule"], role: "Role") -> tuple[Rule, ...]:
     """
     Return the user's firewall rules for control planes or for workers.
 
@@ -140,7 +142,7 @@ def valid_rules(rules: Sequence[ExtraRule], role: Role) -> tuple[Rule, ...]:
 
 
 @check
-def _entry_problems(path: str, extra: ExtraRule) -> Iterator[Problem]:
+def _entry_problems(path: str, extra: "ExtraRule") -> Iterator[Problem]:
     if len(extra.description) > (most := hetzner_limits.MAX_RULE_DESCRIPTION):
         reason = f"is longer than {most} characters"
         yield Problem(f"{path}.description", show(extra.description), reason, "shorten it")
@@ -165,10 +167,10 @@ def _entry_problems(path: str, extra: ExtraRule) -> Iterator[Problem]:
 
 
 def firewall_problems(
-    role: Role,
+    role: "Role",
     admin_cidrs: Sequence[str],
     ports: Mapping[str, int],
-    extra: Sequence[ExtraRule],
+    extra: Sequence["ExtraRule"],
     *,
     allow_public: bool,
 ) -> Iterator[Problem]:
@@ -242,7 +244,7 @@ def _duplicates(own: Sequence[Rule], opened: Mapping[str, Rule]) -> Iterator[Pro
             yield Problem(key, value, reason, "remove one of them")
 
 
-def too_many(role: Role, rules: Sequence[Rule], setting: str = _KEY) -> Iterator[Problem]:
+def too_many(role: "Role", rules: Sequence[Rule], setting: str = _KEY) -> Iterator[Problem]:
     """Yield errors if a firewall's rules, including Oxide's own, exceed Hetzner's limits."""
     if len(rules) > (most := hetzner_limits.MAX_RULES_PER_FIREWALL):
         reason = (

@@ -9,7 +9,7 @@ does not have it yet.
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
 from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
@@ -17,9 +17,11 @@ from oxide_components.facts.naming import LABEL_CLUSTER
 from oxide_components.formats.paths import as_text, find, value_at
 from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.schema.charts import CiliumModes
-from oxide_components.settings.schema.settings import Settings
 
 from .cilium_conflicts import agent_options, doubtful_values, startup_conflicts
+
+if TYPE_CHECKING:
+    from oxide_components.settings.schema.settings import Settings
 
 
 class _Harm(NamedTuple):
@@ -205,7 +207,7 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
         yield Problem(at, show(value), reason, harm.fix)
 
 
-def own_cilium_values(settings: Settings) -> dict[str, Any]:
+def own_cilium_values(settings: "Settings") -> dict[str, Any]:
     """
     Return Oxide's own Helm values for Cilium, without the user's values.
 
@@ -220,7 +222,7 @@ def own_cilium_values(settings: Settings) -> dict[str, Any]:
     )
 
 
-def cilium_agent_problems(settings: Settings) -> Iterator[Problem]:
+def cilium_agent_problems(settings: "Settings") -> Iterator[Problem]:
     """Yield problems for values that stop Cilium's agents or do not fit the nodes' network."""
     cilium = settings.cilium
     if any(contradictions(cilium.values, cilium)):

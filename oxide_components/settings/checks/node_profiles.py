@@ -8,16 +8,19 @@ one that the running cluster already has.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from oxide_components.facts.firewall_rules import Rule
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.formats.secret_patches import SecretPatch
 from oxide_components.settings.cilium_values import merge
-from oxide_components.settings.schema.settings import Role, Settings
 
 from .cilium_conflicts import Agent
 from .firewall import valid_rules
 from .helm_values import own_cilium_values
+
+if TYPE_CHECKING:
+    from oxide_components.settings.schema.settings import Role, Settings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -87,7 +90,7 @@ def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -
     ]
 
 
-def node_profiles(settings: Settings) -> list[NodeProfile]:
+def node_profiles(settings: "Settings") -> list[NodeProfile]:
     """Return the profiles of the control planes and of each pool that can have nodes."""
     lists, network = settings.talos.patches, settings.network
     common = named_patches("talos.patches.all", lists.all)

@@ -1,16 +1,18 @@
 """Runs the checks that need all patches and firewall rules of a node together."""
 
 from collections.abc import Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from oxide_components.errors import WARNING, Problem
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL
 from oxide_components.facts.versions import parse_talos
-from oxide_components.settings.schema.settings import Settings
 
 from .combined_patches import documents_of, startup_problems
 from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
+
+if TYPE_CHECKING:
+    from oxide_components.settings.schema.settings import Settings
 
 _WITHOUT_DEFAULTS: Final = "cluster: {apiServer: {admissionControl: {$patch: delete}}}"
 """
@@ -50,7 +52,7 @@ def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Proble
     yield from (problem for problem in problems if problem.level != WARNING)
 
 
-def node_problems(settings: Settings) -> Iterator[Problem]:
+def node_problems(settings: "Settings") -> Iterator[Problem]:
     """
     Yield the problems of the combined patches and firewall rules of the control planes and of each
     pool.

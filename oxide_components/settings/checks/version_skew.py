@@ -1,12 +1,14 @@
 """Validates that the versions of Talos, Kubernetes and Cilium are compatible."""
 
 from collections.abc import Collection, Iterable, Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from oxide_components.errors import Problem
 from oxide_components.facts import versions
 from oxide_components.facts.versions import CILIUM_KUBERNETES, TALOS_KUBERNETES, Minor, Version
-from oxide_components.settings.schema.settings import Settings
+
+if TYPE_CHECKING:
+    from oxide_components.settings.schema.settings import Settings
 
 UNTESTED: Final = "rollout.untestedVersions"
 """
@@ -22,7 +24,7 @@ knows.
 """
 
 
-def version_problems(settings: Settings) -> Iterator[Problem]:
+def version_problems(settings: "Settings") -> Iterator[Problem]:
     """
     Yield errors if the Talos, Kubernetes and Cilium versions in the settings are incompatible.
 
