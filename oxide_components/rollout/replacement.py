@@ -19,7 +19,7 @@ from oxide_components.nodes.rebuild import erasable, rebuild, refuse_rebuild, ta
 from oxide_components.talos.talosctl import Talosctl
 
 from .changing_node import ChangingNode
-from .mark import Mark, digest, mark_of, set_mark
+from .mark import Mark, digest, mark_of
 from .node_props import NodeProps
 from .turn import History, Turn
 
@@ -117,13 +117,11 @@ class Replacement:
         # be sold out.
         wanted = replace(self._wanted, server_type=server.server_type.name)
         history = History(config=unpack(self._props.machine_configuration), has_old_taints=True)
+        recorded = replace(wanted, config=history.config, talos_version=self._props.talos_version)
+        # If the node gets a config or Talos version that the Pulumi state does not record, keep its
+        # annotation to force an update. If the user reverts the settings to match the state,
+        # `pulumi up` would otherwise see no change.
+        node.keeps_mark = digest(recorded) != digest(wanted)
         node.wait_booted()
         Turn(node, wanted, history).take()
         node.finish()
-        recorded = replace(wanted, config=history.config, talos_version=self._props.talos_version)
-        if digest(recorded) != digest(wanted):
-            # The node now has a config or Talos version that the Pulumi state does not record.
-            # Annotate the node to force an update: if the user reverts the settings to match the
-            # state, `pulumi up` would otherwise see no change.
-            mark = Mark(server=self._props.server_id, wanted=digest(wanted))
-            set_mark(node.api, node.name, mark)

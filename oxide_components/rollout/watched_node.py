@@ -77,6 +77,8 @@ class WatchedNode(ClusterNode):
         The boot ID that was last read from Talos. The node counts as healthy only once its Node
         object shows the same ID.
         """
+        self.keeps_mark = False
+        """Whether `finish` leaves the `oxide/change` annotation for a later run to remove."""
         self._sign_of_life: Callable[[], str | None] | None = None
 
     def server(self) -> BoundServer | None:
@@ -203,7 +205,7 @@ class WatchedNode(ClusterNode):
 
         self._wait(reason)
         self.put_back()
-        if node and node.change:
+        if node and node.change and not self.keeps_mark:
             set_mark(self.api, self.name, None)
 
     def wait_until_back(self) -> None:
