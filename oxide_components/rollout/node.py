@@ -123,9 +123,14 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             if node and node.talos_version:
                 props = replace(props, talos_version=node.talos_version)
         recorded = replace(props.wanted, config=unpack(props.machine_configuration))
+        has_changed = observed.server_type not in (None, props.server_type)
         with suppress(OxideError):
             if observed.config and (not recorded.config or config_changes(observed, recorded)):
                 props = replace(props, machine_configuration=pack(observed.config))
+                has_changed |= bool(recorded.config)
+        if has_changed and observed.is_registered is None:
+            # A killed run may have made the change. Only the Node object shows whether it finished.
+            props = replace(props, pending=True)
         return replace(props, server_type=observed.server_type or props.server_type)
 
 
