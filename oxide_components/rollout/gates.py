@@ -8,6 +8,7 @@ Oxide checks only that restarting it cannot make etcd lose quorum (`Gate.before_
 
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import POOL_NODE_LABEL
@@ -81,7 +82,10 @@ class Gate:
             return self._quorum_reason(relied_on) if (goes_down or is_at_risk) and others else None
 
         def cause() -> str:
-            return next(filter(None, map(self._cause, relied_on)), "") if timeout else ""
+            if not timeout:
+                return ""
+            gone = self._gone_reason([node.name for node in relied_on])
+            return gone or next(filter(None, map(self._cause, relied_on)), "")
 
         what = f"the other control planes before {name}" if name else "the control planes"
         wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
@@ -115,7 +119,8 @@ class Gate:
             return f"etcd on {serving[0]} does not report its status" if serving else None
 
         if others:
-            wait_for(f"etcd's quorum without {name}", self._urn, GATE_TIMEOUT, reason)
+            cause = partial(self._gone_reason, [node.name for node in others])
+            wait_for(f"etcd's quorum without {name}", self._urn, GATE_TIMEOUT, reason, cause=cause)
 
     def before_worker(
         self,

@@ -30,6 +30,7 @@ from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.nodes.health import Health
 from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.reaching import fresh_kubeconfig
 from oxide_components.talos import etcd
@@ -65,11 +66,9 @@ class RepairsProps(ChangeInputs):
     change to a server type that does not boot.
     """
     pending: bool | None = None
-    """Whether a repair of a control plane has failed."""
-    may_be_down: bool | None = None
     """
-    Output: whether a control plane was down and was not repaired, for example because it was
-    unreachable. Later runs then check the control planes, and try again if one is still down.
+    Output: whether a control plane may still be down, for example because its repair failed or it
+    was unreachable. Later runs then check the control planes, and try again if one is down.
     """
     changed: Sequence[str] | None = None
     """
@@ -110,9 +109,9 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         news.run.cluster(olds.cluster_name).repair_ids.update(olds.repair_ids or {})
         # Also run repairs if control planes are about to be removed. A control plane that has gone
         # down since the last run would otherwise block the removal forever.
-        if olds.pending or news.removed or olds.wanted != news.wanted:
+        if news.removed or olds.wanted != news.wanted:
             return True
-        return bool(olds.may_be_down) and news.run.has_program and not _are_ready(olds)
+        return bool(olds.pending) and news.run.has_program and _may_be_down(olds)
 
     def create(self, props: RepairsProps) -> RepairsProps:
         return self.update(props, props)
@@ -124,7 +123,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         If a repair fails, this update still succeeds. The error is reported later in the run, by
         the `Node` resource of the affected node.
         """
-        is_done, may_be_down, kubeconfig = True, True, olds.last_kubeconfig
+        is_done, kubeconfig = False, olds.last_kubeconfig
         wanted = news.run.cluster(news.cluster_name).wanted
         for name in wanted.keys() & set(olds.changed or ()):
             wanted[name] = replace(wanted[name], has_changed=True)
@@ -143,8 +142,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
                     return _recorded(news, kubeconfig, is_done=True)
                 if kubeconfig:
                     cluster = replace(news, kubeconfig=kubeconfig)
-                    repair = _Repair(talosctl, cluster, servers, is_first=True)
-                    is_done, may_be_down = repair.run(news.nodes), repair.left_control_plane_down
+                    is_done = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
         except OxideError as error:
             if is_interrupted():
                 changed = [
@@ -152,20 +150,23 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
                 ]
                 left = _recorded(replace(news, changed=changed or None), kubeconfig, is_done=False)
                 raise UnfinishedError(str(error), left) from None
-        news = replace(news, may_be_down=may_be_down or None)
         return _recorded(news, kubeconfig, is_done=is_done)
 
 
-def _are_ready(props: RepairsProps) -> bool:
-    """Return whether Kubernetes reports all control planes as Ready, except the skipped ones."""
+def _may_be_down(props: RepairsProps) -> bool:
+    """Return whether any control plane that is not skipped is down or unreachable."""
     names = set(props.nodes) - set(props.skip_nodes)
     if not (ways := [one for one in props.control_planes if one.name in names]):
-        return True
+        return False
     with suppress(OxideError), Talosctl(props.talosconfig) as talosctl:
         kubeconfig = fresh_kubeconfig(talosctl, ways, props.cluster_name, LOOK_UP_TIMEOUT)
-        nodes = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT).list_nodes()
-        return {one.name for one in ways} <= {node.name for node in nodes if node.is_ready}
-    return False
+        api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+        health, listed = Health(talosctl, api, ways), {one.name: one for one in api.list_nodes()}
+        found = (Observed(name=one.name, is_control_plane=True) for one in ways)
+        return any(
+            one.with_node(listed.get(one.name)).with_control_plane(health).is_down for one in found
+        )
+    return True
 
 
 def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
@@ -297,13 +298,13 @@ class _Repair:
         self._run = cluster.run.cluster(cluster.cluster_name)
         self._cluster = cluster
         self._failed: set[str] = set()
-        self.left_control_plane_down = False
+        self._left_control_plane_down = False
         """Whether a control plane was not known to be healthy, and was not repaired."""
 
     def run(self, names: Sequence[str]) -> bool:
         """
-        Repair each of the named nodes that is down. Return False if the repair of a control plane
-        failed.
+        Repair each of the named nodes that is down. Return False if a control plane may still be
+        down.
         """
         left_out = {*self._cluster.skip_nodes}
         wanted = [
@@ -315,7 +316,7 @@ class _Repair:
         control_planes = [one for one in wanted if one.role == ROLE_CONTROL_PLANE]
         if self._repair(control_planes):
             self._repair([one for one in control_planes if one.name not in self._run.repaired])
-        is_done = not self._failed
+        is_done = not (self._failed or self._left_control_plane_down)
         self._repair([one for one in wanted if one not in control_planes])
         return is_done
 
@@ -335,11 +336,12 @@ class _Repair:
         found = [self._observe(one, listed) for one in group]
         repaired = []
         is_cut_off = listed is None and not any(one.observed.is_voting for one in found)
+        needs_members = any(one.observed.is_voting and one.observed.is_down for one in found)
         # Start with the nodes whose etcd member is unhealthy. A node with a healthy member can be
         # restarted without losing quorum only once the other members have recovered.
         for turn in sorted(found, key=lambda one: bool(one.observed.is_voting)):
             with self._attempt(turn.node) as is_free:
-                if is_free and self._change(turn):
+                if is_free and self._change(turn, revives=needs_members or not self._is_first):
                     repaired.append(turn.node)
             if turn.node.was_awaited and is_cut_off and not repaired:
                 # No node responds, even after a restart, so the firewall may be the cause.
@@ -347,7 +349,7 @@ class _Repair:
             if turn.node.was_awaited and turn.node.next_mark:
                 # Stop: the change left this node unable to boot, and could do the same to others.
                 break
-        self.left_control_plane_down |= any(
+        self._left_control_plane_down |= any(
             one.node.is_control_plane
             and one.node.name not in self._run.repaired
             and (listed is None or one.observed.is_down)
@@ -385,8 +387,13 @@ class _Repair:
         turn.observed = found.with_control_plane(node.health) if found.power == Power.ON else found
         return turn
 
-    def _change(self, turn: Turn) -> bool:
-        """Update the node if it is down, and return whether any step ran."""
+    def _change(self, turn: Turn, *, revives: bool) -> bool:
+        """
+        Update the node if it is down, and return whether any step ran.
+
+        Set `revives` if another node depends on this one. A control plane that is down with the
+        desired settings is then helped to rejoin now, and not by its own `Node` resource.
+        """
         node, observed = turn.node, turn.observed
         if not observed.is_down:
             if observed.node and observed.node.is_cordoned_by_oxide:
@@ -401,7 +408,7 @@ class _Repair:
             return False
         todo = [] if node.name in self._run.repaired else steps(turn.observe(), turn.wanted)
         if todo in ([], [Step.WAIT]) or not node.stays_down(turn.observed):
-            if not self._is_first and node.is_control_plane:
+            if revives and node.is_control_plane:
                 node.revive(turn.observed)
             return False
         self._run.repaired.add(node.name)

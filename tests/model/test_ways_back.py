@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from oxide_components.rollout.changing_node import ChangingNode
+
 from .advice import advice_in
 from .cloud import GROUP
 from .flaws import BAD, Flaw
@@ -11,6 +13,7 @@ from .life import Life, Trouble, interrupt_at
 from .machine_config_text import kubelet_version
 from .stock import Stock
 from .wish import Pool, Wish
+from .world import KilledError
 
 SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
 WITH_POOL = replace(SINGLE, pools={"worker": Pool(count=1), "a": Pool(count=2)})
@@ -421,3 +424,51 @@ def test_a_control_plane_that_was_unreachable_during_the_revert_is_repaired_late
     life.world.sleep(100)
 
     _reverts(life, SINGLE)
+
+
+def test_a_replacement_whose_upgrade_fails_is_reverted_without_a_refresh() -> None:
+    life = _started(THREE, Flaw("talos", "upgrade"))
+    assert not life.up(replace(THREE, talos=BAD)).ok
+    assert "has rolled back" in life.replace_node("demo-cp-3").text
+
+    _reverts(life, THREE)
+
+
+def test_a_repair_that_failed_is_not_repeated_once_the_control_planes_are_healthy() -> None:
+    life = Life(31561)
+    life.world.flaws.append(Flaw("type", "etcd", "demo-cp-3"))
+    assert not life.up(replace(THREE, control_plane_type=BAD)).ok
+    assert not life.up(replace(WITH_POOL, control_planes=3, control_plane_type=BAD)).ok
+    life.world.server_named("demo-cp-2").dead = True
+
+    _reverts(life, THREE)
+
+
+def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    life, changed = _started(SINGLE), replace(SINGLE, etcd_argument=1)
+
+    def killed(_node: ChangingNode) -> None:
+        raise KilledError
+
+    with monkeypatch.context() as patched:
+        patched.setattr(ChangingNode, "finish", killed)
+        assert life.up(changed).killed
+    life.world.api_refusals = 1000
+    assert life.engine.refresh().ok
+    life.world.api_refusals, life.killed = 0, False
+
+    _reverts(life, changed)
+
+
+def test_a_repair_that_needs_the_etcd_member_of_a_deleted_server_names_the_fix() -> None:
+    life = Life(30632)
+    life.world.flaws.append(Flaw("type", "kubelet", "demo-cp-1"))
+    assert not life.up(replace(THREE, control_plane_type=BAD)).ok
+    del life.world.servers[life.world.server_named("demo-cp-2").id]
+
+    assert not life.up(THREE).ok
+
+    assert "`pulumi up --refresh`" in str(life.messages)
+    life.settle()
