@@ -28,7 +28,7 @@ from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from . import departures
 from .cluster_node import ClusterNode, DrainInputs, back_on_failure
-from .conditions import wait_for_conditions
+from .conditions import UnmetConditionError, wait_for_conditions
 from .etcd_membership import Membership, power_off
 from .health import Health
 from .reaching import NEVER_UP, answering, working_api
@@ -254,13 +254,13 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
     stop = ""
 
     def leave(node: RemovedNode) -> bool:
-        if why := stop or ("the run was interrupted" if is_interrupted() else ""):
+        nonlocal stop
+        if stop := stop or _reason_to_stop(node, has_failures=bool(failures)):
             # Ignore an unreachable API here, so that it does not hide the original error.
             with suppress(ApiUnavailableError):
                 node.put_back()
-            failures.append(f"{node.name}: not tried, because {why}")
+            failures.append(f"{node.name}: not tried, because {stop}")
             return False
-        wait_for_conditions(node.api, node.cluster, node.name)
         try:
             node.leave(change)
         except OxideError as error:
@@ -277,6 +277,23 @@ def _leave_in_turn(nodes: Sequence["RemovedNode"], change: Change) -> list[str]:
         if not leave(node):
             stop = stop or f"{node.name} could not be removed"
     return failures
+
+
+def _reason_to_stop(node: "RemovedNode", *, has_failures: bool) -> str:
+    """
+    Wait for the `rollout.waitFor` conditions. Return why no further node may be removed, or "".
+
+    An unmet condition is raised, unless it has to be reported together with earlier failures.
+    """
+    if is_interrupted():
+        return "the run was interrupted"
+    try:
+        wait_for_conditions(node.api, node.cluster, node.name)
+    except UnmetConditionError as error:
+        if not has_failures:
+            raise
+        return str(error)
+    return ""
 
 
 class RemovedNode(ClusterNode):

@@ -6,6 +6,9 @@ from typing import Any
 
 import pytest
 
+from oxide_components.errors import OxideError
+from oxide_components.nodes.removal import RemovedNode
+
 from .fake_kubernetes import FakeKubernetesApi
 from .life import Life
 from .program import wanted
@@ -113,6 +116,20 @@ def test_a_timeout_names_the_object_touches_no_node_and_the_next_run_resumes(
     assert storage.world.now - start < 1200
 
     assert storage.up(CHANGES[change], []).failures == {}
+
+
+def test_a_timeout_does_not_hide_the_failed_removal_before_it(
+    storage: Storage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def leave(*_: object) -> None:
+        storage.is_faulted = True
+        raise OxideError("its drain has failed")
+
+    monkeypatch.setattr(RemovedNode, "leave", leave)
+    run = storage.up(CHANGES["removal"], [{**HEALTHY, "timeout": "10m"}])
+
+    assert "its drain has failed" in str(run.failures)
+    assert "rollout.waitFor[0] is not met after 600 s" in str(run.failures)
 
 
 def test_a_typo_is_no_success_and_does_not_take_the_whole_timeout(storage: Storage) -> None:
