@@ -52,7 +52,7 @@ def replace_node(pulumi: PulumiCli, request: Request) -> int:
     project = Project.of(props.run, props.cluster_name)
     server = project.by_node({name: props.server_id}).get(name)
     if server is None or server.status == "deleting":
-        print(f"{name} has no server. `pulumi up --refresh` creates one.", flush=True)
+        print(f"{name} has no server. Running an update with a refresh to create one.", flush=True)
         return _create_server(pulumi, request)
     if str(server.id) != props.server_id:
         raise OxideError(f"The new server of {name} has not joined yet. Run `oxide recover`")
