@@ -87,6 +87,7 @@ class NodeProps(NodeInputs):
             image_id=declared.image_id,
             config=declared.config,
             is_unfinished=declared.is_unfinished,
+            needs_schematic=declared.needs_schematic,
         )
 
 

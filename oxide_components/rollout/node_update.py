@@ -84,8 +84,7 @@ def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
         return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
     attempted = replace(wanted, config=unpack(had.machine_configuration))
     # A repair may have installed a schematic that this resource has never recorded.
-    declared = news.run.cluster(news.cluster_name).wanted.get(news.node_name)
-    is_uncertain = bool(had.boots_other or (had.pending and declared and declared.needs_schematic))
+    is_uncertain = bool(had.boots_other or (had.pending and wanted.needs_schematic))
     return replace(
         wanted,
         needs_schematic=had.schematic_id != news.schematic_id or is_uncertain,
