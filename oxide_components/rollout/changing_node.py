@@ -14,13 +14,13 @@ from oxide_components.kubernetes.places import placement
 from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.nodes.cluster_node import back_on_failure
 from oxide_components.nodes.conditions import wait_for_conditions
+from oxide_components.nodes.mark import Mark, set_mark
 from oxide_components.talos import etcd
 from oxide_components.talos.talosctl import Talosctl
 
 from . import taints
 from .gates import GATE_TIMEOUT, Gate
 from .inputs import NodeInputs
-from .mark import Mark, set_mark
 from .watched_node import WatchedNode
 
 STEP_TIMEOUT = 1800

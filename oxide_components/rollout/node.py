@@ -21,6 +21,7 @@ from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.nodes import departures
+from oxide_components.nodes.mark import mark_of
 from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.nodes.observation import Observed
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
@@ -31,7 +32,6 @@ from . import config_change, server_type
 from .announcement import Effect, announce
 from .foresight import foresee_repair, foresee_restart
 from .inputs import ChangeInputs, WantedSystem, node_inputs
-from .mark import mark_of
 from .node_props import NodeProps, needs_new_type, upgrade_text
 from .node_update import take_turn
 from .steps import config_changes

@@ -16,11 +16,11 @@ from oxide_components.engine.properties import Properties, Secret, as_resolved, 
 from oxide_components.engine.resource import Resource
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import WantedNode
+from oxide_components.nodes.mark import digest
 from oxide_components.nodes.node_info import NodeInfo
 
 from .config_change import ineffective_settings
 from .inputs import WantedSystem
-from .mark import digest
 
 
 @record

@@ -13,11 +13,11 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner.attachment import restore_missing
 from oxide_components.hetzner.project import Project
+from oxide_components.nodes.mark import digest
 from oxide_components.nodes.observation import Observed
 
 from .changing_node import ChangingNode
 from .inputs import failure
-from .mark import digest
 from .new_authorities import follow_up
 from .node_props import NodeProps, needs_new_type, upgrade_text
 from .repairs import in_turn, repair_others

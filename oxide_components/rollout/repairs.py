@@ -31,6 +31,7 @@ from oxide_components.hetzner.project import Project, public_address
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.health import Health
+from oxide_components.nodes.mark import digest, mark_of
 from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.reaching import fresh_kubeconfig
 from oxide_components.talos import etcd
@@ -38,7 +39,6 @@ from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from .changing_node import ChangingNode
 from .inputs import ChangeInputs, NodeInputs
-from .mark import digest, mark_of
 from .node_config import is_whole
 from .steps import Step, steps
 from .turn import Turn

@@ -14,12 +14,12 @@ from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner.project import remove_server
 from oxide_components.kubernetes.api import ApiUnavailableError
 from oxide_components.kubernetes.places import placement
+from oxide_components.nodes.mark import Mark, digest, mark_of
 from oxide_components.nodes.observation import Observed
 from oxide_components.nodes.rebuild import erasable, rebuild, refuse_rebuild, take_down
 from oxide_components.talos.talosctl import Talosctl
 
 from .changing_node import ChangingNode
-from .mark import Mark, digest, mark_of
 from .node_props import NodeProps
 from .turn import History, Turn
 

@@ -14,6 +14,7 @@ from oxide_components.facts.nodes import WantedNode
 from oxide_components.formats.newer_documents import unreadable_parts
 from oxide_components.hetzner.api import explained
 from oxide_components.kubernetes.places import placement
+from oxide_components.nodes.mark import Mark, digest, mark_of
 from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.rebuild import rebuild
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
@@ -24,7 +25,6 @@ from oxide_components.talos.volume_changes import encrypted_volumes, for_running
 
 from . import config_change, etcd_snapshot, server_type, taints
 from .changing_node import ChangingNode
-from .mark import Mark, digest, mark_of
 from .steps import Step, config_changes, steps
 from .talos_upgrade import System, TalosUpgrade
 

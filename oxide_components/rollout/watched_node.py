@@ -16,6 +16,7 @@ from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.nodes.health import Health
+from oxide_components.nodes.mark import set_mark
 from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos import etcd
@@ -23,7 +24,6 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
 from .inputs import NodeInputs
-from .mark import set_mark
 from .revival import Revival
 
 ANSWER_TIMEOUT = 60.0
