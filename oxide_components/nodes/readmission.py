@@ -16,6 +16,7 @@ from . import removal
 from .cluster_node import ClusterNode, DrainInputs
 from .etcd_membership import Membership
 from .health import Health
+from .mark import Mark, digest, set_mark
 from .reaching import answering, working_api
 from .rebuild import rebuild
 from .waiting import wait_for
@@ -120,6 +121,9 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
         lambda: health.unhealthy_reason(name, machine.boot_id()),
         cause=lambda: health.cause(machine),
     )
+    # The state still records the node's old config. If this run fails before the `Node` resource is
+    # updated, the annotation forces that update even after a revert of the settings.
+    set_mark(node.api, name, Mark(server=str(node.server_id()), wanted=digest(wanted)))
 
 
 def _worker_address(node: ClusterNode) -> str:
