@@ -60,7 +60,7 @@ class ClusterRun:
     repaired: set[str] = field(default_factory=set)
     """
     The names of the nodes that this run has tried to repair, by applying the new settings to them
-    before the rolling update because they were down. A run tries that only once for each node.
+    before the rolling update because they were down. A run restarts each node only once for that.
     """
     server_ids: set[str] = field(default_factory=set)
     """

@@ -13,7 +13,7 @@ for other nodes.
 import hashlib
 import threading
 import uuid
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import fields, replace
 
@@ -70,10 +70,12 @@ class RepairsProps(ChangeInputs):
     Output: whether a control plane may still be down, for example because its repair failed or it
     was unreachable. Later runs then check the control planes, and try again if one is down.
     """
-    changed: Sequence[str] | None = None
+    handled: Mapping[str, str] | None = None
     """
-    Output: the nodes whose settings had changed in a run that was interrupted during the repairs.
-    The next run needs these names, because it no longer sees the previous settings.
+    Output: for each node, a hash of the last desired state for which it needed no further repair.
+
+    If a repair fails or is interrupted, the next run learns from this hash that the node's settings
+    have changed, although it no longer sees the previous settings.
     """
     repair_ids: Mapping[str, str] | None = None
     """
@@ -123,10 +125,11 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         If a repair fails, this update still succeeds. The error is reported later in the run, by
         the `Node` resource of the affected node.
         """
-        is_done, kubeconfig = False, olds.last_kubeconfig
-        wanted = news.run.cluster(news.cluster_name).wanted
-        for name in wanted.keys() & set(olds.changed or ()):
-            wanted[name] = replace(wanted[name], has_changed=True)
+        left: Collection[str] = news.nodes
+        kubeconfig, wanted = olds.last_kubeconfig, news.run.cluster(news.cluster_name).wanted
+        for name, handled in (olds.handled or {}).items():
+            if name in wanted and digest(wanted[name]) != handled:
+                wanted[name] = replace(wanted[name], has_changed=True)
         # Changing the number of control planes changes every node's machine config. If etcd has not
         # been bootstrapped yet, the nodes appear to be down, but must not be restarted because of
         # that change.
@@ -135,22 +138,18 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         try:
             servers = Project.of(news.run, news.cluster_name, LOOKUP_TIMEOUT).by_node()
             if servers.keys().isdisjoint(news.nodes):
-                return _recorded(news, kubeconfig, is_done=True)
+                return _recorded(news, kubeconfig, ())
             with news.locked() as talosctl:
                 kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
                 if kubeconfig and is_resized and _awaits_bootstrap(talosctl, olds, servers):
-                    return _recorded(news, kubeconfig, is_done=True)
+                    return _recorded(news, kubeconfig, ())
                 if kubeconfig:
                     cluster = replace(news, kubeconfig=kubeconfig)
-                    is_done = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
+                    left = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
         except OxideError as error:
             if is_interrupted():
-                changed = [
-                    name for name in news.nodes if name in wanted and wanted[name].has_changed
-                ]
-                left = _recorded(replace(news, changed=changed or None), kubeconfig, is_done=False)
-                raise UnfinishedError(str(error), left) from None
-        return _recorded(news, kubeconfig, is_done=is_done)
+                raise UnfinishedError(str(error), _recorded(news, kubeconfig, left)) from None
+        return _recorded(news, kubeconfig, left)
 
 
 def _may_be_down(props: RepairsProps) -> bool:
@@ -187,13 +186,24 @@ def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
     return found
 
 
-def _recorded(props: RepairsProps, kubeconfig: str, *, is_done: bool) -> RepairsProps:
+def _recorded(props: RepairsProps, kubeconfig: str, left: Collection[str]) -> RepairsProps:
+    """Return the properties to save. `left` names the nodes that may still need a repair."""
     run = props.run.cluster(props.cluster_name)
-    for name in props.nodes:
-        if name in run.wanted and run.wanted[name].is_unfinished:
-            run.repair_ids[name] = uuid.uuid4().hex[:8]
+    wanted = [run.wanted[name] for name in props.nodes if name in run.wanted]
+    for one in wanted:
+        if one.is_unfinished:
+            run.repair_ids[one.name] = uuid.uuid4().hex[:8]
     ids = {name: run.repair_ids[name] for name in props.nodes if name in run.repair_ids}
-    return replace(props, last_kubeconfig=kubeconfig, pending=not is_done, repair_ids=ids or None)
+    handled = {
+        one.name: "" if one.has_changed and one.name in left else digest(one) for one in wanted
+    }
+    return replace(
+        props,
+        last_kubeconfig=kubeconfig,
+        pending=any(one.name in left for one in props.control_planes),
+        handled=handled or None,
+        repair_ids=ids or None,
+    )
 
 
 class Repairs(
@@ -298,14 +308,11 @@ class _Repair:
         self._run = cluster.run.cluster(cluster.cluster_name)
         self._cluster = cluster
         self._failed: set[str] = set()
-        self._left_control_plane_down = False
-        """Whether a control plane was not known to be healthy, and was not repaired."""
+        self._not_repaired: set[str] = set()
+        """The nodes that were not known to be healthy, and that no step was taken for."""
 
-    def run(self, names: Sequence[str]) -> bool:
-        """
-        Repair each of the named nodes that is down. Return False if a control plane may still be
-        down.
-        """
+    def run(self, names: Sequence[str]) -> set[str]:
+        """Repair each of the named nodes that is down. Return those that may still be down."""
         left_out = {*self._cluster.skip_nodes}
         wanted = [
             self._run.wanted[name]
@@ -316,9 +323,8 @@ class _Repair:
         control_planes = [one for one in wanted if one.role == ROLE_CONTROL_PLANE]
         if self._repair(control_planes):
             self._repair([one for one in control_planes if one.name not in self._run.repaired])
-        is_done = not (self._failed or self._left_control_plane_down)
         self._repair([one for one in wanted if one not in control_planes])
-        return is_done
+        return self._failed | self._not_repaired
 
     def _repair(self, group: Sequence[WantedNode]) -> bool:
         """
@@ -349,12 +355,12 @@ class _Repair:
             if turn.node.was_awaited and turn.node.next_mark:
                 # Stop: the change left this node unable to boot, and could do the same to others.
                 break
-        self._left_control_plane_down |= any(
-            one.node.is_control_plane
-            and one.node.name not in self._run.repaired
-            and (listed is None or one.observed.is_down)
+        self._not_repaired -= {one.name for one in group}
+        self._not_repaired |= {
+            one.node.name
             for one in found
-        )
+            if one.node.name not in self._run.repaired and (listed is None or one.observed.is_down)
+        }
         # Wait for the nodes only after all are repaired: a control plane may not recover until a
         # second one is back and etcd has quorum.
         for node in repaired:
@@ -384,6 +390,9 @@ class _Repair:
         if node.mark and self._is_first:
             # Force an update of the node: a killed run may not have recorded it as unfinished.
             self._run.wanted[wanted.name] = replace(wanted, is_unfinished=True)
+        if not found.is_registered and turn.planned.has_changed:
+            # Without a Node object, nothing shows whether an earlier run has begun this change.
+            turn.planned = replace(turn.planned, is_unfinished=True)
         turn.observed = found.with_control_plane(node.health) if found.power == Power.ON else found
         return turn
 
@@ -446,6 +455,9 @@ class _Repair:
             if is_interrupted():
                 raise
             self._failed.add(node.name)
+            if self._is_first and not node.went_down:
+                # Allow a second attempt: the node may need a control plane that this run creates.
+                self._run.repaired.discard(node.name)
             log_warning(node.urn, f"{node.name} is still down: {error}")
         finally:
             if is_free:

@@ -139,7 +139,7 @@ class Turn:
     def take(self) -> None:
         """Execute all steps of the node's update."""
         todo = self._wake()
-        if self.node.is_new or self.wanted.is_unfinished:
+        if self.node.is_new or (self.wanted.is_unfinished and not self.node.awaits_bootstrap()):
             self.node.clear_stale_member()
         self._execute(todo)
         if Step.DRAIN not in todo:
@@ -388,7 +388,9 @@ class Turn:
         """
         node = self.node
         node.say(f"applying {summary(keys) or 'its config'}")
-        if node.is_down and keys:
+        # Without a Node object, an earlier run could not record that it had changed the config.
+        may_have_changed = self.wanted.is_unfinished and not self.observed.is_registered
+        if node.is_down and (keys or may_have_changed):
             node.write_mark(may_need_reboot=True)
         node.write_mark()
         if config_change.restarts_api_server(keys):

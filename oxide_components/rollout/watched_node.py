@@ -10,7 +10,6 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.progress import comes_true, is_interrupted, log_progress, log_warning
 from oxide_components.errors import OxideError
-from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.api import explained
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
@@ -216,15 +215,19 @@ class WatchedNode(ClusterNode):
         cluster, repairs run before etcd is bootstrapped and before Cilium is installed, so the node
         could not become Ready.
         """
-        if self.is_control_plane and not etcd.may_have_data(self.talosctl, self._existing()):
+        if self.awaits_bootstrap():
             return
         if self.is_control_plane or self.node() is not None:
             self._wait(self._down_reason)
             self.put_back()
 
-    def _existing(self) -> list[Endpoint]:
+    def awaits_bootstrap(self) -> bool:
+        """Return whether this is a control plane of a cluster in which no node has etcd data."""
+        if not self.is_control_plane:
+            return False
         servers = self.project.by_node()
-        return [one for one in self.props.control_planes if one.name in servers]
+        existing = [one for one in self.props.control_planes if one.name in servers]
+        return not etcd.may_have_data(self.talosctl, existing)
 
     def stays_down(self, observed: Observed) -> bool:
         """

@@ -14,7 +14,11 @@ from tests.soak import SEED, SOAK
 from .lives import story
 
 _COUNT = int(os.environ.get("OXIDE_LIVES", "500"))
-_REGRESSIONS = (1029, 2045, 2219, 2657, 3735, 30093, 30146, 30466, 31049)
+_REGRESSIONS = (
+    *(1029, 2045, 2219, 2657, 3735),
+    *(30093, 30146, 30466, 31049),
+    *(40089, 40257, 40634, 41417, 41452, 41617, 41708),
+)
 _FEW = (1, 2, 3, 11, 12, 13, 21, 22, 23, 31, 32, 33, *_REGRESSIONS)
 
 

@@ -16,7 +16,7 @@ from oxide_components.kubernetes.objects import CHANGING
 
 from .advice import PLAIN_UP, advice_in
 from .flaws import BAD, PATCHES, TYPES
-from .program import SERVER
+from .program import OWN, SERVER
 from .state import Run
 from .stock import LIMIT, NO_STOCK, Stock
 from .things import Server
@@ -31,6 +31,7 @@ _IN_STEPS = re.compile(r"Scale down in steps \(\d+ -> (\d+) -> \d+\)")
 _SERVER_FIRST = re.compile(r"Set controlPlanes back to (\d+) and run `pulumi up --refresh`")
 _SKIP = re.compile(r"To update the other nodes first, add (.+?) to rollout.skipNodes")
 _NO_SERVER = re.compile(f"{NO_STOCK}|{LIMIT}|sold out")
+_REFRESH = "has no server: `pulumi up --refresh`"
 _REVERT_FIRST = "If a setting is the cause, revert it. Otherwise"
 _OLD_NUMBER = "If the cluster has never started, either restore the previous node count"
 
@@ -85,7 +86,7 @@ def come_back(life: "Life", wish: Wish) -> bool:
         ]
         if between := _settings_between(life, wish, run):
             _end_outage(life)
-            if _SERVER_FIRST.search(str(run.failures)):
+            if _SERVER_FIRST.search(str(run.failures)) or _REFRESH in str(life.messages):
                 life.refresh()
             if _NO_SERVER.search(str(life.up(between).failures)):
                 life.world.stock = Stock()
@@ -152,7 +153,8 @@ def _settings_between(life: "Life", wish: Wish, run: Run) -> Wish | None:
     said = " ".join(run.failures.values())
     if found := _IN_STEPS.search(said) or _SERVER_FIRST.search(said):
         return replace(wish, control_planes=int(found[1]))
-    if _OLD_NUMBER in said and not life.world.founded and life.on_roster:
+    has_started = any(one.type == f"{OWN}ApiGate" for one in life.engine.state.resources.values())
+    if _OLD_NUMBER in said and not has_started and life.on_roster:
         return corrected(life.on_roster, wish)
     return None
 
