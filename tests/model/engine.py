@@ -177,6 +177,9 @@ class Engine:
                 return
             # Branches that do not depend on each other run in any order.
             goal = self._random.choice(ready)
+            if goal.type == f"{OWN}Node" and goal.inputs["role"] == "worker":
+                # A worker's update can wait for a server, which the real engine creates meanwhile.
+                goal = next((one for one in ready if one.type == SERVER), goal)
             try:
                 self._step(goal, run, goal.urn in replace)
             except KilledError:
