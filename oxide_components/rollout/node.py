@@ -123,13 +123,15 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             if node and node.talos_version:
                 props = replace(props, talos_version=node.talos_version)
         recorded = replace(props.wanted, config=unpack(props.machine_configuration))
-        has_changed = observed.server_type not in (None, props.server_type)
+        keys: list[str] = []
         with suppress(OxideError):
-            if observed.config and (not recorded.config or config_changes(observed, recorded)):
-                props = replace(props, machine_configuration=pack(observed.config))
-                has_changed |= bool(recorded.config)
-        if has_changed and observed.is_registered is None:
-            # A killed run may have made the change. Only the Node object shows whether it finished.
+            keys = config_changes(observed, recorded)
+        if observed.config and (keys or not recorded.config):
+            props = replace(props, machine_configuration=pack(observed.config))
+        # A killed run may have made these changes. Only the Node object shows whether it finished,
+        # and only an update checks whether it has installed the image.
+        has_changed = keys or observed.server_type not in (None, props.server_type)
+        if (has_changed and observed.is_registered is None) or "machine.install.image" in keys:
             props = replace(props, pending=True)
         return replace(props, server_type=observed.server_type or props.server_type)
 

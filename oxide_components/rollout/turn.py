@@ -215,7 +215,7 @@ class Turn:
         """Observe the node. If it is unreachable, first give it time to finish booting."""
         node = self.node
         if node.is_new:
-            node.await_first_boot()
+            node.await_first_boot([self.planned.server_type, *self.planned.fallback_types])
         observed = self.observe()
         if observed.power == Power.GONE:
             raise node.gone_error()

@@ -1,7 +1,7 @@
 """Wait for a node to respond, boot and become healthy, and return it to service."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 
@@ -131,11 +131,17 @@ class WatchedNode(ClusterNode):
             if is_interrupted() or not self.is_down:
                 raise
 
-    def await_first_boot(self) -> None:
-        """Wait for a new server to boot, unless it is powered off or deleted."""
+    def await_first_boot(self, types: Collection[str]) -> None:
+        """
+        Wait for a new server to boot, unless it is powered off or deleted.
+
+        Do not wait either if its type is not one of the desired `types`: that may be why it does
+        not boot.
+        """
         if self.boot_id or self.was_awaited or self._answers_within(POWER_CHECK_AFTER):
             return
-        if (server := self.server()) and server.status != "off":
+        server = self.server()
+        if server and server.status != "off" and server.server_type.name in types:
             self.wait_booted()
 
     def node(self) -> KubeNode | None:
