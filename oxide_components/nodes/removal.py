@@ -187,7 +187,8 @@ def _refuse_without_server(
     there = project.with_server({node.name for node in recorded})
     if there and (gone := [node.name for node in staying if node.name not in there]):
         raise UntouchedError(
-            f"{', '.join(names)} cannot be removed, because {', '.join(gone)} has no server. "
+            f"{', '.join(names)} cannot be removed, because {', '.join(gone)} "
+            f"{'has' if len(gone) == 1 else 'have'} no server. "
             "All remaining control planes must be healthy for a removal. Nothing was changed. "
             f"Set controlPlanes back to {len(recorded)} and run `pulumi up --refresh`, which "
             "creates the server. Then lower controlPlanes again"

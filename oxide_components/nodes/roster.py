@@ -137,7 +137,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             taken_refusal(after, news.taken_pools)
             or _project_refusal(olds, news)
             or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
-            or quorum_refusal(before, after)
+            or quorum_refusal(before, after, olds.with_server)
             or move_refusal(_bound_to_location(olds, news), after)
             or _protection_refusal(olds, news)
             or _name_refusal(olds, news)
@@ -189,7 +189,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
         """Remove the nodes that are no longer desired, then record the new list."""
-        if refusal := quorum_refusal(olds.planned, news.planned):
+        if refusal := quorum_refusal(olds.planned, news.planned, olds.with_server):
             # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
             # existing nodes.
             raise OxideError(refusal)

@@ -4,7 +4,7 @@ Reject changes to the list of nodes that a running cluster cannot handle.
 These checks run before anything is changed.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import set_command
@@ -50,10 +50,17 @@ def kind_refusal(
     )
 
 
-def quorum_refusal(olds: Iterable[PlannedNode], news: Iterable[PlannedNode]) -> str | None:
+def quorum_refusal(
+    olds: Sequence[PlannedNode],
+    news: Sequence[PlannedNode],
+    with_server: Callable[[Sequence[PlannedNode]], Sequence[PlannedNode]],
+) -> str | None:
     """
     Return an error message if one run would remove all control planes, or more than two of them.
     Otherwise return None.
+
+    More than two are allowed if one of them has no server, for example after a failed scale-up.
+    Scaling down in steps could then be impossible, because each step needs all remaining servers.
     """
     before, after = (
         {node.name for node in nodes if node.role == naming.ROLE_CONTROL_PLANE}
@@ -68,7 +75,8 @@ def quorum_refusal(olds: Iterable[PlannedNode], news: Iterable[PlannedNode]) -> 
             "which destroys the cluster. Keep at least one, or delete the whole cluster with "
             "`pulumi destroy`."
         )
-    if len(gone) > _MOST_AT_ONCE:
+    removed = [node for node in olds if node.name in gone]
+    if len(gone) > _MOST_AT_ONCE and len(with_server(removed)) == len(removed):
         steps = range(len(before), len(after), -_MOST_AT_ONCE)
         way = " -> ".join(str(step) for step in [*steps, len(after)])
         return (

@@ -339,8 +339,10 @@ def test_nodes_whose_servers_are_deleted_are_made_anew(
 
 
 def test_too_many_control_planes_are_refused_after_a_failed_run_as_well(
-    cluster: FakeCluster,
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=5, workers=1)
+
     with pytest.raises(OxideError, match="4 of 5 control planes would be removed at once"):
         update_roster(roster_props(5, 1), roster_props(1, 1))
 

@@ -71,6 +71,7 @@ class Life:
         jump = sorted(
             name for name in self._recorded_nodes() - set(wish.nodes()) if pool_of(name) == "cp"
         )
+        is_jump = len(jump) > 2 and all(map(self.world.server_named, jump))
         # A server replacement may finish in a later run.
         self._owed |= set(replace)
         concerned = self._concerned(wish)
@@ -97,7 +98,7 @@ class Life:
         harmed = held & {name for name, _ in self.world.touched[started:]}
         assert not harmed, f"protected at Hetzner, and touched: {harmed}"
         assert not (held and run.ok), f"protected at Hetzner, and yet left: {held}"
-        assert run.refused == (len(jump) > 2) or held or has_no_place, (
+        assert run.refused == is_jump or held or has_no_place, (
             f"a jump of the control planes was not refused: {jump}" if jump else run.failures
         )
         if run.refused:

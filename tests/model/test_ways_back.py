@@ -472,3 +472,13 @@ def test_a_repair_that_needs_the_etcd_member_of_a_deleted_server_names_the_fix()
 
     assert "`pulumi up --refresh`" in str(life.messages)
     life.settle()
+
+
+@pytest.mark.parametrize("room", range(4))
+def test_a_scale_up_beyond_the_quota_is_reverted_in_one_run(room: int) -> None:
+    life = _started(SINGLE)
+    life.world.stock = Stock(servers=2 + room)
+    assert not life.up(replace(SINGLE, control_planes=5)).ok
+    life.world.sleep(100)
+
+    _reverts(life, SINGLE)
