@@ -85,11 +85,7 @@ def come_back(life: "Life", wish: Wish) -> bool:
             if not (one.command == PLAIN_UP or one.command in followed or one.changes_settings)
         ]
         if between := _settings_between(life, wish, run):
-            _end_outage(life)
-            if _SERVER_FIRST.search(str(run.failures)) or _REFRESH in str(life.messages):
-                life.refresh()
-            if _NO_SERVER.search(str(life.up(between).failures)):
-                life.world.stock = Stock()
+            _run_between(life, between, run)
         elif is_short and _NO_SERVER.search(str(life.messages)) and not run.ok:
             life.world.stock = Stock()
         elif "not_found" in str(run.failures) and missing(life) and not fresh:
@@ -157,6 +153,19 @@ def _settings_between(life: "Life", wish: Wish, run: Run) -> Wish | None:
     if _OLD_NUMBER in said and not has_started and life.on_roster:
         return corrected(life.on_roster, wish)
     return None
+
+
+def _run_between(life: "Life", between: Wish, failed: Run) -> None:
+    """Run `up` with intermediate settings, and remove the obstacles that it names."""
+    _end_outage(life)
+    if _SERVER_FIRST.search(str(failed.failures)) or _REFRESH in str(life.messages):
+        life.refresh()
+    run = life.up(between)
+    if _NO_SERVER.search(str(run.failures)):
+        life.world.stock = Stock()
+    for one in advice_in(run.failures.values()):
+        if one.command.startswith("hcloud server disable-protection"):
+            one.follow(life)
 
 
 def _damage_from_outside(life: "Life") -> bool:
