@@ -135,11 +135,9 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             # The upgrade is paused. Keep the old version in the state, so that the user can go back
             # to it.
             return replace(unfinished, left_out=left_out)
-        if is_due or olds.pending:
-            # Ignore errors: the version label on the servers is only needed if the next run cannot
-            # reach any control plane.
-            with suppress(OxideError):
-                label_upgrade(news, news.version)
+        if olds.pending:
+            # The upgrade may have been finished outside Oxide.
+            _label(news)
         return replace(news, pending=False, left_out=left_out)
 
     def read(self, props: KubernetesVersionProps) -> KubernetesVersionProps:
@@ -241,7 +239,15 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
         raise OxideError(
             f"still not at Kubernetes {version} after the upgrade: {', '.join(missed)}"
         )
+    _label(props)
     return behind
+
+
+def _label(props: KubernetesVersionProps) -> None:
+    # Ignore errors: the version label on the servers is only needed if the next run cannot reach
+    # any control plane.
+    with suppress(OxideError):
+        label_upgrade(props, props.version)
 
 
 def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
