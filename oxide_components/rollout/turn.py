@@ -139,7 +139,7 @@ class Turn:
     def take(self) -> None:
         """Execute all steps of the node's update."""
         todo = self._wake()
-        if self.node.is_new or (self.wanted.is_unfinished and not self.node.awaits_bootstrap()):
+        if self.node.is_new or (self.wanted.is_unfinished and self._may_have_members()):
             self.node.clear_stale_member()
         self._execute(todo)
         if Step.DRAIN not in todo:
@@ -153,6 +153,10 @@ class Turn:
             raise self._fallback_error()
         if rest:
             self._execute(rest)
+
+    def _may_have_members(self) -> bool:
+        """Return False if etcd was never bootstrapped. A Kubernetes API response rules that out."""
+        return self.observed.is_registered is not None or not self.node.awaits_bootstrap()
 
     def observe(self) -> Observed:
         """Query Kubernetes, Hetzner and Talos once, and return the node's state."""
