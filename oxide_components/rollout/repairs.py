@@ -287,6 +287,16 @@ def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
     return False
 
 
+def _repair_steps(turn: Turn) -> list[Step]:
+    """Observe a node that is down, and return the steps of its repair."""
+    observed = turn.observe()
+    if turn.planned.has_changed and not (observed.is_registered or steps(observed, turn.wanted)):
+        # An earlier run has applied the change. Without a Node object, nothing shows whether that
+        # run has also restarted the node.
+        turn.planned = replace(turn.planned, is_unfinished=True)
+    return steps(observed, turn.wanted)
+
+
 class _Repair:
     """
     One round of repairs, which finds the nodes that are down and updates them to their desired
@@ -390,9 +400,6 @@ class _Repair:
         if node.mark and self._is_first:
             # Force an update of the node: a killed run may not have recorded it as unfinished.
             self._run.wanted[wanted.name] = replace(wanted, is_unfinished=True)
-        if not found.is_registered and turn.planned.has_changed:
-            # Without a Node object, nothing shows whether an earlier run has begun this change.
-            turn.planned = replace(turn.planned, is_unfinished=True)
         turn.observed = found.with_control_plane(node.health) if found.power == Power.ON else found
         return turn
 
@@ -415,7 +422,7 @@ class _Repair:
             # A new config cannot repair a node without an etcd member. The `Roster` resource
             # rebuilds its server later in the run.
             return False
-        todo = [] if node.name in self._run.repaired else steps(turn.observe(), turn.wanted)
+        todo = [] if node.name in self._run.repaired else _repair_steps(turn)
         if todo in ([], [Step.WAIT]) or not node.stays_down(turn.observed):
             if revives and node.is_control_plane:
                 node.revive(turn.observed)
