@@ -76,6 +76,12 @@ def can_cut_off_kubelet(keys: Sequence[str]) -> bool:
     return not all(key.startswith((_OF_THE_INSTALLER, *_OF_THE_NODE_OBJECT)) for key in keys)
 
 
+def can_cut_off_etcd(keys: Sequence[str]) -> bool:
+    """Return whether a bad value for one of these keys could stop or isolate an etcd member."""
+    harmless = (_OF_THE_INSTALLER, *_OF_THE_NODE_OBJECT, *_OF_THE_KUBELET, *_OF_THE_API_SERVER)
+    return not all(key.startswith(harmless) for key in keys)
+
+
 def restarts_kubelet(keys: Sequence[str]) -> bool:
     return any(key.startswith(_OF_THE_KUBELET) for key in keys)
 

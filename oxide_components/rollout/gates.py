@@ -3,7 +3,7 @@ Read-only safety checks, called gates, that a rolling update runs before it chan
 
 The checks look at the cluster's other nodes, so that the update never takes down too many nodes at
 once. They apply to both fixed-size and autoscaled pools. If the node to change is already down,
-Oxide checks only that restarting it cannot make etcd lose quorum (`Gate.before_restart_of_down`).
+Oxide checks only that changing it cannot make etcd lose quorum (`Gate.before_restart_of_down`).
 """
 
 from collections.abc import Callable, Collection, Sequence

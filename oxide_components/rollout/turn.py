@@ -299,6 +299,8 @@ class Turn:
             self._type_change()
         if todo == [Step.APPLY] and not node.went_down:
             node.wait_for_others(goes_down=False)
+        if Step.APPLY in todo and node.is_down and self._risks_vote():
+            node.wait_for_others(goes_down=True)
         if todo:
             # When resuming a change, keep the details that the earlier run put in the
             # `oxide/change` annotation.
@@ -308,6 +310,18 @@ class Turn:
             self._refuse_version()
         else:
             upgrade.revert_unbooted()
+
+    def _risks_vote(self) -> bool:
+        """
+        Return whether applying the config could take down a healthy etcd member.
+
+        The revert of the node's own unfinished change is exempt. It must stay possible while
+        another control plane is down.
+        """
+        wanted = self.wanted
+        if not self.observed.is_voting or (self.node.mark and wanted.reverts_change):
+            return False
+        return config_change.can_cut_off_etcd(config_changes(self.observed, wanted))
 
     def _change_in_service(self, config: str, keys: Sequence[str], *, applies: bool) -> None:
         node = self.node
