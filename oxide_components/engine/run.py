@@ -57,6 +57,8 @@ class ClusterRun:
     The server type changes that Hetzner rejected in this run. Maps the node name to Hetzner's
     reason.
     """
+    rolled_back: set[str] = field(default_factory=set)
+    """The names of the nodes that did not boot the Talos image that this run installed."""
     repaired: set[str] = field(default_factory=set)
     """
     The names of the nodes that this run has tried to repair, by applying the new settings to them

@@ -138,7 +138,11 @@ class Turn:
 
     def take(self) -> None:
         """Execute all steps of the node's update."""
-        todo = self._wake()
+        todo, props = self._wake(), self.node.props
+        rolled_back = props.run.cluster(props.cluster_name).rolled_back
+        if Step.INSTALL in todo and self.node.name in rolled_back:
+            # A repair has already tried this image.
+            raise self._fallback_error()
         if self.node.is_new or (self.wanted.is_unfinished and self._may_have_members()):
             self.node.clear_stale_member()
         self._execute(todo)
@@ -149,7 +153,9 @@ class Turn:
         self._has_restarted = True
         rest = self._wake()
         if Step.INSTALL in todo and Step.INSTALL in rest:
-            self.node.finish()
+            rolled_back.add(self.node.name)
+            if self._may_have_members():
+                self.node.finish()
             raise self._fallback_error()
         if rest:
             self._execute(rest)

@@ -5,10 +5,11 @@ from dataclasses import replace
 import pytest
 
 from .flaws import BAD, Flaw
-from .life import Life
+from .life import Life, Trouble
 from .wish import Pool, Wish
 
 SINGLE = Wish(control_planes=1, pools={"worker": Pool(count=1)})
+THREE = replace(SINGLE, control_planes=3)
 GROWN = replace(SINGLE, pools={"worker": Pool(count=2)})
 
 
@@ -44,3 +45,44 @@ def test_the_only_control_plane_is_repaired_before_a_worker_is_removed(flaw, bad
     assert life.up(SINGLE).failures == {}
     life.check_agreement()
     life.check_repeated()
+
+
+@pytest.mark.parametrize(("first", "second"), [("api", "etcd"), ("kubelet", "etcd")])
+def test_a_bad_patch_for_control_planes_that_are_down_keeps_the_quorum(first, second):
+    life = Life(1)
+    life.world.flaws += [Flaw("udev", first), Flaw("sysctl", second)]
+    assert not life.up(replace(THREE, udev=BAD)).ok
+    life.world.touched.clear()
+
+    assert not life.up(replace(THREE, udev=BAD, sysctl=BAD)).ok
+
+    assert life.world.has_quorum()
+    assert not {"demo-cp-2", "demo-cp-3"} & {name for name, _ in life.world.touched}
+    life.settle()
+
+
+@pytest.mark.parametrize("setting", ["api_argument", "sysctl"])
+def test_a_patch_is_reverted_on_a_member_that_the_quorum_needs(setting):
+    life = Life(1)
+    life.world.flaws.append(Flaw(setting, "api"))
+    assert life.up(THREE).ok
+    assert not life.up(replace(THREE, **{setting: BAD})).ok
+    life.world.server_named("demo-cp-3").dead = True
+
+    life.up(THREE)
+
+    assert life.world.serves(life.world.server_named("demo-cp-1"))
+
+
+def test_an_upgrade_that_rolled_back_in_a_repair_is_not_repeated_in_that_run():
+    life, bad = Life(61766), replace(THREE, talos=BAD)
+    life.world.flaws.append(Flaw("talos", "upgrade"))
+    assert not life.up(bad, Trouble(ctrl_c_at=32)).ok
+    life.world.sleep(40)
+
+    run = life.up(replace(bad, sysctl=1))
+
+    assert "has rolled back" in run.failures["cluster-cp-1"]
+    assert life.world.touched.count(("demo-cp-1", "upgrade")) == 1
+    assert "timed out" not in str(life.messages)
+    life.settle()
