@@ -34,7 +34,9 @@ class Before:
         ill = frozenset(one.id for one in servers if is_ill(world, one))
         ready = {name for name, node in world.nodes.items() if world.node_is_ready(node)}
         in_service = frozenset(one.id for one in servers if one.registered and one.name in ready)
-        return cls({one.id: one.boot for one in servers}, ill, in_service, len(world.touched))
+        # Like a new server, a wiped server needs a first boot, which is not a restart.
+        boots = {one.id: one.boot + (not one.on and one.config is None) for one in servers}
+        return cls(boots, ill, in_service, len(world.touched))
 
     def check_one_restart(self, world: World) -> None:
         """An undisturbed run drains a node at most once, and restarts it at most once."""
