@@ -278,8 +278,12 @@ def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
     """
     Return whether an earlier run began to remove this control plane from the cluster, and stopped
     after cordoning it and removing its etcd member.
+
+    `oxide replace` takes the same steps, but also sets the `oxide/change` annotation. After
+    `--new-server`, that annotation names the node's previous server.
     """
-    if not (node.endpoint and observed.node and observed.node.is_cordoned_by_oxide) or node.mark:
+    found = observed.node
+    if not (node.endpoint and found and found.is_cordoned_by_oxide) or found.change:
         return False
     with suppress(TalosError):
         members = etcd.members_of_any(node.talosctl, node.props.control_planes)
