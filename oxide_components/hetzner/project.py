@@ -10,7 +10,6 @@ from typing import Any, Final, Self
 
 from hcloud import APIException, Client
 from hcloud.load_balancers import LoadBalancerTarget
-from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, Server
 
 from oxide_components.clients.hetzner_client import by_id
@@ -26,9 +25,6 @@ REMOVAL_TIMEOUT: Final = 300.0
 For how many seconds the deletion of a server is retried. Hetzner locks a server while it is being
 created, and rejects the deletion during that time.
 """
-
-TYPE_CHANGE_TIMEOUT: Final = 1800
-"""Seconds that Hetzner may take to change the type of a server."""
 
 _JOINED: Final = ("target_already_defined",)
 _LEFT: Final = ("load_balancer_target_not_found", "not_found")
@@ -155,21 +151,6 @@ class Project:
         with explained(node):
             (server.power_on() if on else server.power_off()).wait_until_finished()
         return True
-
-    def change_type(self, server: BoundServer, wanted: str) -> None:
-        """
-        Power off a server, change its type, and power it on again. The disk keeps its size.
-
-        The node is not drained, so use this only for a server that runs no workloads.
-        """
-        name = naming.node_name(server.name, server.labels)
-        self.power(name, on=False)
-        try:
-            with explained(f"{name} cannot get the type {wanted}"):
-                action = server.change_type(ServerType(name=wanted), upgrade_disk=False)
-                action.wait_until_finished(max_retries=TYPE_CHANGE_TIMEOUT)
-        finally:
-            self.power(name, on=True)
 
     def set_target(self, balancer_name: str, server_id: int, *, on: bool) -> bool:
         """

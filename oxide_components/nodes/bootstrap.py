@@ -268,7 +268,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) 
                 reason = reason or f"{node.name}: {error}"
                 if node.name not in looked_at and time.monotonic() - begin >= POWER_CHECK_AFTER:
                     looked_at.add(node.name)
-                    _look_at_server(props, node.name, is_new=is_new)
+                    _look_at_server(props, node.name)
         return reason
 
     def hint() -> str:
@@ -286,26 +286,14 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) 
     return next((name for name, is_holder in holds.items() if is_holder), None)
 
 
-def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
-    """
-    Power on an unreachable control plane's server, or warn that the server does not exist.
-
-    In a new cluster (`is_new`), also change the server to the configured type, unless it already
-    has that type or a fallback type. Normally the `Repairs` resource changes the type of a broken
-    node. But `Repairs` needs a kubeconfig, which only a running control plane can issue.
-    """
+def _look_at_server(props: BootstrapProps, name: str) -> None:
+    """Power on an unreachable control plane's server, or warn that the server does not exist."""
     project = Project.of(props.run, props.cluster_name)
     # Servers without public IPs are created powered off, so a killed run can leave one off.
     if project.power(name, on=True):
         log_warning(props.urn, f"{name} was powered off; starting it")
     elif not project.with_server({name}):
         log_warning(props.urn, f"{name} has no server. Run `pulumi up --refresh` to create one")
-    wanted = props.run.cluster(props.cluster_name).wanted.get(name)
-    if is_new and wanted and (server := project.by_node().get(name)):
-        has, needs = server.server_type.name, wanted.server_type
-        if has not in (needs, *wanted.fallback_types):
-            log_warning(props.urn, f"{name} does not answer; changing its type {has} to {needs}")
-            project.change_type(server, needs)
 
 
 def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:

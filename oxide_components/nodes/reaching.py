@@ -1,5 +1,5 @@
 """
-Connect to a cluster in order to remove nodes.
+Connect to a cluster in order to remove or repair nodes.
 
 A fresh kubeconfig is fetched from Talos, so a removal works even if the stack's kubeconfig has
 expired or is missing.
@@ -11,6 +11,7 @@ from oxide_components.errors import UntouchedError
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.talos.admin_kubeconfig import admin_kubeconfig
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 NEVER_UP = (
@@ -40,6 +41,15 @@ def fresh_kubeconfig(
 ) -> str:
     """Fetch a kubeconfig from the first control plane, and add a context for each control plane."""
     raw = ask(talosctl, control_planes[0], "kubeconfig", "-", timeout=timeout)
+    return _with_contexts(raw, control_planes, cluster_name)
+
+
+def issued_kubeconfig(config: str, control_planes: Sequence[Endpoint], cluster_name: str) -> str:
+    """Like `fresh_kubeconfig`, but use a control plane's machine config and contact no node."""
+    return _with_contexts(admin_kubeconfig(config), control_planes, cluster_name)
+
+
+def _with_contexts(raw: str, control_planes: Sequence[Endpoint], cluster_name: str) -> str:
     hosts = [(node.name, node.public_address) for node in control_planes]
     return external_kubeconfig(raw, cluster_name, hosts, None)
 

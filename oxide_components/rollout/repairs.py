@@ -21,7 +21,7 @@ from hcloud.servers import BoundServer
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.progress import comes_true, is_interrupted, log_info, log_warning
-from oxide_components.engine.properties import Secret, is_known, record
+from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
@@ -33,7 +33,7 @@ from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.mark import digest, mark_of
 from oxide_components.nodes.observation import Observed, Power
-from oxide_components.nodes.reaching import fresh_kubeconfig
+from oxide_components.nodes.reaching import fresh_kubeconfig, issued_kubeconfig
 from oxide_components.talos import etcd
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
@@ -50,7 +50,7 @@ class RepairsProps(ChangeInputs):
     Properties of the `Repairs` resource, which updates each node in `nodes` that is down.
 
     The `kubeconfig` input is empty, because the resource runs before the Kubernetes API is known to
-    be ready. The resource fetches a kubeconfig from Talos instead.
+    be ready. The resource gets its own kubeconfig instead.
     """
 
     nodes: Sequence[str] = ()
@@ -61,10 +61,6 @@ class RepairsProps(ChangeInputs):
     """
     removed: Sequence[Endpoint] | None = None
     """Control planes that have been removed from the settings, but whose servers still run."""
-    last_kubeconfig: Secret = ""
-    """Output: the last kubeconfig fetched. Used when no control plane responds, for example after a
-    change to a server type that does not boot.
-    """
     pending: bool | None = None
     """
     Output: whether a control plane may still be down, for example because its repair failed or it
@@ -94,7 +90,6 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
     """
 
     tells_changes = True
-    secret_outputs = ("last_kubeconfig",)
 
     def filled(self, olds: RepairsProps | None, news: RepairsProps) -> RepairsProps:
         news = replace(news, removed=(olds and _removed(olds, news)) or None)
@@ -126,7 +121,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         the `Node` resource of the affected node.
         """
         left: Collection[str] = news.nodes
-        kubeconfig, wanted = olds.last_kubeconfig, news.run.cluster(news.cluster_name).wanted
+        wanted = news.run.cluster(news.cluster_name).wanted
         for name, handled in (olds.handled or {}).items():
             if name in wanted and digest(wanted[name]) != handled:
                 wanted[name] = replace(wanted[name], has_changed=True)
@@ -138,18 +133,18 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         try:
             servers = Project.of(news.run, news.cluster_name, LOOKUP_TIMEOUT).by_node()
             if servers.keys().isdisjoint(news.nodes):
-                return _recorded(news, kubeconfig, ())
+                return _recorded(news, ())
             with news.locked() as talosctl:
-                kubeconfig = _kubeconfig(talosctl, news, servers) or kubeconfig
+                kubeconfig = _kubeconfig(talosctl, news, servers)
                 if kubeconfig and is_resized and _awaits_bootstrap(talosctl, olds, servers):
-                    return _recorded(news, kubeconfig, ())
+                    return _recorded(news, ())
                 if kubeconfig:
                     cluster = replace(news, kubeconfig=kubeconfig)
                     left = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
         except OxideError as error:
             if is_interrupted():
-                raise UnfinishedError(str(error), _recorded(news, kubeconfig, left)) from None
-        return _recorded(news, kubeconfig, left)
+                raise UnfinishedError(str(error), _recorded(news, left)) from None
+        return _recorded(news, left)
 
 
 def _may_be_down(props: RepairsProps) -> bool:
@@ -186,7 +181,7 @@ def _removed(olds: RepairsProps, news: RepairsProps) -> list[Endpoint]:
     return found
 
 
-def _recorded(props: RepairsProps, kubeconfig: str, left: Collection[str]) -> RepairsProps:
+def _recorded(props: RepairsProps, left: Collection[str]) -> RepairsProps:
     """Return the properties to save. `left` names the nodes that may still need a repair."""
     run = props.run.cluster(props.cluster_name)
     wanted = [run.wanted[name] for name in props.nodes if name in run.wanted]
@@ -199,30 +194,33 @@ def _recorded(props: RepairsProps, kubeconfig: str, left: Collection[str]) -> Re
     }
     return replace(
         props,
-        last_kubeconfig=kubeconfig,
         pending=any(one.name in left for one in props.control_planes),
         handled=handled or None,
         repair_ids=ids or None,
     )
 
 
-class Repairs(
-    Resource[RepairsProps],
-    life_cycle=RepairsLifeCycle,
-    secret_outputs=RepairsLifeCycle.secret_outputs,
-):
+class Repairs(Resource[RepairsProps], life_cycle=RepairsLifeCycle):
     """Applies new settings to nodes that are down, before the rest of the rolling update."""
 
 
 def _kubeconfig(talosctl: Talosctl, cluster: ChangeInputs, servers: dict[str, BoundServer]) -> str:
-    """Fetch a kubeconfig from a running control plane. Return an empty string if none responds."""
+    """
+    Fetch a kubeconfig from a running control plane.
+
+    If none responds, for example after a change to a server type that does not boot, issue one
+    from the desired machine config. Return an empty string if this run declares no control plane
+    that has a server.
+    """
     ways = [one for one in cluster.control_planes if one.name in servers]
     for index, way in enumerate(ways):
         with suppress(TalosError):
             if servers[way.name].status != "off":
                 ordered = [*ways[index:], *ways[:index]]
                 return fresh_kubeconfig(talosctl, ordered, cluster.cluster_name, LOOK_UP_TIMEOUT)
-    return ""
+    wanted = cluster.run.cluster(cluster.cluster_name).wanted
+    config = next((wanted[one.name].config for one in ways if one.name in wanted), "")
+    return config and issued_kubeconfig(config, ways, cluster.cluster_name)
 
 
 def _awaits_bootstrap(

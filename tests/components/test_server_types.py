@@ -159,22 +159,3 @@ def test_a_replacement_counts_only_on_the_types_that_a_new_server_may_get(hetzne
 
     assert sold_out_reason(project, "nbg1", "cx33", ["cpx22", "cpx31"])
     assert not sold_out_reason(project, "nbg1", "cx33", ["cpx22", "cpx32"])
-
-
-@pytest.mark.parametrize("has_stock", [True, False])
-def test_a_server_that_never_booted_runs_again_after_a_type_change(
-    hetzner: Hetzner, has_stock: bool
-) -> None:
-    hetzner.add_node(1, "cx33")
-    project = Project.of(this_run(), "demo")
-    (server,) = project.servers()
-
-    if has_stock:
-        project.change_type(server, "cpx32")
-    else:
-        hetzner.plan({"kind": "sold_out", **CPX32})
-        with pytest.raises(OxideError, match="demo-worker-1 cannot get the type cpx32"):
-            project.change_type(server, "cpx32")
-
-    server.reload()
-    assert (server.status, server.server_type.name) == ("running", "cpx32" if has_stock else "cx33")

@@ -20,7 +20,9 @@ from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner import image_builder
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.talos import config_diff
+from oxide_components.talos.admin_kubeconfig import admin_kubeconfig
 from oxide_components.talos.talosctl import Talosctl, client_problem
+from tests.components.recording import KUBECONFIG
 
 from .cloud import Client
 from .fake_kubernetes import FakeKubernetesApi
@@ -64,6 +66,8 @@ def in_place(world: World) -> Iterator[None]:
         id(image_builder.remove_snapshots): lambda *_, **_options: None,
         id(recover.end_orphans): list,
         id(recover.remove_leftovers): lambda *_, **_options: None,
+        # The model's machine configs have no CA.
+        id(admin_kubeconfig): lambda _config: KUBECONFIG,
         id(client_problem): lambda _talos_version: None,
     }
     kept: list[tuple[Any, str, Any]] = []
