@@ -54,7 +54,7 @@ class Observed:
     serves_api: bool | None = None
 
     is_registered: bool | None = None
-    """Whether the node has a Node object. None if the Kubernetes API does not answer."""
+    """Whether the node has a Node object. None if that is unknown."""
     node: KubeNode | None = None
     """The Node object, with its Ready condition, cordon, versions and Oxide's annotations."""
     lease: str | None = None

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import cached_property
 
 from hcloud.servers import BoundServer
 
@@ -13,6 +14,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.formats.newer_documents import unreadable_parts
 from oxide_components.hetzner.api import explained
+from oxide_components.kubernetes.api import ApiUnavailableError
 from oxide_components.kubernetes.places import placement
 from oxide_components.nodes.mark import Mark, digest, mark_of
 from oxide_components.nodes.observation import Observed, Power
@@ -23,7 +25,7 @@ from oxide_components.talos.node_api import is_lost
 from oxide_components.talos.talosctl import TalosError
 from oxide_components.talos.volume_changes import encrypted_volumes, for_running_node
 
-from . import config_change, etcd_snapshot, server_type, taints
+from . import config_change, etcd_snapshot, server_type, stored_objects, taints
 from .changing_node import ChangingNode
 from .steps import Step, config_changes, steps
 from .talos_upgrade import System, TalosUpgrade
@@ -184,8 +186,18 @@ class Turn:
             found = self._with_talos(found)
         if found.node and "Talos" in found.silent:
             found = found.with_lease(node.api)
+        is_cut_off = found.silent.keys() == {"Talos", "Kubernetes"}
+        if is_cut_off and self.planned.has_changed and not self._may_be_registered:
+            found = found.with_node(None)
         self.observed = found
         return found
+
+    @cached_property
+    def _may_be_registered(self) -> bool:
+        node = self.node
+        return not node.is_control_plane or stored_objects.may_have_node(
+            node.talosctl, node.props, node.name
+        )
 
     def _with_talos(self, found: Observed) -> Observed:
         node = self.node
@@ -260,7 +272,7 @@ class Turn:
 
     def _rebuild(self) -> None:
         node, wanted = self.node, self.planned
-        if reason := placement(node.api, [node.name]).erased_reason():
+        if reason := self._erased_reason():
             raise node.silent_error(f"{node.name} does not answer and is not rebuilt. {reason}")
         text = (
             "has been unreachable since its last change, even after a reset; rebuilding its server"
@@ -269,6 +281,16 @@ class Turn:
         rebuild(node, node.talosctl, image_id=wanted.image_id, config=wanted.config)
         self.history = replace(self.history, has_old_taints=True, boots_other=False)
         node.wait_booted()
+
+    def _erased_reason(self) -> str | None:
+        """Return why a rebuild could erase a local volume, or None if it cannot."""
+        node = self.node
+        try:
+            return placement(node.api, [node.name]).erased_reason()
+        except ApiUnavailableError as error:
+            if stored_objects.may_have_volumes(node.talosctl, node.props):
+                return f"It may have local volumes, and the Kubernetes API does not answer: {error}"
+            return None
 
     def _execute(self, todo: Sequence[Step]) -> None:
         """Execute the steps for a node whose Talos API is reachable."""

@@ -3,11 +3,13 @@
 import contextlib
 import json
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 from typing import Self
 
 from oxide_components.talos.talosctl import NoAnswerError, TalosError
 from tests.components.fake_cluster import _table, service_text
 from tests.components.recording import KUBECONFIG
+from tests.etcd_files import etcd_snapshot
 
 from .machine_config_text import kubelet_version, needs_1_14, needs_reboot, with_kubernetes
 from .things import Server
@@ -188,8 +190,6 @@ class FakeTalosctl:
     def _etcd(self, server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
         world = self._world
         own = world.member_on(server)
-        if words[0] == "snapshot":
-            return ""
         if own is None or not world.started(own):
             # Talos waits for etcd until the caller's timeout.
             world.sleep(self._timeout)
@@ -207,6 +207,11 @@ class FakeTalosctl:
                     ],
                 ]
             )
+        if words[0] == "snapshot":
+            keys = [f"/registry/minions/{name}" for name in world.nodes]
+            keys += [f"/registry/persistentvolumes/{name}" for name in world.volumes]
+            Path(words[1]).write_bytes(etcd_snapshot(content=" ".join(keys).encode()))
+            return ""
         if not world.has_quorum():
             raise _failed(["etcd"], server.private, "etcdserver: request timed out")
         if words[0] == "downgrade":

@@ -482,3 +482,36 @@ def test_a_scale_up_beyond_the_quota_is_reverted_in_one_run(room: int) -> None:
     life.world.sleep(100)
 
     _reverts(life, SINGLE)
+
+
+def test_the_only_control_plane_of_a_new_cluster_gets_its_type_before_a_pool_is_removed() -> None:
+    life = Life(1)
+    life.world.flaws.append(Flaw("type", "boot"))
+    assert not life.up(replace(WITH_POOL, control_plane_type=BAD)).ok
+
+    _reverts(life, SINGLE)
+
+
+def _without_api_and_one_member() -> Life:
+    life, bad = Life(1), replace(THREE, udev=BAD)
+    life.world.flaws += [Flaw("udev", "api"), Flaw("sysctl", "boot", "demo-cp-2", True)]
+    assert not life.up(bad).ok
+    assert not life.up(replace(bad, sysctl=BAD)).ok
+    assert life.world.hangs(life.world.server_named("demo-cp-2"))
+    life.world.touched.clear()
+    return life
+
+
+def test_a_control_plane_that_hangs_is_rebuilt_although_no_api_server_works() -> None:
+    _reverts(_without_api_and_one_member(), THREE)
+
+
+def test_without_an_api_server_no_node_is_rebuilt_in_a_cluster_with_volumes() -> None:
+    life = _without_api_and_one_member()
+    life.world.volumes.append("data")
+
+    assert not life.up(THREE).ok
+
+    assert "demo-cp-2 does not answer and is not rebuilt. It may have local" in str(life.messages)
+    assert life.world.server_named("demo-cp-2").etcd_data
+    assert life.world.has_quorum()

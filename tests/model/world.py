@@ -46,6 +46,8 @@ class World:
         self.has_cilium = True
         """False after a user has deleted Cilium's DaemonSet."""
         self.founded = False
+        self.volumes: list[str] = []
+        """The names of PersistentVolumes. Only etcd snapshots show them."""
         self.violations: list[str] = []
         self.touched: list[tuple[str, str]] = []
         self.calls_until_kill: int | None = None

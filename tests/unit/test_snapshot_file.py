@@ -1,26 +1,11 @@
 """Which files are accepted as an etcd snapshot."""
 
-import hashlib
-import struct
 from pathlib import Path
 
 import pytest
 
 from oxide_components.settings.etcd_snapshots import is_copied, snapshot_problem
-
-
-def _data(pages: int = 3) -> bytes:
-    """A data file of bbolt; its second page is newer than the first."""
-    first, second = (
-        struct.pack("<16x4sIII24xQ", bytes.fromhex("edda0ced"), 2, 4096, 0, known)
-        for known in (2, pages)
-    )
-    return (first.ljust(4096, b"\1") + second.ljust(4096, b"\1")).ljust(4096 * pages, b"\1")
-
-
-def _snapshot(pages: int = 3) -> bytes:
-    """A snapshot as etcd sends it: a data file, then its SHA-256."""
-    return _data(pages) + hashlib.sha256(_data(pages)).digest()
+from tests.etcd_files import etcd_data, etcd_snapshot
 
 
 @pytest.fixture
@@ -30,14 +15,14 @@ def file(tmp_path: Path) -> Path:
 
 @pytest.mark.parametrize("pages", [2, 300])
 def test_a_whole_snapshot_has_no_problem(file: Path, pages: int) -> None:
-    file.write_bytes(_snapshot(pages))
+    file.write_bytes(etcd_snapshot(pages))
 
     assert snapshot_problem(str(file)) == ""
     assert not is_copied(str(file))
 
 
 def test_a_copied_data_file_serves_as_well(file: Path) -> None:
-    file.write_bytes(_data())
+    file.write_bytes(etcd_data())
 
     assert snapshot_problem(str(file)) == ""
     assert is_copied(str(file))
@@ -49,10 +34,10 @@ def test_a_copied_data_file_serves_as_well(file: Path) -> None:
         (b"", "is an empty file"),
         (b"apiVersion: v1\n", "is not an etcd snapshot"),
         (b"\0" * 8192, "is not an etcd snapshot"),
-        (_data()[:-4096], "is truncated"),
-        (_snapshot()[:-700], "is truncated"),
+        (etcd_data()[:-4096], "is truncated"),
+        (etcd_snapshot()[:-700], "is truncated"),
         (
-            _snapshot()[:-40] + b"damaged." + _snapshot()[-32:],
+            etcd_snapshot()[:-40] + b"damaged." + etcd_snapshot()[-32:],
             "is corrupt: its checksum does not match",
         ),
     ],

@@ -1,0 +1,79 @@
+"""Repairs that have neither a working Talos API nor a Kubernetes API to ask."""
+
+from collections.abc import Callable
+from urllib.parse import urlsplit
+
+import pytest
+
+from lab import api
+from oxide_components.facts.nodes import Endpoint
+from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.nodes.reaching import issued_kubeconfig
+from oxide_components.rollout.inputs import ChangeInputs
+from oxide_components.rollout.stored_objects import may_have_node, may_have_volumes
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl
+
+from .stacks import Stack
+
+NODE = "silent-cp-1"
+
+VOLUME = {
+    "apiVersion": "v1",
+    "kind": "PersistentVolume",
+    "metadata": {"name": "data"},
+    "spec": {
+        "capacity": {"storage": "1Gi"},
+        "accessModes": ["ReadWriteOnce"],
+        "hostPath": {"path": "/var/data"},
+    },
+}
+
+
+@pytest.fixture(scope="module")
+def stack(new_stack: Callable[..., Stack]) -> Stack:
+    stack = new_stack("silent", controlPlanes="1", workers="0", controlPlaneServerType="cx33")
+    stack.up()
+    return stack
+
+
+@pytest.fixture
+def cluster(stack: Stack, monkeypatch: pytest.MonkeyPatch) -> ChangeInputs:
+    monkeypatch.setenv("PATH", stack.env["PATH"])
+    outputs = stack.outputs()
+    address = urlsplit(outputs["endpoint"]).hostname
+    way = Endpoint(name=NODE, private_address="10.0.0.11", public_address=address)
+    return ChangeInputs(
+        cluster_name="silent", control_planes=[way], talosconfig=outputs["talosconfig"]
+    )
+
+
+def test_the_api_accepts_a_kubeconfig_from_the_machine_config(cluster: ChangeInputs) -> None:
+    with Talosctl(cluster.talosconfig) as talosctl:
+        config = TalosNode(talosctl, NODE, "10.0.0.11", cluster.control_planes).config()
+
+    kubeconfig = issued_kubeconfig(config, cluster.control_planes, "silent")
+
+    assert [node.name for node in KubernetesApi(kubeconfig).list_nodes()] == [NODE]
+
+
+def test_an_etcd_snapshot_shows_nodes_and_volumes(stack: Stack, cluster: ChangeInputs) -> None:
+    with Talosctl(cluster.talosconfig) as talosctl:
+        assert may_have_node(talosctl, cluster, NODE)
+        assert not may_have_node(talosctl, cluster, "silent-cp-2")
+        assert not may_have_volumes(talosctl, cluster)
+        stack.apply(VOLUME)
+        assert may_have_volumes(talosctl, cluster)
+
+
+def test_a_type_on_which_the_only_control_plane_does_not_boot_is_reverted(stack: Stack) -> None:
+    api.plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": NODE, "count": 1})
+    stack.set_all({"controlPlaneServerType": "cx43", "rollout.nodeTimeout": 10})
+    assert stack.run("up", "--yes", "--skip-preview").code != 0
+
+    stack.set("controlPlaneServerType", "cx33")
+    stack.unset("rollout.nodeTimeout")
+
+    assert f"{NODE} is down and is updated first" in stack.up().text
+    assert stack.agreed() == stack.ready_nodes() == [NODE]
+    assert stack.planned() == {}
