@@ -35,15 +35,21 @@ def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
     """
     with cluster.locked() as talosctl:
         reachable, silence = answering(talosctl, cluster.control_planes)
-        if not reachable:
+        project = Project.of(cluster.run, cluster.cluster_name)
+        servers = project.by_node()
+        # Finding no server at all proves nothing: the token may belong to another project.
+        there = [one for one in cluster.control_planes if one.name in servers or not servers]
+        others = [one for one in there if one.name not in names]
+        off = {name for name, one in servers.items() if one.status == one.STATUS_OFF}
+        are_off = not others and all(one.name in off for one in there)
+        if not (reachable or are_off):
             raise OxideError(
                 f"{', '.join(names)} cannot be added back, no control plane answers: {silence}"
             )
-        others = [one for one in cluster.control_planes if one.name not in names]
         if not etcd.may_have_data(talosctl, list(dict.fromkeys([*reachable, *others]))):
             # The cluster was never bootstrapped, so the removal only powered the servers off.
             for name in names:
-                Project.of(cluster.run, cluster.cluster_name).power(name, on=True)
+                project.power(name, on=True)
             return
         api = working_api(talosctl, reachable, cluster.cluster_name, names)
         for name in names:
