@@ -25,7 +25,7 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.startup import startup_obstacle
 from oxide_components.talos.talosctl import Talosctl
 
-from .waiting import wait_for
+from .waiting import no_server_reason, wait_for
 
 API_TIMEOUT = 900.0
 """
@@ -251,6 +251,8 @@ def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
 def _obstacle(props: ApiGateProps) -> str:
     if (node := props.control_plane) is None:
         return ""
+    if gone := no_server_reason(props.run, props.cluster_name, [node.name]):
+        return gone
     with Talosctl(props.talosconfig) as talosctl:
         machine = TalosNode(talosctl, node.name, node.private_address, [node])
         return startup_obstacle(machine, is_control_plane=True)

@@ -1,10 +1,14 @@
 """Wait for a condition in a cluster, tolerating API outages and restarting failed services."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from oxide_components.engine.progress import comes_true, log_progress, log_warning, wait_until
+from oxide_components.engine.run import Run
+from oxide_components.errors import OxideError
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import TalosError
@@ -62,6 +66,15 @@ def wait_for(
         return f"; {found}" if found and found not in last else ""
 
     wait_until(what, urn, timeout, reason_to_wait, interval=1, hint=explained)
+
+
+def no_server_reason(run: Run, cluster: str, names: Collection[str]) -> str:
+    """Return a message with the fix if a desired node in `names` has no server, else ""."""
+    declared = run.cluster(cluster).wanted.keys() & names
+    with suppress(OxideError):
+        if gone := declared - Project.of(run, cluster, LOOKUP_TIMEOUT).with_server(declared):
+            return f"{', '.join(sorted(gone))} has no server: `pulumi up --refresh` creates one"
+    return ""
 
 
 def is_api_down(api: KubernetesApi, node: str) -> bool:

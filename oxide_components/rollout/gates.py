@@ -13,13 +13,11 @@ from functools import partial
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import POOL_NODE_LABEL
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.hetzner.api import LOOKUP_TIMEOUT
-from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason
 from oxide_components.kubernetes.places import Change, Placement, placement
 from oxide_components.nodes.health import Health
-from oxide_components.nodes.waiting import wait_for
+from oxide_components.nodes.waiting import no_server_reason, wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
@@ -200,14 +198,7 @@ class Gate:
         return self._health.cause(machine)
 
     def _gone_reason(self, names: Collection[str]) -> str:
-        run, cluster = self._cluster.run, self._cluster.cluster_name
-        declared = run.cluster(cluster).wanted.keys() & names
-        with suppress(OxideError):
-            if gone := declared and declared - Project.of(run, cluster, LOOKUP_TIMEOUT).with_server(
-                declared
-            ):
-                return f"{', '.join(sorted(gone))} has no server: `pulumi up --refresh` creates one"
-        return ""
+        return no_server_reason(self._cluster.run, self._cluster.cluster_name, names)
 
     def _quorum_reason(self, relied_on: Sequence[Endpoint]) -> str | None:
         """
