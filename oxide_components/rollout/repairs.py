@@ -294,7 +294,9 @@ def _repair_steps(turn: Turn) -> list[Step]:
     observed = turn.observe()
     if turn.planned.has_changed and not (observed.is_registered or steps(observed, turn.wanted)):
         # An earlier run has applied the change. Without a Node object, nothing shows whether that
-        # run has also restarted the node.
+        # run has also restarted the node. Rule out a brief outage of the API before assuming not.
+        if turn.recovers():
+            return []
         turn.planned = replace(turn.planned, is_unfinished=True)
     return steps(observed, turn.wanted)
 

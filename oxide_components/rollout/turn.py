@@ -359,10 +359,14 @@ class Turn:
         if not is_applied:
             # Talos requires a reboot for this config, although Oxide expected that it would not.
             self._restart([Step.DRAIN, Step.STAGE, Step.REBOOT], config)
-        elif node.is_down and node.next_mark and node.next_mark.may_need_reboot:
-            seconds = min(REBOOT_AFTER, node.props.node_timeout)
-            if not comes_true(node.has_recovered, seconds):
-                self._restart([Step.DRAIN, Step.REBOOT], config)
+            return
+        may_need_reboot = node.is_down and node.next_mark and node.next_mark.may_need_reboot
+        if may_need_reboot and not self.recovers():
+            self._restart([Step.DRAIN, Step.REBOOT], config)
+
+    def recovers(self) -> bool:
+        """Wait for a node that is down to recover without a reboot, and return whether it did."""
+        return comes_true(self.node.has_recovered, min(REBOOT_AFTER, self.node.props.node_timeout))
 
     def _refuse_version(self) -> None:
         """

@@ -515,3 +515,25 @@ def test_without_an_api_server_no_node_is_rebuilt_in_a_cluster_with_volumes() ->
     assert "demo-cp-2 does not answer and is not rebuilt. It may have local" in str(life.messages)
     assert life.world.server_named("demo-cp-2").etcd_data
     assert life.world.has_quorum()
+
+
+def test_a_new_cluster_without_its_first_server_names_the_fix() -> None:
+    life = Life(1)
+    life.world.flaws.append(Flaw("api_argument", "api"))
+    assert not life.up(replace(THREE, api_argument=BAD)).ok
+    del life.world.servers[life.world.server_named("demo-cp-1").id]
+
+    (fix,) = (x for x in advice_in(life.up(THREE).failures.values()) if "--refresh" in x.command)
+    fix.follow(life)
+    life.check_agreement()
+
+
+def test_a_brief_api_outage_does_not_repeat_a_finished_change() -> None:
+    life, changed = _started(SINGLE), replace(SINGLE, api_argument=1)
+    # The repairs cannot reach the node, and its own update succeeds later in the run.
+    assert life.up(changed, Trouble(talos_refusals=21)).ok
+    life.world.touched.clear()
+
+    assert life.up(changed, Trouble(api_refusals=30)).ok
+
+    assert life.world.touched == []
