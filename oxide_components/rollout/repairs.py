@@ -411,8 +411,8 @@ class _Repair:
         """
         Update the node if it is down, and return whether any step ran.
 
-        Set `revives` if another node depends on this one. A control plane that is down with the
-        desired settings is then helped to rejoin now, and not by its own `Node` resource.
+        Set `revives` if another node depends on this one. A node that is down with the desired
+        settings is then helped to rejoin now, and not by its own `Node` resource.
         """
         node, observed = turn.node, turn.observed
         if not observed.is_down:
@@ -428,7 +428,7 @@ class _Repair:
             return False
         todo = [] if node.name in self._run.repaired else _repair_steps(turn)
         if todo in ([], [Step.WAIT]) or not node.stays_down(turn.observed):
-            if revives and node.is_control_plane:
+            if revives and (node.is_control_plane or turn.observed.config):
                 node.revive(turn.observed)
             return False
         self._run.repaired.add(node.name)

@@ -276,17 +276,25 @@ class WatchedNode(ClusterNode):
 
     def revive(self, observed: Observed) -> None:
         """
-        Try to recover this control plane without changing its config, because another node's update
-        is waiting for it.
+        Try to recover this node without changing its config, because another node's update is
+        waiting for it.
 
         This restarts its failed services. It also makes the kubelet register again if the Node
         object is missing, or removes an etcd member that the node's previous server left behind.
         """
         self._revival.start_services()
-        if observed.is_registered is False and observed.is_voting and observed.serves_api:
+        if observed.is_registered is False and self._could_register(observed):
             comes_true(lambda: self._revival.registered_node() is not None, ANSWER_TIMEOUT)
         elif observed.is_voting is False and observed.is_registered and observed.config:
             self.clear_stale_member()
+
+    def _could_register(self, observed: Observed) -> bool:
+        if self.is_control_plane:
+            return bool(observed.is_voting and observed.serves_api)
+        # A restart would only delay a new worker that is still pulling the kubelet image.
+        with suppress(TalosError):
+            return self.machine.service("kubelet").is_running
+        return False
 
     def clear_stale_member(self) -> None:
         """

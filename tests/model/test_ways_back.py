@@ -537,3 +537,13 @@ def test_a_brief_api_outage_does_not_repeat_a_finished_change() -> None:
     assert life.up(changed, Trouble(api_refusals=30)).ok
 
     assert life.world.touched == []
+
+
+def test_a_worker_without_a_node_object_does_not_block_the_update_of_its_pool() -> None:
+    good = replace(SINGLE, pools={"worker": Pool(count=2)})
+    life = _started(good)
+    life.world.stock = Stock(most={"cx43": 1})
+    assert not life.up(replace(good, pools={"worker": Pool(count=2, type=1)})).ok
+    del life.world.nodes["demo-worker-2"]
+
+    _reverts(life, good)
