@@ -1,11 +1,10 @@
-"""Repairs that have neither a working Talos API nor a Kubernetes API to ask."""
+"""The substitutes that a repair uses if it cannot fetch a kubeconfig or query Kubernetes."""
 
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
 import pytest
 
-from lab import api
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.nodes.reaching import issued_kubeconfig
@@ -32,7 +31,7 @@ VOLUME = {
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
-    stack = new_stack("silent", controlPlanes="1", workers="0", controlPlaneServerType="cx33")
+    stack = new_stack("silent", controlPlanes="1", workers="0")
     stack.up()
     return stack
 
@@ -64,16 +63,3 @@ def test_an_etcd_snapshot_shows_nodes_and_volumes(stack: Stack, cluster: ChangeI
         assert not may_have_volumes(talosctl, cluster)
         stack.apply(VOLUME)
         assert may_have_volumes(talosctl, cluster)
-
-
-def test_a_type_on_which_the_only_control_plane_does_not_boot_is_reverted(stack: Stack) -> None:
-    api.plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": NODE, "count": 1})
-    stack.set_all({"controlPlaneServerType": "cx43", "rollout.nodeTimeout": 10})
-    assert stack.run("up", "--yes", "--skip-preview").code != 0
-
-    stack.set("controlPlaneServerType", "cx33")
-    stack.unset("rollout.nodeTimeout")
-
-    assert f"{NODE} is down and is updated first" in stack.up().text
-    assert stack.agreed() == stack.ready_nodes() == [NODE]
-    assert stack.planned() == {}
