@@ -25,7 +25,7 @@ from oxide_components.facts import naming
 
 from .api import LOOKUP_TIMEOUT, Kind, explained, noun, unless_gone
 from .ownership import belongs, is_unlabelled
-from .project import REMOVAL_TIMEOUT, Project
+from .project import REMOVAL_TIMEOUT, Project, wait_for_deletion
 
 SUFFIX = "-deletion"
 """
@@ -239,7 +239,7 @@ def _uid(props: DeletionProps) -> str | None:
 def _delete(props: DeletionProps, thing: Any) -> None:
     with explained(f"{props.kind} {props.name} cannot be deleted"), unless_gone():
         if props.kind == "server":
-            thing.delete().wait_until_finished()
+            wait_for_deletion(thing.delete())
         else:
             thing.delete()
 

@@ -5,10 +5,13 @@ A failed request raises HetznerError instead of returning an empty list. Even so
 not prove that the resources were deleted, because the API token may belong to a different project.
 """
 
+import time
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from typing import Any, Final, Self
 
 from hcloud import APIException, Client
+from hcloud.actions import ActionTimeoutException, BoundAction
 from hcloud.load_balancers import LoadBalancerTarget
 from hcloud.servers import BoundServer, Server
 
@@ -25,6 +28,8 @@ REMOVAL_TIMEOUT: Final = 300.0
 For how many seconds the deletion of a server is retried. Hetzner locks a server while it is being
 created, and rejects the deletion during that time.
 """
+
+_DELETION_PAUSES: Final = (1, 2, 4, *[8] * 14)
 
 _JOINED: Final = ("target_already_defined",)
 _LEFT: Final = ("load_balancer_target_not_found", "not_found")
@@ -208,7 +213,24 @@ def remove_server(server: BoundServer) -> None:
     deletion is retried for long enough if the server is locked.
     """
     with explained(f"{server.name} cannot be deleted"), api.unless_gone():
-        server.delete().wait_until_finished()
+        wait_for_deletion(server.delete())
+
+
+def wait_for_deletion(action: BoundAction) -> None:
+    """
+    Wait until a server is deleted, with growing pauses between the requests.
+
+    The hcloud client polls every second. For a hundred servers, that can use half of a project's
+    hourly request limit.
+    """
+    for pause in _DELETION_PAUSES:
+        if action.status != "running":
+            break
+        time.sleep(pause)
+        with suppress(ActionTimeoutException):
+            action.wait_until_finished(max_retries=1)
+            return
+    action.wait_until_finished()
 
 
 def public_address(server: BoundServer) -> str:

@@ -63,12 +63,12 @@ class LeavingCluster(FakeCluster):
     def _server(self, id_: int, name: str) -> Any:
         def switch(*, on: bool) -> Any:
             self.power("demo", name, on=on)
-            return SimpleNamespace(wait_until_finished=lambda: None)
+            return SimpleNamespace(status="success", wait_until_finished=lambda: None)
 
         def delete() -> Any:
             del self.addresses[name]
             self.done.append(f"delete the server of {name}")
-            return SimpleNamespace(wait_until_finished=lambda: None)
+            return SimpleNamespace(status="success", wait_until_finished=lambda: None)
 
         return SimpleNamespace(
             id=id_,

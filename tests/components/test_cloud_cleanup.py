@@ -66,7 +66,7 @@ class Cloud:
                 raise APIException("protected", "the resource is protected", {})
             self.deleted.append(name)
             self.alive = [server for server in self.alive if server.name != name]
-            return SimpleNamespace(wait_until_finished=lambda: None)
+            return SimpleNamespace(status="success", wait_until_finished=lambda: None)
 
         found.delete = delete
         return found

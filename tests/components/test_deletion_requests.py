@@ -1,0 +1,26 @@
+"""The deletion of a server uses few of the project's hourly requests."""
+
+from hcloud.images import Image
+from hcloud.locations import Location
+from hcloud.server_types import ServerType
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, ask, running
+from oxide_components.hetzner.project import remove_server
+from tests.lab.hetzner_support import client
+
+
+def test_a_slow_deletion_is_polled_with_growing_pauses() -> None:
+    with running(Settings(token=TOKEN, action_seconds=1.5, requests_per_hour=0)) as url:
+        hetzner = client(url)
+        made = hetzner.servers.create(
+            "one", ServerType("cx33"), Image(name="debian-13"), location=Location("nbg1")
+        )
+        for action in (made.action, *made.next_actions):
+            action.wait_until_finished()
+        ask("DELETE", f"{url}/_lab/requests")
+
+        remove_server(made.server)
+
+        assert ask("GET", f"{url}/_lab/requests")[1]["requests"]["GET /actions/{id}"] <= 2
+        assert hetzner.servers.get_all() == []
