@@ -272,8 +272,7 @@ class Turn:
 
     def _rebuild(self) -> None:
         node, wanted = self.node, self.planned
-        if reason := self._erased_reason():
-            raise node.silent_error(f"{node.name} does not answer and is not rebuilt. {reason}")
+        self._refuse_local_volumes()
         text = (
             "has been unreachable since its last change, even after a reset; rebuilding its server"
         )
@@ -282,15 +281,22 @@ class Turn:
         self.history = replace(self.history, has_old_taints=True, boots_other=False)
         node.wait_booted()
 
-    def _erased_reason(self) -> str | None:
-        """Return why a rebuild could erase a local volume, or None if it cannot."""
+    def _refuse_local_volumes(self) -> None:
+        """Raise if a rebuild could erase a local volume."""
         node = self.node
+        refusal = f"{node.name} does not answer and is not rebuilt."
         try:
-            return placement(node.api, [node.name]).erased_reason()
+            reason = placement(node.api, [node.name]).erased_reason()
         except ApiUnavailableError as error:
-            if stored_objects.may_have_volumes(node.talosctl, node.props):
-                return f"It may have local volumes, and the Kubernetes API does not answer: {error}"
-            return None
+            if not stored_objects.may_have_volumes(node.talosctl, node.props):
+                return
+            # Do not advise `oxide replace`: it needs the Kubernetes API too.
+            raise OxideError(
+                f"{refusal} It may have local volumes, and the Kubernetes API does not answer: "
+                f"{error}. Repair an API server first: `oxide diagnose` shows the problem"
+            ) from None
+        if reason:
+            raise node.silent_error(f"{refusal} {reason}")
 
     def _execute(self, todo: Sequence[Step]) -> None:
         """Execute the steps for a node whose Talos API is reachable."""

@@ -513,6 +513,7 @@ def test_without_an_api_server_no_node_is_rebuilt_in_a_cluster_with_volumes() ->
     assert not life.up(THREE).ok
 
     assert "demo-cp-2 does not answer and is not rebuilt. It may have local" in str(life.messages)
+    assert "oxide replace" not in str(life.messages)
     assert life.world.server_named("demo-cp-2").etcd_data
     assert life.world.has_quorum()
 
