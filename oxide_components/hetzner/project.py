@@ -29,7 +29,7 @@ For how many seconds the deletion of a server is retried. Hetzner locks a server
 created, and rejects the deletion during that time.
 """
 
-_DELETION_PAUSES: Final = (1, 2, 4, *[8] * 14)
+_DELETION_PAUSES: Final = (1, 1, 2, 4, 4, *[8] * 14)
 
 _JOINED: Final = ("target_already_defined",)
 _LEFT: Final = ("load_balancer_target_not_found", "not_found")
