@@ -76,7 +76,7 @@ def test_changes_by_hand(prod: Stack) -> None:
     firewall.set_rules(firewall.rules[1:])
     plan = _plan(prod, 2)
 
-    for name in ("shop-cp-2", "Firewall", "DaemonSet cilium"):
+    for name in ("shop-cp-2", "update firewall shop-worker", "DaemonSet cilium"):
         assert name in plan, plan
     assert "shop-cp-2: has a different machine config (machine.sysctls" in prod.diagnose().stdout
     prod.ok(*UP, "--refresh")
