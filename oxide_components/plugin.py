@@ -29,7 +29,7 @@ from .engine.progress import report_to
 from .engine.servicer import Servicer
 from .engine.watchdog import watch_engine
 
-VERSION: Final = "0.4.0"
+VERSION: Final = "0.5.0"
 
 _GRPC_OPTIONS: Final = (
     ("grpc.max_receive_message_length", 400 * 1024 * 1024),
