@@ -4,18 +4,16 @@ import hashlib
 import struct
 
 
-def etcd_data(pages: int = 3, content: bytes = b"") -> bytes:
+def etcd_data(pages: int = 3) -> bytes:
     """A data file of bbolt; its second page is newer than the first."""
     first, second = (
         struct.pack("<16x4sIII24xQ", bytes.fromhex("edda0ced"), 2, 4096, 0, known)
         for known in (2, pages)
     )
-    return (first.ljust(4096, b"\1") + second.ljust(4096, b"\1") + content).ljust(
-        4096 * pages, b"\1"
-    )
+    return (first.ljust(4096, b"\1") + second.ljust(4096, b"\1")).ljust(4096 * pages, b"\1")
 
 
-def etcd_snapshot(pages: int = 3, content: bytes = b"") -> bytes:
+def etcd_snapshot(pages: int = 3) -> bytes:
     """A snapshot as etcd sends it: a data file, then its SHA-256."""
-    data = etcd_data(pages, content)
+    data = etcd_data(pages)
     return data + hashlib.sha256(data).digest()

@@ -107,16 +107,16 @@ def _check(pulumi: PulumiCli, given: argparse.Namespace) -> int:
 
 
 def _replace(pulumi: PulumiCli, given: argparse.Namespace) -> int:
-    from .replace import Request, replace_node
+    from .replace import Request, replace_nodes
 
     request = Request(
-        node=given.node,
+        nodes=list(dict.fromkeys(given.node)),
         confirmed=given.yes,
         new_server=given.new_server,
         erase_local_volumes=given.erase_local_volumes,
         ignore_stock=given.ignore_stock,
     )
-    return replace_node(pulumi, request)
+    return replace_nodes(pulumi, request)
 
 
 if __name__ == "__main__":

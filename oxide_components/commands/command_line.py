@@ -140,17 +140,19 @@ def _recover(add: _Add) -> None:
 def _replace(add: _Add) -> None:
     replace = add(
         "replace",
-        "reinstall one node",
-        "Drains the node, erases its disk, and rebuilds its server with the image and config of "
+        "reinstall nodes",
+        "Drains each node, erases its disk, and rebuilds its server with the image and config of "
         "the last `pulumi up`. The server keeps its IP addresses and Hetzner volumes. If the "
         "command is interrupted, run it again.",
     )
-    replace.add_argument("node", metavar="NODE", help="name of the node, such as prod-worker-2")
+    replace.add_argument(
+        "node", metavar="NODE", nargs="+", help="name of a node, such as prod-worker-2"
+    )
     for flag, meaning in {
         "--yes": _NO_PROMPTS,
         "--new-server": "delete the server, and create a new one with `pulumi up --refresh`",
         "--ignore-stock": "with --new-server: continue even if Hetzner lists the type as sold out",
-        "--erase-local-volumes": "with --yes: continue even if the node has local PersistentVolumes",
+        "--erase-local-volumes": "continue even if a node has, or may have, local PersistentVolumes",
     }.items():
         replace.add_argument(flag, action="store_true", help=meaning)
 

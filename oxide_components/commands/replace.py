@@ -1,33 +1,26 @@
-"""`oxide replace NODE`: reinstall one node, on the same server or on a new one."""
+"""`oxide replace NODE...`: reinstall nodes, on the same servers or on new ones."""
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import Any
 
 from oxide_components.engine.progress import on_terminal
-from oxide_components.engine.properties import load
-from oxide_components.engine.run import Run
-from oxide_components.engine.shared_credentials import CREDENTIALS
-from oxide_components.errors import OxideError, UntouchedError, listed
-from oxide_components.facts.certificates import has_expired
-from oxide_components.facts.nodes import WantedNode
+from oxide_components.errors import OxideError, listed
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import sold_out_reason
-from oxide_components.rollout.node_config import NodeConfigProps
-from oxide_components.rollout.node_props import NodeProps
-from oxide_components.rollout.replacement import Replacement
+from oxide_components.kubernetes.places import maybe_local_warning
+from oxide_components.rollout.replacement import Loss, Replacement, Target
 
-from .accounts import Accounts
-from .recorded_cluster import unwrapped
-from .stack import PulumiCli, exported, identities_of, resources_of
+from .replace_targets import targets_of
+from .stack import PulumiCli
 
 
 @dataclass(frozen=True, kw_only=True)
 class Request:
     """The command-line arguments of `oxide replace`."""
 
-    node: str
+    nodes: Sequence[str]
     confirmed: bool = False
     new_server: bool = False
     erase_local_volumes: bool = False
@@ -42,139 +35,149 @@ class Request:
             "--yes": self.confirmed,
         }
         given = [flag for flag, is_set in flags.items() if is_set]
-        return " ".join(["oxide replace", self.node, *given, *more])
+        return " ".join(["oxide replace", *self.nodes, *given, *more])
+
+    def without(self, names: Sequence[str]) -> "Request":
+        return replace(self, nodes=[name for name in self.nodes if name not in names])
 
 
-def replace_node(pulumi: PulumiCli, request: Request) -> int:
+def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
     """Run `oxide replace`, and return its exit code."""
-    name, state = request.node, exported(pulumi, "--show-secrets")
-    props, wanted = _recorded(pulumi, state, name)
-    project = Project.of(props.run, props.cluster_name)
-    server = project.by_node({name: props.server_id}).get(name)
-    if server is None or server.status == "deleting":
-        print(f"{name} has no server. Running an update with a refresh to create one.", flush=True)
-        return _create_server(pulumi, request)
-    if str(server.id) != props.server_id:
-        raise OxideError(f"The new server of {name} has not joined yet. Run `oxide recover`")
-    if request.new_server:
-        _refuse_sold_out(project, server.location.name, wanted, request)
-        # Run a preview before deleting the server. If the update that creates the new server would
-        # fail, the node must keep its old server.
-        if pulumi.show("preview"):
-            raise OxideError(f"The preview has failed, so {name} keeps its server")
-    with on_terminal(), props.locked() as talosctl:
-        volumes = Replacement(talosctl, props, wanted).check(new_server=request.new_server)
-    if not _is_agreed(request, volumes):
+    targets = targets_of(pulumi, request.nodes)
+    if request.new_server and targets:
+        _refuse_new_servers(pulumi, targets, request)
+    losses, batches = _checked(targets, request)
+    if targets and not _is_agreed(request, targets, losses):
         print("Nothing was changed.", file=sys.stderr)
         return 1
-    _run(request, props, wanted, volumes)
-    if request.new_server:
-        return _create_server(pulumi, request)
-    print(f"{name} is healthy and in service, with Talos reinstalled on the same server.")
+    for batch in batches:
+        _run(request, batch, losses)
+        request = request.without([one.wanted.name for one in batch])
+        if request.new_server:
+            _create_servers(pulumi, request)
+    if request.nodes and not (request.new_server and targets):
+        names = ", ".join(request.nodes)
+        print(f"{names} has no server. Running an update with a refresh to create one.", flush=True)
+        _create_servers(pulumi, request.without(request.nodes))
     return 0
 
 
-def _run(request: Request, props: NodeProps, wanted: WantedNode, volumes: set[str]) -> None:
-    with on_terminal(), props.locked() as talosctl:
-        replacement = Replacement(talosctl, props, wanted)
-        try:
-            replacement.run(new_server=request.new_server, may_erase=volumes)
-        except UntouchedError:
-            raise
-        except OxideError as error:
-            raise OxideError(f"{error}. To resume, run `{request.command()}`") from None
+@contextmanager
+def _replacing(target: Target) -> Iterator[Replacement]:
+    with on_terminal(), target.props.locked() as talosctl:
+        yield Replacement(talosctl, target)
 
 
-def _create_server(pulumi: PulumiCli, request: Request) -> int:
-    if pulumi.show("up", "--refresh", *["--yes"] * request.confirmed):
+def _checked(
+    targets: Sequence[Target], request: Request
+) -> tuple[dict[str, Loss], list[list[Target]]]:
+    """
+    Check all nodes, and return what each would lose and the batches in which to replace them.
+
+    Nodes that hang are erased together and first: etcd adds no member while another is down.
+    """
+    losses, hanging, others = {}, [], []
+    for target in targets:
+        with _replacing(target) as replacement:
+            losses[replacement.name] = replacement.check(new_server=request.new_server)
+            if replacement.hangs():
+                hanging.append(target)
+            else:
+                others.append([target])
+    return losses, [hanging, *others] if hanging else others
+
+
+def _run(request: Request, batch: Sequence[Target], losses: Mapping[str, Loss]) -> None:
+    """Replace the nodes of one batch. The advice after an error omits nodes that are finished."""
+    try:
+        for target in batch:
+            with _replacing(target) as replacement:
+                replacement.erase(new_server=request.new_server, agreed=losses[replacement.name])
+        for target in () if request.new_server else batch:
+            with _replacing(target) as replacement:
+                name = replacement.name
+                is_in_service = replacement.finish(has_api=losses[name].volumes is not None)
+            request = request.without([name])
+            if is_in_service:
+                print(
+                    f"{name} is healthy and in service, with Talos reinstalled on the same server."
+                )
+            else:
+                print(f"{name} has booted with Talos reinstalled. Run `pulumi up --refresh` next.")
+    except OxideError as error:
+        raise OxideError(f"{error}. To resume, run `{request.command()}`") from None
+
+
+def _create_servers(pulumi: PulumiCli, rest: Request) -> None:
+    if pulumi.show("up", "--refresh", *["--yes"] * rest.confirmed):
+        then = f". Then run `{rest.command()}`" if rest.nodes else ""
         raise OxideError(
-            f"The update that creates a server for {request.node} has not finished. To resume, run "
-            "`pulumi up --refresh`. If the stack is locked, run `oxide recover` instead"
-        )
-    return 0
-
-
-def _refuse_sold_out(project: Project, location: str, wanted: WantedNode, request: Request) -> None:
-    if request.ignore_stock:
-        return
-    if reason := sold_out_reason(project, location, wanted.server_type, wanted.fallback_types):
-        keep = replace(request, new_server=False).command()
-        raise OxideError(
-            f"{reason}, so {request.node} may not get a new server. Nothing was changed. To "
-            f"reinstall the node on its current server, run `{keep}`. To allow another server "
-            "type, add it to fallbackServerTypes and run `pulumi up`. To try anyway, run "
-            f"`{request.command('--ignore-stock')}`"
+            "The update that creates the new server has not finished. To resume, run `pulumi up "
+            f"--refresh`. If the stack is locked, run `oxide recover` instead{then}"
         )
 
 
-def _is_agreed(request: Request, volumes: set[str]) -> bool:
-    name = request.node
-    loss = f"The data of PVC {listed(sorted(volumes))} is on the local disk of {name}"
-    if request.confirmed:
-        if volumes and not request.erase_local_volumes:
+def _refuse_new_servers(pulumi: PulumiCli, targets: Sequence[Target], request: Request) -> None:
+    """Raise if a node might not get a new server. It must then keep its old one."""
+    for target in () if request.ignore_stock else targets:
+        project, wanted = Project.of(target.props.run, target.props.cluster_name), target.wanted
+        if reason := sold_out_reason(
+            project, target.location, wanted.server_type, wanted.fallback_types
+        ):
+            keep = replace(request, new_server=False).command()
             raise OxideError(
-                f"{loss}, and would be lost. Nothing was changed. To erase the data, run "
-                f"`{request.command('--erase-local-volumes')}`"
+                f"{reason}, so {wanted.name} may not get a new server. Nothing was changed. To "
+                f"reinstall the node on its current server, run `{keep}`. To allow another server "
+                "type, add it to fallbackServerTypes and run `pulumi up`. To try anyway, run "
+                f"`{request.command('--ignore-stock')}`"
             )
-        return True
+    if pulumi.show("preview"):
+        raise OxideError("The preview has failed, so no server was deleted")
+
+
+def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str, Loss]) -> bool:
+    _refuse_volumes(request, losses)
     what = "deletes its server" if request.new_server else "erases its disk"
-    print(f"This drains {name} and {what}. Hetzner volumes keep their data.")
-    if volumes:
-        print(f"{loss}, and will be lost.")
+    for target in targets:
+        name, loss = target.wanted.name, losses[target.wanted.name]
+        if loss.volumes is None:
+            print(f"This stops {name} without a drain and {what}, including any local volumes.")
+        else:
+            print(f"This drains {name} and {what}.")
+        if loss.volumes:
+            print(f"{_local_text(name, loss)}, and will be lost.")
+    if maybe_local := sorted({claim for loss in losses.values() for claim in loss.maybe_local}):
+        print(f"{maybe_local_warning(maybe_local)}.")
+    print("Hetzner volumes keep their data.")
+    if not request.new_server:
+        versions = listed(sorted({one.wanted.talos_version for one in targets}))
+        print(
+            f"The nodes get Talos {versions} and the machine config of the last `pulumi up`. "
+            "Settings that you have changed since then are not used."
+        )
+    if request.confirmed:
+        return True
     print("Type yes to continue: ", end="", flush=True)
     return sys.stdin.readline().strip().lower() == "yes"
 
 
-def _recorded(
-    pulumi: PulumiCli, state: Mapping[str, Any], name: str
-) -> tuple[NodeProps, WantedNode]:
-    """Return a node's properties and its desired state, as of the last `pulumi up`."""
-    nodes, configs = (_by_node(state, kind) for kind in ("Node", "NodeConfig"))
-    if name not in nodes and name not in configs:
+def _refuse_volumes(request: Request, losses: Mapping[str, Loss]) -> None:
+    """Require `--erase-local-volumes`, unless the prompt can name the PVCs."""
+    for name, loss in () if request.erase_local_volumes else losses.items():
+        if loss.volumes is None:
+            reason = (
+                f"The Kubernetes API does not answer, so {name} cannot be drained, and Oxide "
+                "cannot check whether it has local PersistentVolumes"
+            )
+        elif loss.volumes and request.confirmed:
+            reason = f"{_local_text(name, loss)}, and would be lost"
+        else:
+            continue
         raise OxideError(
-            f"{name} is not a node of this stack (its nodes: {listed(sorted(nodes), 12) or 'none'}). "
-            f"If {name} is an autoscaled node, drain it and delete its server instead"
+            f"{reason}. Nothing was changed. To erase the disk anyway, run "
+            f"`{request.command('--erase-local-volumes')}`"
         )
-    if name not in nodes or not configs.get(name, {}).get("inputs", {}).get("image_id"):
-        raise OxideError(
-            f"The state lacks the settings that are needed to reinstall {name}. Run `pulumi up` "
-            "first"
-        )
-    node = nodes[name]
-    run = Run(account=Accounts(pulumi, state).of(node))
-    # The inputs hold the current settings, and the outputs the node's last observed state.
-    given, reached = (load(NodeProps, unwrapped(node[part])) for part in ("inputs", "outputs"))
-    props = replace(
-        given,
-        run=run,
-        skip_nodes=[one for one in given.skip_nodes if one != name],
-        private_address=given.private_address or reached.private_address,
-        talos_version=reached.talos_version,
-        machine_configuration=reached.machine_configuration,
-    )
-    for identity in identities_of(state):
-        if (outputs := identity.get("outputs") or {}).get("cluster_name") == props.cluster_name:
-            run.cluster(props.cluster_name).uid = outputs.get("uid")
-    wanted = load(NodeConfigProps, unwrapped(configs[name]["inputs"])).wanted
-    return replace(props, **_credentials(state, props.cluster_name)), wanted
 
 
-def _by_node(state: Mapping[str, Any], kind: str) -> dict[str, Any]:
-    found = (one for one in resources_of(state) if one["type"] == f"oxide:index:{kind}")
-    return {one["inputs"]["node_name"]: one for one in found}
-
-
-def _credentials(state: Mapping[str, Any], cluster: str) -> dict[str, Any]:
-    """Return a cluster's valid kubeconfig and talosconfig from the state.
-
-    `Node` resources do not store them, so they are read from the cluster's other resources.
-    """
-    found: dict[str, Any] = {}
-    for resource in resources_of(state):
-        inputs = resource.get("inputs") or {}
-        if resource["type"].startswith("oxide:") and inputs.get("cluster_name") == cluster:
-            texts = {key: unwrapped(inputs.get(key)) for key in CREDENTIALS}
-            found |= {key: text for key, text in texts.items() if text and not has_expired(text)}
-    if missing := CREDENTIALS - found.keys():
-        raise OxideError(f"The state has no valid {min(missing)}. Run `pulumi up` first")
-    return found
+def _local_text(name: str, loss: Loss) -> str:
+    return f"The data of PVC {listed(sorted(loss.volumes or ()))} is on the local disk of {name}"

@@ -64,6 +64,10 @@ class ClusterRun:
     The names of the nodes that this run has tried to repair, by applying the new settings to them
     before the rolling update because they were down. A run restarts each node only once for that.
     """
+    new_servers: set[str] = field(default_factory=set)
+    """The names of the nodes that had no server when `Repairs` ran."""
+    foreseen: dict[str, bool] = field(default_factory=dict)
+    """The nodes that the preview has checked for repairs, and whether each was down."""
     server_ids: set[str] = field(default_factory=set)
     """
     The IDs of all servers in the Hetzner project. Empty until the `Bootstrap` resource has listed

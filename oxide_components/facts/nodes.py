@@ -78,11 +78,7 @@ class WantedNode:
     """Whether the node's desired state has changed since the last `pulumi up`."""
     is_unfinished: bool = False
     """Whether an earlier run has started to change the node, and has not finished."""
-    reverts_change: bool = False
-    """
-    Whether this run may undo a change that has broken the node.
 
-    True if an earlier `pulumi up` left a change to the node unfinished, and the desired config or
-    Talos version has changed since. Also true if the node has never joined Kubernetes and its
-    desired state has changed.
-    """
+    def accepts(self, server_type: str) -> bool:
+        """Return whether a server of this type can keep it."""
+        return server_type in (self.server_type, *self.fallback_types)

@@ -20,6 +20,7 @@ from oxide_components.facts.naming import (
 )
 from oxide_components.facts.nodes import PlannedNode
 
+from .addon_guard import CSI_DRIVER
 from .api import ApiUnavailableError, KubernetesApi
 from .drain import has_controller, is_evictable, pod_name, pods_on
 from .objects import KubeNode, claims_of
@@ -114,6 +115,11 @@ class Placement:
     """
     The PVCs whose data would be lost, because it is on the local disk of a node to be removed. Maps
     each PVC to the name of that node.
+    """
+    maybe_local: Sequence[str] = ()
+    """
+    Names of the other PVCs of CSI drivers that are not Hetzner's. Replicated storage such as
+    Longhorn keeps its data on the nodes' disks, and its volumes do not show on which.
     """
     claims: Sequence[str] = ()
     """
@@ -295,6 +301,11 @@ def placement(
         verdicts=verdicts,
         lone_pods=lone_pods,
         erased=erased,
+        maybe_local=[
+            "/".join(claim)
+            for claim in sorted(volumes.keys() - erased.keys())
+            if volumes[claim]["spec"].get("csi", {}).get("driver") not in (None, CSI_DRIVER)
+        ],
         claims=[
             "/".join(claim)
             for claim, terms in sorted(affinity.items())
@@ -303,6 +314,13 @@ def placement(
             and not any(place.suits(terms) for place in [*others, *scalable])
         ],
         has_other_workers=any(map(_is_fixed_worker, existing)),
+    )
+
+
+def maybe_local_warning(claims: Sequence[str]) -> str:
+    return (
+        f"PVC {listed(claims)} does not use Hetzner's CSI driver, so its data may be on the disks "
+        "that are erased. Check that your storage system has a copy on a node that stays"
     )
 
 

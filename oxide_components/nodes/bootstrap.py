@@ -28,7 +28,9 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 from . import bootstrap_refusals as refusals
+from . import journal
 from .bootstrap_refusals import BootstrapProps
+from .reaching import DESTROY
 from .waiting import revive_kubelet, wait_for
 
 BOOT_TIMEOUT = 900.0
@@ -56,7 +58,8 @@ traffic cannot be distinguished from servers that are down.
 
 _MAYBE_NOT_BOOTED = (
     ". If a server's console at Hetzner shows that Talos has not booted, set a different "
-    "controlPlaneServerType and run `pulumi up` again"
+    "controlPlaneServerType and run `pulumi up` again. If a patch or the image is the cause, "
+    f"{DESTROY}. Create it again with the corrected settings"
 )
 
 _NO_LONGER = "backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
@@ -186,6 +189,8 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
     with props.locked() as talosctl:
         _attach(props)
         holder = _holder_of_data(talosctl, props, is_new=is_new)
+        if is_new:
+            _end_first_boot(props)
         if holder is None:
             if snapshot:
                 log_progress(urn, f"restoring etcd from {snapshot}")
@@ -268,7 +273,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) 
                 reason = reason or f"{node.name}: {error}"
                 if node.name not in looked_at and time.monotonic() - begin >= POWER_CHECK_AFTER:
                     looked_at.add(node.name)
-                    _look_at_server(props, node.name)
+                    _look_at_server(props, node.name, is_new=is_new)
         return reason
 
     def hint() -> str:
@@ -286,7 +291,7 @@ def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) 
     return next((name for name, is_holder in holds.items() if is_holder), None)
 
 
-def _look_at_server(props: BootstrapProps, name: str) -> None:
+def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
     """Power on an unreachable control plane's server, or warn that the server does not exist."""
     project = Project.of(props.run, props.cluster_name)
     # Servers without public IPs are created powered off, so a killed run can leave one off.
@@ -294,6 +299,16 @@ def _look_at_server(props: BootstrapProps, name: str) -> None:
         log_warning(props.urn, f"{name} was powered off; starting it")
     elif not project.with_server({name}):
         log_warning(props.urn, f"{name} has no server. Run `pulumi up --refresh` to create one")
+    if is_new:
+        # Allow the next run to change the type of this server, although no API can report on it.
+        journal.record(project.by_node().get(name), journal.Action.BOOTSTRAP)
+
+
+def _end_first_boot(props: BootstrapProps) -> None:
+    """Remove the labels of `_look_at_server`, before the servers can hold etcd's data."""
+    for server in Project.of(props.run, props.cluster_name).servers():
+        if journal.unfinished(server) == journal.Action.BOOTSTRAP:
+            journal.record(server, None)
 
 
 def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:

@@ -14,7 +14,13 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.places import Change, LeftBehindError, Placement, placement
+from oxide_components.kubernetes.places import (
+    Change,
+    LeftBehindError,
+    Placement,
+    maybe_local_warning,
+    placement,
+)
 from oxide_components.kubernetes.scheduling import Place
 from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.talosctl import Talosctl
@@ -93,6 +99,8 @@ def _tell(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
             f"No other node accepts {listed(found.staying)} yet. These pods will stop when their "
             "nodes are removed, without a drain and regardless of PDBs",
         )
+    if found.maybe_local:
+        log_warning(urn, maybe_local_warning(found.maybe_local))
     if found.claims:
         log_warning(urn, f"No remaining node can attach the volumes of PVCs {listed(found.claims)}")
     if found.lone_pods:

@@ -14,10 +14,10 @@ from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.talos.admin_kubeconfig import admin_kubeconfig
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
-NEVER_UP = (
-    "If the cluster has never started, either restore the previous node count or delete the "
-    "cluster with `pulumi destroy`"
-)
+RESTORE = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
+DESTROY = "delete the cluster: run `pulumi state unprotect --all`, then `pulumi destroy`"
+"""Advice for a cluster that has never started."""
+NEVER_UP = f"If the cluster has never started, either restore the previous node count or {DESTROY}"
 
 
 def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[list[Endpoint], str]:

@@ -12,7 +12,7 @@ from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
-from . import removal
+from . import journal, removal
 from .cluster_node import ClusterNode, DrainInputs
 from .etcd_membership import Membership
 from .health import Health
@@ -29,8 +29,8 @@ def readmit(names: Sequence[str], cluster: DrainInputs) -> None:
     """
     Return the named nodes to service after the user has reverted the scale-down that removed them.
 
-    If a node has already been removed from etcd, or wiped and powered off, its server is rebuilt
-    with the current machine config. Only powering it on is not enough: it would boot with the
+    A node's server is rebuilt with the current machine config if its label records the removal,
+    and it is also off or has left etcd. Only powering it on is not enough: it would boot with the
     config and Kubernetes version from the time when the server was created.
     """
     with cluster.locked() as talosctl:
@@ -64,29 +64,27 @@ def _readmit(node: ClusterNode, talosctl: Talosctl, reachable: Sequence[Endpoint
     address = me.private_address if me else _worker_address(node)
     machine = TalosNode(talosctl, name, address, reachable)
     has_left_etcd = me and Membership(talosctl, me, reachable, node.urn).member() is None
+    is_recorded = journal.unfinished(node.project.by_node().get(name)) == journal.Action.REMOVAL
+    is_removed = is_recorded and (has_left_etcd or _powers_off(node, machine))
     # Never rebuild a node that has local volumes. A removal never wipes such a node, so it must be
     # down for another reason.
-    if (has_left_etcd or _was_shut_down(node, machine)) and not placement(node.api, [name]).erased:
+    if is_removed and not placement(node.api, [name]).erased:
         _renew(node, talosctl, machine)
-    elif node.project.power(name, on=True) or not node.api.node(name) or machine.silent_reason():
-        # Mark the node's update as unfinished, so that its `Node` resource waits for it later in
-        # this run, and fails if it stays down.
-        _give_turn(node)
+    else:
+        is_started = node.project.power(name, on=True)
+        if is_started or has_left_etcd or not node.api.node(name) or machine.silent_reason():
+            # Mark the node's update as unfinished, so that its `Node` resource waits for it later
+            # in this run, and fails if it stays down.
+            _give_turn(node)
+        if is_recorded:
+            journal.record(node.project.by_node().get(name), None)
     node.put_back()
     if me:
         node.set_balancer_target(on=True)
 
 
-def _was_shut_down(node: ClusterNode, machine: TalosNode) -> bool:
-    """
-    Return whether an earlier removal has wiped and powered off this node.
-
-    That is assumed if the server is off and the Node object is cordoned or deleted. Being
-    unreachable is not enough, because the node may have crashed with its data intact.
-    """
-    found = node.api.node(node.name)
-    if found and not found.is_cordoned:
-        return False
+def _powers_off(node: ClusterNode, machine: TalosNode) -> bool:
+    """Return whether the server is off. An unreachable node may have crashed with its data."""
 
     def is_off() -> bool:
         server = node.project.by_node().get(node.name)
@@ -115,7 +113,7 @@ def _renew(node: ClusterNode, talosctl: Talosctl, machine: TalosNode) -> None:
     # the image may contain an older Talos version.
     _give_turn(node)
     server = node.project.by_node().get(name)
-    if server and server.server_type.name not in (wanted.server_type, *wanted.fallback_types):
+    if server and not wanted.accepts(server.server_type.name):
         # Do not wait for the node. Its outdated server type may prevent it from joining, and the
         # type is changed only later, by the update of its `Node` resource.
         return

@@ -23,16 +23,16 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.secret_drift import drift, drift_fix, outdated_reason
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
+from . import journal
 from .cluster_node import ClusterNode
 from .etcd_membership import Membership, power_off
+from .reaching import RESTORE
 
 QUORUM_TIMEOUT = 60.0
 """Seconds to wait for the other etcd members to be healthy, for example after an election."""
 
 REBUILD_TIMEOUT = 1800.0
 """Seconds to wait for Hetzner to write the image to the disk."""
-
-_RESTORE = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
 
 
 @dataclass(frozen=True, kw_only=True, repr=False)
@@ -76,6 +76,7 @@ def rebuild(node: ClusterNode, talosctl: Talosctl, *, image_id: str, config: str
         _wait_until_idle(node, plan.server)
         action.wait_until_finished(max_retries=int(REBUILD_TIMEOUT))
     node.project.power(name, on=True)
+    journal.record(node.project.by_node().get(name), None)
 
 
 def take_down(node: ClusterNode, server: BoundServer, membership: Membership | None) -> None:
@@ -158,7 +159,7 @@ def _healthy_majority(
     if not others:
         raise OxideError(
             "it is the only control plane, and its disk holds the only copy of etcd's data. Set "
-            f"controlPlanes to 3 first, so that other nodes have a copy, or {_RESTORE}"
+            f"controlPlanes to 3 first, so that other nodes have a copy, or {RESTORE}"
         )
     healthy: list[Endpoint] = []
 
@@ -180,7 +181,7 @@ def _healthy_majority(
         stop_if_interrupted("the rebuild")
         raise OxideError(
             f"{error}. Check that your IP address is in adminCidrs, and repair the control "
-            f"planes. If the quorum is lost, {_RESTORE}"
+            f"planes. If the quorum is lost, {RESTORE}"
         ) from None
     return healthy
 

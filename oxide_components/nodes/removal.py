@@ -26,7 +26,7 @@ from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
-from . import departures
+from . import departures, journal
 from .cluster_node import ClusterNode, DrainInputs, back_on_failure
 from .conditions import UnmetConditionError, wait_for_conditions
 from .etcd_membership import Membership, power_off
@@ -331,6 +331,7 @@ class RemovedNode(ClusterNode):
         """
         node = self.api.node(self.name)
         if node is None and not (self._etcd and (self._etcd.member() or self.answers())):
+            self._record_removal()
             # Power it off: a node that has not joined yet could otherwise join after its removal.
             power_off(self.project, self.name, self._etcd)
             log_progress(self.urn, f"{self.name} is already removed")
@@ -352,6 +353,7 @@ class RemovedNode(ClusterNode):
         found = wait_for_removal(self.api, [self.name], change, self.urn)
         # This raises if a PDB blocks an eviction until the timeout.
         is_drained = has_pods and self.drain(found)
+        self._record_removal()
         if self._etcd:
             self.set_balancer_target(on=False)
             self._etcd.end(by_itself=lives and self.votes())
@@ -367,6 +369,9 @@ class RemovedNode(ClusterNode):
         if lives and self._reset(graceful=is_drained and not self.is_control_plane):
             self._wait_off()
         power_off(self.project, self.name, self._etcd)
+
+    def _record_removal(self) -> None:
+        journal.record(self.project.by_node().get(self.name), journal.Action.REMOVAL)
 
     def _lives(self) -> bool:
         """

@@ -5,11 +5,11 @@ If one run both adds and removes workers, the removal of the old ones is deferre
 so that their pods can move to the new ones.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.progress import log_warning
+from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
@@ -53,6 +53,15 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
     """
 
     tells_changes = True
+
+    def check(
+        self, _olds: ReplacedWorkersProps | None, news: ReplacedWorkersProps
+    ) -> Iterable[str]:
+        """Announce the removals. `Roster` does that only in a run that changes the desired nodes."""
+        for node in news.nodes if news.nodes and is_known(news.nodes) else ():
+            if departures.is_blocked(news.run, [node.name]):
+                log_info(news.urn, f"{node.name} will be removed: drained, reset and deleted")
+        return ()
 
     def diff(self, olds: ReplacedWorkersProps, news: ReplacedWorkersProps) -> bool:
         """

@@ -1,8 +1,11 @@
 """Report a node's planned change in a preview: as a log line, and as data for `oxide plan`."""
 
 from enum import StrEnum
+from typing import Final
 
 from oxide_components.engine.progress import log_facts, log_info
+
+MAY_RESTART: Final = "it may be drained and rebooted"
 
 
 class Effect(StrEnum):

@@ -36,6 +36,7 @@ from oxide_components.kubernetes.places import (
     Change,
     LeftBehindError,
     Placement,
+    maybe_local_warning,
     placement,
     refuse_left_behind,
     wait_for_removal,
@@ -403,14 +404,16 @@ def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: Autoscaled
     try:
         api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
         names = [AutoscaledNode(api, props, server).name for server in outdated]
-        erased = placement(api, names).erased_reason()
+        found = placement(api, names)
         unschedulable = unschedulable_reason(api, names, props.pool, props.expected)
         warn_of_conditions(api, props)
     except OxideError:
         # An unreachable cluster must not fail the preview. The update checks again.
         return
-    if erased:
+    if erased := found.erased_reason():
         raise LeftBehindError(erased)
+    if found.maybe_local:
+        log_warning(props.urn, maybe_local_warning(found.maybe_local))
     if unschedulable:
         log_warning(props.urn, unschedulable)
 

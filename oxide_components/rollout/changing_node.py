@@ -93,7 +93,7 @@ class ChangingNode(WatchedNode):
         """
         if self.is_down:
             if goes_down and self.is_control_plane:
-                self.gate.before_restart_of_down(self.name)
+                self.gate.before_restart_of_down(self.name, never_started=self.never_started)
         elif not self._passes_gate(goes_down=goes_down):
             self._yields()
             self._pass_gate(self._gate_timeout, goes_down=goes_down)

@@ -29,7 +29,7 @@ from oxide_components.talos.volume_changes import (
 )
 
 from . import taints
-from .announcement import Effect
+from .announcement import MAY_RESTART, Effect
 from .inputs import NodeInputs
 from .steps import keys_for_reboot
 
@@ -104,9 +104,11 @@ def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | 
     Return None if nothing changes. The description is empty if no running service is affected.
     """
     if not is_known(after):
-        return "its config depends on values that are not known until the update", Effect.SERVING
+        text = "its config depends on values that are not known until the update"
+        return f"{text}, and {MAY_RESTART}", Effect.SERVING
     if not before:
-        return "its current config is not in the state, so the update checks it", Effect.SERVING
+        text = "its current config is not in the state, so the update checks it"
+        return f"{text}, and {MAY_RESTART}", Effect.SERVING
     # Compare the strings first: they are usually equal, and parsing configs is slow.
     if before == after:
         return None

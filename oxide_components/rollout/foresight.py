@@ -1,40 +1,61 @@
 """Preview checks and warnings for a node that will be repaired or restarted."""
 
-from oxide_components.engine.progress import log_warning
+from collections.abc import Collection
+
+from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.places import Answer, Change, placement
 from oxide_components.kubernetes.scheduling import CORDON
 from oxide_components.nodes.conditions import warn_of_conditions
 
-from .inputs import NodeInputs
+from .announcement import MAY_RESTART
+from .inputs import ChangeInputs, NodeInputs
 
 
-def foresee_repair(node: NodeInputs, *, is_pending: bool) -> bool:
+def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
     """
-    In a preview, check whether the node is down after a failed change in an earlier run.
+    In a preview, name the nodes that the update may restart although their settings are unchanged.
 
-    If so, warn that the node will be updated first, and return True.
+    Each node is reported once in a run.
     """
-    run = node.run.cluster(node.cluster_name)
-    if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
-        return False
+    run = cluster.run.cluster(cluster.cluster_name)
+    if not (names := sorted({*names} - run.foreseen.keys() - {*cluster.skip_nodes})):
+        return
+    run.foreseen.update(dict.fromkeys(names, False))
+    if (found := _nodes_and_failing_apis(cluster)) is None:
+        log_info(
+            cluster.urn,
+            "The preview cannot reach the Kubernetes API. The update may restart any node that it "
+            "finds down or with an unfinished change",
+        )
+        return
+    nodes, failing = found
+    for name in names:
+        node = nodes.get(name)
+        run.foreseen[name] = node is None or not node.is_ready or name in failing
+        if run.foreseen[name]:
+            text = "is down, so it is updated first and may be restarted without a drain"
+            log_warning(cluster.urn, f"{name} {text}")
+        elif node and (node.change or node.needs_restoring):
+            log_info(cluster.urn, f"{name} has an unfinished change, so {MAY_RESTART}")
+
+
+def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode], set[str]] | None:
+    run = cluster.run.cluster(cluster.cluster_name)
+    if not (cluster.kubeconfig and is_known(cluster.kubeconfig)) or run.is_api_silent:
+        return None
     try:
-        found = KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT).node(node.node_name)
+        api = KubernetesApi(cluster.kubeconfig, LOOK_UP_TIMEOUT)
+        nodes = {node.name: node for node in api.list_nodes()}
     except OxideError:
         run.is_api_silent = True
-        return False
-    if found and (found.is_ready or not (is_pending or found.change)):
-        return False
-    log_warning(
-        node.urn,
-        f"{node.node_name} is down and will be updated first, without a drain. If its Talos API "
-        "does not answer, its server is reset. If the reset does not help, its server is rebuilt, "
-        "which erases the disk. A node with local volumes is not rebuilt",
-    )
-    return True
+        return None
+    ways = (one for one in cluster.control_planes if is_known(one.public_address))
+    return nodes, {one.name for one in ways if api.not_ready_reason(server_url(one.public_address))}
 
 
 def foresee_restart(node: NodeInputs) -> None:

@@ -17,11 +17,13 @@ from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason
 from oxide_components.kubernetes.places import Change, Placement, placement
 from oxide_components.nodes.health import Health
+from oxide_components.nodes.reaching import answering
 from oxide_components.nodes.waiting import no_server_reason, wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
+from . import unreachable
 from .inputs import ChangeInputs
 
 GATE_TIMEOUT = 300.0
@@ -82,18 +84,18 @@ class Gate:
         def cause() -> str:
             if not timeout:
                 return ""
-            gone = self._gone_reason([node.name for node in relied_on])
-            return gone or next(filter(None, map(self._cause, relied_on)), "")
+            fix = self._fix([node.name for node in relied_on])
+            return fix or next(filter(None, map(self._cause, relied_on)), "")
 
         what = f"the other control planes before {name}" if name else "the control planes"
         wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
 
-    def before_restart_of_down(self, name: str) -> None:
+    def before_restart_of_down(self, name: str, *, never_started: bool = False) -> None:
         """
         Wait until an unhealthy control plane can be restarted without making etcd lose quorum.
 
         The check is needed because the node's etcd member may still be voting, for example if only
-        its API server or kubelet has failed.
+        its API server or kubelet has failed. Set `never_started` if etcd was never bootstrapped.
         """
         others = [node for node in self._control_planes if node.name != name]
 
@@ -111,13 +113,15 @@ class Gate:
                 # This node's etcd member responds, so it is unhealthy only because the other
                 # members are down. Do not restart it: it may be the last member that runs.
                 return f"{self._health.etcd_reason(*(node.name for node in others))}"
-            # No etcd member is healthy, so there is no quorum to lose. But if an API server still
-            # works, etcd must be running, and only the Talos API is unreachable.
+            if not (never_started or answering(self._talosctl, [me])[0]):
+                return "no control plane reports the status of etcd"
+            # This node's etcd member does not run, and no other is known to be healthy. But if an
+            # API server still works, etcd must be running, and only the Talos API is unreachable.
             serving = [node.name for node in others if self._health.api_reason(node.name) is None]
             return f"etcd on {serving[0]} does not report its status" if serving else None
 
         if others:
-            cause = partial(self._gone_reason, [node.name for node in others])
+            cause = partial(self._fix, [node.name for node in others])
             wait_for(f"etcd's quorum without {name}", self._urn, GATE_TIMEOUT, reason, cause=cause)
 
     def before_worker(
@@ -162,7 +166,7 @@ class Gate:
             return why + _uncordon_hint(out)
 
         def cause() -> str:
-            return (self._gone_reason(unavailable) or _skip_hint(not_ready)) if timeout else ""
+            return (self._fix(unavailable) or _skip_hint(not_ready)) if timeout else ""
 
         what = f"the other workers before {name}"
         wait_for(what, self._urn, timeout, reason, self._meanwhile, cause)
@@ -197,8 +201,10 @@ class Gate:
         machine = TalosNode(self._talosctl, node.name, node.private_address, self._control_planes)
         return self._health.cause(machine)
 
-    def _gone_reason(self, names: Collection[str]) -> str:
-        return no_server_reason(self._cluster.run, self._cluster.cluster_name, names)
+    def _fix(self, names: Collection[str]) -> str:
+        """Return advice if one of the named nodes has no server, or if any node is unreachable."""
+        gone = no_server_reason(self._cluster.run, self._cluster.cluster_name, names)
+        return gone or unreachable.advice(self._talosctl, self._api, self._cluster)
 
     def _quorum_reason(self, relied_on: Sequence[Endpoint]) -> str | None:
         """

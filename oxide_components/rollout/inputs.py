@@ -1,13 +1,17 @@
 """Inputs shared by all resources that change a node: cluster-wide settings and the node itself."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, fields, replace
 from typing import Annotated
+
+from hcloud.servers import BoundServer
 
 from oxide_components.engine.progress import is_interrupted
 from oxide_components.engine.properties import SECRET, as_resolved, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
+from oxide_components.facts.nodes import WantedNode
+from oxide_components.hetzner.project import public_address
 from oxide_components.kubernetes.drain import DrainTimeoutError
 from oxide_components.nodes.cluster_node import DrainInputs
 from oxide_components.nodes.node_info import NodeInfo
@@ -115,6 +119,25 @@ def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
         private_address=as_resolved(node["private_address"]),
         public_address=as_resolved(node["address"]),
     )
+
+
+def inputs_of_server(cluster: ChangeInputs, wanted: WantedNode, server: BoundServer) -> NodeInputs:
+    """Build the inputs for one node from its server, without its `Node` resource."""
+    private = private_address(cluster, wanted.name, server)
+    return NodeInputs(
+        **{one.name: getattr(cluster, one.name) for one in fields(ChangeInputs)},
+        node_name=wanted.name,
+        role=wanted.role,
+        pool=wanted.pool,
+        server_id=str(server.id),
+        private_address=private,
+        public_address=public_address(server) or private,
+    )
+
+
+def private_address(cluster: ChangeInputs, name: str, server: BoundServer) -> str:
+    fixed = {one.name: one.private_address for one in cluster.control_planes}
+    return fixed.get(name) or next((str(one.ip) for one in server.private_net), "")
 
 
 def failure(error: OxideError) -> str:

@@ -1,6 +1,6 @@
 """The `Node` resource: keeps one node healthy, with the desired server type, Talos and config."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Set
 from contextlib import suppress
 from dataclasses import replace
 
@@ -9,7 +9,7 @@ import pulumi
 from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.progress import log_warning
+from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import as_resolved, dump, is_known
 from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
@@ -29,8 +29,8 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
 from . import config_change, server_type
-from .announcement import Effect, announce
-from .foresight import foresee_repair, foresee_restart
+from .announcement import MAY_RESTART, Effect, announce
+from .foresight import foresee_repairs, foresee_restart
 from .inputs import ChangeInputs, WantedSystem, node_inputs
 from .node_props import NodeProps, needs_new_type, upgrade_text
 from .node_update import take_turn
@@ -52,6 +52,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             yield problem
         if olds is None:
             _warn_if_unrecorded(news)
+            _announce_first_update(news)
         if olds is None and (config := news.wanted.config) and is_known(config):
             yield from config_change.ineffective_on_new_node(news, config)
 
@@ -70,9 +71,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
             _warn_if_gone(news)
             _refuse(olds, news, has_changes=bool(changes or olds.pending))
-        is_resumed = olds.pending or news.wanted.is_unfinished
-        if is_resumed and {*changes.values()} <= {Effect.WAITING}:
-            changes[_RESUMES] = Effect.REBOOTED
+        if olds.pending or news.wanted.is_unfinished:
+            changes |= _resumption({*changes.values()})
         if not any(changes):
             return bool(changes or needs_record) and not news.is_skipped
         effect = next(one for one in Effect if one in changes.values())
@@ -84,10 +84,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             announce(news.urn, what, Effect.WAITING)
             return True
         announce(news.urn, what, effect)
-        may_repair = effect not in (Effect.CREATED, Effect.WAITING) and _RESUMES not in changes
-        is_down = may_repair and foresee_repair(news, is_pending=bool(olds.pending))
-        if effect.takes_out and not is_down:
-            foresee_restart(news)
+        if effect not in (Effect.CREATED, Effect.WAITING):
+            _foresee(news, effect)
         return effect != Effect.WAITING or needs_record
 
     def create(self, props: NodeProps) -> NodeProps:
@@ -173,6 +171,33 @@ class Node(
             held=system.held(node),
         )
         return cls(node["resource_name"], properties, opts)
+
+
+def _resumption(effects: Set[Effect]) -> dict[str, Effect]:
+    """Describe an unfinished change, given the effects of the node's other changes."""
+    if effects <= {Effect.WAITING}:
+        return {_RESUMES: Effect.REBOOTED}
+    if effects & {Effect.CREATED, Effect.REBOOTED}:
+        return {}
+    return {f"{_RESUMES}, so {MAY_RESTART}": Effect.SERVING}
+
+
+def _foresee(props: NodeProps, effect: Effect) -> None:
+    if not (props.kubeconfig and is_known(props.cluster_name)):
+        return
+    run = props.run.cluster(props.cluster_name)
+    # While this node waits for the others, the update repairs them.
+    foresee_repairs(props, {props.node_name, *(run.with_server & run.wanted.copy().keys())})
+    if effect.takes_out and not run.foreseen.get(props.node_name):
+        foresee_restart(props)
+
+
+def _announce_first_update(props: NodeProps) -> None:
+    """Report a node whose server an earlier, unfinished run has created."""
+    if props.is_skipped or not (is_known(props.server_id) and is_known(props.cluster_name)):
+        return
+    if props.node_name not in props.run.cluster(props.cluster_name).new_servers:
+        log_info(props.urn, f"finishes the creation of {props.node_name}, so {MAY_RESTART}")
 
 
 def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:

@@ -13,7 +13,6 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner.attachment import restore_missing
 from oxide_components.hetzner.project import Project
-from oxide_components.nodes.mark import digest
 from oxide_components.nodes.observation import Observed
 
 from .changing_node import ChangingNode
@@ -21,7 +20,7 @@ from .inputs import failure
 from .new_authorities import follow_up
 from .node_props import NodeProps, needs_new_type, upgrade_text
 from .repairs import in_turn, repair_others
-from .steps import config_changes
+from .steps import config_changes, keys_for_reboot
 from .turn import History, Turn
 
 
@@ -68,12 +67,16 @@ def _concerns_node(had: NodeProps, news: NodeProps) -> bool:
         return True
     if not had.machine_configuration:
         return bool(news.wanted.config)
+    return bool(_config_changes(had, news))
+
+
+def _config_changes(had: NodeProps, news: NodeProps) -> list[str]:
     recorded = Observed(
         name=had.node_name,
         is_control_plane=had.is_control_plane,
         config=unpack(had.machine_configuration),
     )
-    return bool(config_changes(recorded, news.wanted))
+    return config_changes(recorded, news.wanted)
 
 
 def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
@@ -82,14 +85,12 @@ def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
         # If the server was not created from the desired image, check its schematic. A failed run
         # may have created the server before the user changed the system extensions.
         return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
-    attempted = replace(wanted, config=unpack(had.machine_configuration))
     # A repair may have installed a schematic that this resource has never recorded.
     is_uncertain = bool(had.boots_other or (had.pending and wanted.needs_schematic))
     return replace(
         wanted,
         needs_schematic=had.schematic_id != news.schematic_id or is_uncertain,
         is_held=bool(news.held),
-        has_changed=bool(had.pending) and digest(attempted) != digest(wanted),
         is_unfinished=wanted.is_unfinished or bool(had.pending),
     )
 
@@ -113,7 +114,17 @@ def _history(news: NodeProps, olds: NodeProps | None, had: NodeProps | None) -> 
         has_old_taints=bool(had.pending) or news.wanted.is_unfinished,
         expects_type=needs_new_type(had, news),
         expects_talos=bool(upgrade_text(had, news)),
+        expects_restart=_expects_restart(had, news),
     )
+
+
+def _expects_restart(had: NodeProps, news: NodeProps) -> bool:
+    """Return whether the preview named a restart of the node, as planned or as possible."""
+    if had.pending or news.wanted.is_unfinished or not had.machine_configuration:
+        return True
+    if needs_new_type(had, news) or (upgrade_text(had, news) and not news.held):
+        return True
+    return bool(keys_for_reboot(_config_changes(had, news), is_control_plane=had.is_control_plane))
 
 
 def _recorded(news: NodeProps, had: NodeProps | None, turn: Turn | None) -> NodeProps:

@@ -15,7 +15,7 @@ import threading
 import uuid
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import fields, replace
+from dataclasses import replace
 
 from hcloud.servers import BoundServer
 
@@ -27,9 +27,10 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import Endpoint, WantedNode
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT
-from oxide_components.hetzner.project import Project, public_address
+from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.nodes import journal
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.mark import digest, mark_of
 from oxide_components.nodes.observation import Observed, Power
@@ -37,10 +38,12 @@ from oxide_components.nodes.reaching import fresh_kubeconfig, issued_kubeconfig
 from oxide_components.talos import etcd
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
+from . import unreachable
 from .changing_node import ChangingNode
-from .inputs import ChangeInputs, NodeInputs
+from .foresight import foresee_repairs
+from .inputs import ChangeInputs, NodeInputs, inputs_of_server
 from .node_config import is_whole
-from .steps import Step, steps
+from .steps import Step
 from .turn import Turn
 
 
@@ -106,9 +109,11 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         news.run.cluster(olds.cluster_name).repair_ids.update(olds.repair_ids or {})
         # Also run repairs if control planes are about to be removed. A control plane that has gone
         # down since the last run would otherwise block the removal forever.
-        if news.removed or olds.wanted != news.wanted:
-            return True
-        return bool(olds.pending) and news.run.has_program and _may_be_down(olds)
+        has_changes = bool(news.removed) or olds.wanted != news.wanted
+        runs = has_changes or (bool(olds.pending) and news.run.has_program and _may_be_down(olds))
+        if runs and news.run.has_program:
+            _foresee(olds, news)
+        return runs
 
     def create(self, props: RepairsProps) -> RepairsProps:
         return self.update(props, props)
@@ -132,6 +137,7 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
         news = replace(news, control_planes=[*news.control_planes, *(news.removed or ())])
         try:
             servers = Project.of(news.run, news.cluster_name, LOOKUP_TIMEOUT).by_node()
+            news.run.cluster(news.cluster_name).new_servers.update(news.nodes - servers.keys())
             if servers.keys().isdisjoint(news.nodes):
                 return _recorded(news, ())
             with news.locked() as talosctl:
@@ -140,11 +146,33 @@ class RepairsLifeCycle(LifeCycle[RepairsProps]):
                     return _recorded(news, ())
                 if kubeconfig:
                     cluster = replace(news, kubeconfig=kubeconfig)
-                    left = _Repair(talosctl, cluster, servers, is_first=True).run(news.nodes)
+                    left = _repair_first(talosctl, cluster, servers)
         except OxideError as error:
             if is_interrupted():
                 raise UnfinishedError(str(error), _recorded(news, left)) from None
         return _recorded(news, left)
+
+
+def _repair_first(
+    talosctl: Talosctl, cluster: RepairsProps, servers: dict[str, BoundServer]
+) -> set[str]:
+    left = _Repair(talosctl, cluster, servers, is_first=True).run(cluster.nodes)
+    # Give the advice now: the run may fail because of these nodes before it reaches them.
+    api = KubernetesApi(cluster.kubeconfig, LOOK_UP_TIMEOUT)
+    if left and (fix := unreachable.advice(talosctl, api, cluster)):
+        log_warning(cluster.urn, fix)
+    return left
+
+
+def _foresee(olds: RepairsProps, news: RepairsProps) -> None:
+    with suppress(OxideError):
+        servers = Project.of(news.run, olds.cluster_name, LOOKUP_TIMEOUT).by_node()
+        if names := [name for name in news.nodes if is_known(name) and name in servers]:
+            skipped = news.skip_nodes if is_known(news.skip_nodes) else ()
+            with Talosctl(olds.talosconfig) as talosctl:
+                kubeconfig = fetched_kubeconfig(talosctl, olds, servers)
+            cluster = replace(olds, kubeconfig=kubeconfig, skip_nodes=skipped, urn=news.urn)
+            foresee_repairs(cluster, names)
 
 
 def _may_be_down(props: RepairsProps) -> bool:
@@ -212,15 +240,24 @@ def _kubeconfig(talosctl: Talosctl, cluster: ChangeInputs, servers: dict[str, Bo
     from the desired machine config. Return an empty string if this run declares no control plane
     that has a server.
     """
+    if fetched := fetched_kubeconfig(talosctl, cluster, servers):
+        return fetched
+    ways = [one for one in cluster.control_planes if one.name in servers]
+    wanted = cluster.run.cluster(cluster.cluster_name).wanted
+    config = next((wanted[one.name].config for one in ways if one.name in wanted), "")
+    return config and issued_kubeconfig(config, ways, cluster.cluster_name)
+
+
+def fetched_kubeconfig(
+    talosctl: Talosctl, cluster: ChangeInputs, servers: dict[str, BoundServer]
+) -> str:
     ways = [one for one in cluster.control_planes if one.name in servers]
     for index, way in enumerate(ways):
         with suppress(TalosError):
             if servers[way.name].status != "off":
                 ordered = [*ways[index:], *ways[:index]]
                 return fresh_kubeconfig(talosctl, ordered, cluster.cluster_name, LOOK_UP_TIMEOUT)
-    wanted = cluster.run.cluster(cluster.cluster_name).wanted
-    config = next((wanted[one.name].config for one in ways if one.name in wanted), "")
-    return config and issued_kubeconfig(config, ways, cluster.cluster_name)
+    return ""
 
 
 def _awaits_bootstrap(
@@ -272,33 +309,16 @@ def _lock(cluster: ChangeInputs, name: str) -> threading.Lock:
     return cluster.run.cluster(cluster.cluster_name).turns.setdefault(name, threading.Lock())
 
 
-def _was_removed_from_etcd(node: ChangingNode, observed: Observed) -> bool:
-    """
-    Return whether an earlier run began to remove this control plane from the cluster, and stopped
-    after cordoning it and removing its etcd member.
-
-    `oxide replace` takes the same steps, but also sets the `oxide/change` annotation. After
-    `--new-server`, that annotation names the node's previous server.
-    """
-    found = observed.node
-    if not (node.endpoint and found and found.is_cordoned_by_oxide) or found.change:
-        return False
-    with suppress(TalosError):
-        members = etcd.members_of_any(node.talosctl, node.props.control_planes)
-        return etcd.member_of(members, node.endpoint) is None
-    return False
-
-
 def _repair_steps(turn: Turn) -> list[Step]:
     """Observe a node that is down, and return the steps of its repair."""
     observed = turn.observe()
-    if turn.planned.has_changed and not (observed.is_registered or steps(observed, turn.wanted)):
+    if turn.planned.has_changed and not (observed.is_registered or turn.steps()):
         # An earlier run has applied the change. Without a Node object, nothing shows whether that
         # run has also restarted the node. Rule out a brief outage of the API before assuming not.
         if turn.recovers():
             return []
         turn.planned = replace(turn.planned, is_unfinished=True)
-    return steps(observed, turn.wanted)
+    return turn.steps()
 
 
 class _Repair:
@@ -392,7 +412,7 @@ class _Repair:
         unreachable. For a worker, its Node object is enough, so no request is sent.
         """
         server = self._servers[wanted.name]
-        node = ChangingNode(self._talosctl, self._inputs(wanted, server))
+        node = ChangingNode(self._talosctl, inputs_of_server(self._cluster, wanted, server))
         # At the start of the run, a node that has not joined may have been broken by its previous
         # config. Do not assume this later in the run, when its server may simply be new.
         turn = Turn(node, replace(wanted, has_changed=wanted.has_changed and self._is_first))
@@ -420,11 +440,7 @@ class _Repair:
                 # A failed run left the node cordoned, which would block the other nodes' updates.
                 node.put_back()
             return False
-        if observed.power == Power.OFF and not self._may_start(node):
-            return False
-        if self._is_first and _was_removed_from_etcd(node, observed):
-            # A new config cannot repair a node without an etcd member. The `Roster` resource
-            # rebuilds its server later in the run.
+        if self._is_first and not self._is_urgent(node, observed):
             return False
         todo = [] if node.name in self._run.repaired else _repair_steps(turn)
         if todo in ([], [Step.WAIT]) or not node.stays_down(turn.observed):
@@ -438,17 +454,15 @@ class _Repair:
         turn.take()
         return True
 
-    def _may_start(self, node: ChangingNode) -> bool:
-        """
-        Return whether a node's powered-off server can safely be started.
-
-        At the start of a run, a server may be off because an earlier run removed its node from the
-        cluster and wiped its disk. Such a server is not started: the `Roster` resource rebuilds it
-        later in the run. Two kinds of nodes can always be started: a node with an unfinished
-        change, and the first control plane, which is never removed.
-        """
-        is_never_removed = node.name == self._cluster.control_planes[0].name
-        return not self._is_first or node.mark is not None or is_never_removed
+    def _is_urgent(self, node: ChangingNode, observed: Observed) -> bool:
+        """Return whether to repair a node that is down at the start of the run."""
+        if journal.unfinished(self._servers[node.name]) == journal.Action.REMOVAL:
+            # The `Roster` resource adds it back later in the run.
+            return False
+        if observed.power != Power.OFF or node.mark:
+            return True
+        is_first = node.name == self._cluster.control_planes[0].name
+        return is_first or (node.is_control_plane and observed.is_registered is None)
 
     @contextmanager
     def _attempt(self, node: ChangingNode) -> Iterator[bool]:
@@ -469,21 +483,7 @@ class _Repair:
             if self._is_first and not node.went_down:
                 # Allow a second attempt: the node may need a control plane that this run creates.
                 self._run.repaired.discard(node.name)
-            log_warning(node.urn, f"{node.name} is still down: {error}")
+            log_warning(node.urn, f"{node.name} was not repaired: {error}")
         finally:
             if is_free:
                 lock.release()
-
-    def _inputs(self, wanted: WantedNode, server: BoundServer) -> NodeInputs:
-        cluster = self._cluster
-        fixed = {one.name: one.private_address for one in cluster.control_planes}
-        private = fixed.get(wanted.name) or next((one.ip for one in server.private_net), "")
-        return NodeInputs(
-            **{one.name: getattr(cluster, one.name) for one in fields(ChangeInputs)},
-            node_name=wanted.name,
-            role=wanted.role,
-            pool=wanted.pool,
-            server_id=str(server.id),
-            private_address=private,
-            public_address=public_address(server) or private,
-        )

@@ -27,6 +27,7 @@ from oxide_components.facts.hetzner_limits import server_type_architecture
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import explained
 from oxide_components.hetzner.firmware import firmware_warning
+from oxide_components.nodes import journal
 from oxide_components.nodes.cluster_node import back_on_failure
 
 from .changing_node import STEP_TIMEOUT, ChangingNode
@@ -198,6 +199,9 @@ class TypeChange:
         node.say(f"{self.server.server_type.name} -> {self.wanted}")
         with explained(node.name), back_on_failure(node.urn, node.name, back_in_service, refused):
             try:
+                if node.is_only_control_plane:
+                    # If it does not boot, no other node can confirm that to the next run.
+                    node.record(journal.Action.TYPE_CHANGE)
                 self._change()
             except refused as error:
                 # Remember the rejection, so that this run does not try again. A second attempt

@@ -18,8 +18,6 @@ class Step(StrEnum):
 
     WAIT = "wait for the node to answer"
     START = "start the server"
-    RESET = "reset the server"
-    REBUILD = "rebuild the server"
     APPLY = "apply the config"
     DRAIN = "drain the node"
     INSTALL = "install Talos"
@@ -28,19 +26,21 @@ class Step(StrEnum):
     REBOOT = "reboot the node"
 
 
-def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) -> list[Step]:
+def steps(observed: Observed, wanted: WantedNode, *, never_started: bool = False) -> list[Step]:
     """
     Return the steps that bring a node to its desired state, with at most one drain and one restart.
 
     The list is empty if the node is up to date. If the node is unreachable, the steps only try to
     make it reachable; the caller must then observe the node and call this function again. Set
-    `was_reset` if a reset of the server (`Step.RESET`) has already been tried.
+    `never_started` if Oxide has a record that the cluster has not worked since this server was
+    created or got its type, so that no API can report on the node.
     """
     new_type = [Step.CHANGE_TYPE] if needs_type(observed, wanted) else []
     if observed.power == Power.OFF:
         return new_type or [Step.START]
     if observed.config is None:
-        return _steps_for_silent(observed, wanted, was_reset=was_reset)
+        may_shut_down = new_type and _is_known_down(observed, never_started=never_started)
+        return [Step.DRAIN, *new_type] if may_shut_down else [Step.WAIT]
     needed = [observed.power, observed.server_type, observed.talos_version]
     if None in needed or (wanted.needs_schematic and observed.schematic is None):
         return [Step.WAIT]
@@ -66,21 +66,15 @@ def steps(observed: Observed, wanted: WantedNode, *, was_reset: bool = False) ->
     ]
 
 
-def _steps_for_silent(observed: Observed, wanted: WantedNode, *, was_reset: bool) -> list[Step]:
+def _is_known_down(observed: Observed, *, never_started: bool) -> bool:
     """
-    Return the steps for a node whose Talos API is unreachable.
+    Return whether there is evidence that a node with an unreachable Talos API is down.
 
-    Such a node can only be changed through the Hetzner API: by a reset, a rebuild or a change of
-    the server type. Oxide takes these steps only if the node is known to be down, for example
-    because it is NotReady. If only its Talos API is unreachable, Oxide waits.
+    A missing response is not evidence: a healthy node behind a firewall does not respond either.
     """
-    if observed.power != Power.ON or not observed.is_down:
-        return [Step.WAIT]
-    if needs_type(observed, wanted):
-        return [Step.DRAIN, Step.CHANGE_TYPE]
-    if wanted.reverts_change:
-        return [Step.REBUILD] if was_reset else [Step.RESET]
-    return [Step.WAIT]
+    if observed.serves_api or (observed.node and observed.node.is_ready):
+        return False
+    return observed.is_registered is not None or never_started
 
 
 def needs_type(observed: Observed, wanted: WantedNode) -> bool:
@@ -90,7 +84,7 @@ def needs_type(observed: Observed, wanted: WantedNode) -> bool:
     That is the case if its current type is known, and is neither the desired type nor one of the
     fallback types.
     """
-    return observed.server_type not in (None, wanted.server_type, *wanted.fallback_types)
+    return observed.server_type is not None and not wanted.accepts(observed.server_type)
 
 
 def needs_system(observed: Observed, wanted: WantedNode) -> bool:

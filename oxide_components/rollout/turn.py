@@ -4,28 +4,22 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import datetime
-from functools import cached_property
 
 from hcloud.servers import BoundServer
 
-from oxide_components.engine.progress import comes_true, log_warning, stop_if_interrupted
+from oxide_components.engine.progress import comes_true
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.formats.newer_documents import unreadable_parts
-from oxide_components.hetzner.api import explained
-from oxide_components.kubernetes.api import ApiUnavailableError
-from oxide_components.kubernetes.places import placement
 from oxide_components.nodes.mark import Mark, digest, mark_of
 from oxide_components.nodes.observation import Observed, Power
-from oxide_components.nodes.rebuild import rebuild
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 from oxide_components.talos.config_diff import summary
 from oxide_components.talos.node_api import is_lost
 from oxide_components.talos.talosctl import TalosError
 from oxide_components.talos.volume_changes import encrypted_volumes, for_running_node
 
-from . import config_change, etcd_snapshot, server_type, stored_objects, taints
+from . import config_change, etcd_snapshot, server_type, taints
 from .changing_node import ChangingNode
 from .steps import Step, config_changes, steps
 from .talos_upgrade import System, TalosUpgrade
@@ -69,6 +63,8 @@ class History:
 
     If False, this update keeps a Talos version that was installed outside Oxide.
     """
+    expects_restart: bool = True
+    """Whether the preview named a restart of the node, as planned or as possible."""
 
 
 @dataclass(repr=False)
@@ -105,9 +101,9 @@ class Turn:
         """
         The node's desired state: `planned`, adjusted to the node's history.
 
-        The result says whether an earlier run left a change unfinished, and whether this run
-        reverts that change. If no change is unfinished, it keeps a server type or Talos version
-        that was changed outside Oxide, unless the preview showed a change of that value.
+        The result says whether an earlier run left a change unfinished. If not, it keeps a server
+        type or Talos version that was changed outside Oxide, unless the preview showed a change of
+        that value.
         """
         planned, observed, mark = self.planned, self.observed, self.node.mark
         is_unfinished = planned.is_unfinished or bool(self._was_marked)
@@ -118,25 +114,7 @@ class Turn:
             is_held=planned.is_held or not (self.history.expects_talos or is_unfinished),
             needs_schematic=planned.needs_schematic or bool(mark and mark.replaces_talos),
             is_unfinished=is_unfinished and not self._has_restarted,
-            reverts_change=(
-                mark.wanted != digest(planned)
-                if mark
-                else planned.has_changed and self._never_joined
-            ),
         )
-
-    @property
-    def _never_joined(self) -> bool:
-        """
-        Whether the node's current server has never registered with Kubernetes.
-
-        That is the case if there is no Node object, or if the kubelet's lease was last renewed
-        before this server was created. Always False for a server that this run has created.
-        """
-        observed, server = self.observed, self._server
-        if observed.lease and server and datetime.fromisoformat(observed.lease) < server.created:
-            return not self.node.is_new
-        return observed.is_registered is False and not self.node.is_new
 
     def take(self) -> None:
         """Execute all steps of the node's update."""
@@ -184,20 +162,8 @@ class Turn:
             found = found.with_server(self._server)
         if found.power == Power.ON:
             found = self._with_talos(found)
-        if found.node and "Talos" in found.silent:
-            found = found.with_lease(node.api)
-        is_cut_off = found.silent.keys() == {"Talos", "Kubernetes"}
-        if is_cut_off and self.planned.has_changed and not self._may_be_registered:
-            found = found.with_node(None)
         self.observed = found
         return found
-
-    @cached_property
-    def _may_be_registered(self) -> bool:
-        node = self.node
-        return not node.is_control_plane or stored_objects.may_have_node(
-            node.talosctl, node.props, node.name
-        )
 
     def _with_talos(self, found: Observed) -> Observed:
         node = self.node
@@ -210,18 +176,22 @@ class Turn:
             found = found.with_version(node.machine)
         return found.with_schematic(node.machine) if self.wanted.needs_schematic else found
 
+    def steps(self) -> list[Step]:
+        """Return the steps that the most recent observation calls for."""
+        return steps(self.observed, self.wanted, never_started=self.node.never_started)
+
     def _wake(self) -> list[Step]:
         """
         Observe the node, and return the steps that its update still needs.
 
-        If the node's Talos API is unreachable, first try to recover the node through the Hetzner
-        API, for example by starting or resetting its server. Raise if it stays unreachable.
+        If the node's Talos API is unreachable, first start its server or change the server's type,
+        where `steps` allows that. Raise if the node stays unreachable.
         """
         node = self.node
         done: list[Step] = []
         while True:
             observed = self._observe_patiently()
-            todo = steps(observed, self.wanted, was_reset=Step.RESET in done)
+            todo = self.steps()
             if observed.config is not None and todo != [Step.WAIT]:
                 return todo
             if todo[-1] in (Step.WAIT, *done):
@@ -241,7 +211,8 @@ class Turn:
         observed = self.observe()
         if observed.power == Power.GONE:
             raise node.gone_error()
-        if "Talos" in observed.silent and not node.was_awaited and node.answers_soon():
+        if "Talos" in observed.silent and not node.was_awaited:
+            node.await_answer()
             return self.observe()
         return observed
 
@@ -253,50 +224,12 @@ class Turn:
         node, server = self.node, self._known_server()
         if step == Step.START:
             server_type.start(node, server)
-        elif step == Step.CHANGE_TYPE:
-            change = self._type_change()
-            if self.observed.power == Power.OFF:
-                change.change_and_start()
-            else:
-                with node.out_of_service():
-                    change.restart()
-        elif step == Step.RESET:
-            with node.out_of_service(), explained(node.name):
-                stop_if_interrupted(f"resetting {node.name}")
-                node.say("resetting the server")
-                node.went_down = True
-                server.reset().wait_until_finished()
-            node.await_boot()
+        elif self.observed.power == Power.OFF:
+            self._type_change().change_and_start()
         else:
-            self._rebuild()
-
-    def _rebuild(self) -> None:
-        node, wanted = self.node, self.planned
-        self._refuse_local_volumes()
-        text = (
-            "has been unreachable since its last change, even after a reset; rebuilding its server"
-        )
-        log_warning(node.urn, f"{node.name} {text}")
-        rebuild(node, node.talosctl, image_id=wanted.image_id, config=wanted.config)
-        self.history = replace(self.history, has_old_taints=True, boots_other=False)
-        node.wait_booted()
-
-    def _refuse_local_volumes(self) -> None:
-        """Raise if a rebuild could erase a local volume."""
-        node = self.node
-        refusal = f"{node.name} does not answer and is not rebuilt."
-        try:
-            reason = placement(node.api, [node.name]).erased_reason()
-        except ApiUnavailableError as error:
-            if not stored_objects.may_have_volumes(node.talosctl, node.props):
-                return
-            # Do not advise `oxide replace`: it needs the Kubernetes API too.
-            raise OxideError(
-                f"{refusal} It may have local volumes, and the Kubernetes API does not answer: "
-                f"{error}. Repair an API server first: `oxide diagnose` shows the problem"
-            ) from None
-        if reason:
-            raise node.silent_error(f"{refusal} {reason}")
+            change = self._type_change()
+            with node.out_of_service():
+                change.restart()
 
     def _execute(self, todo: Sequence[Step]) -> None:
         """Execute the steps for a node whose Talos API is reachable."""
@@ -352,10 +285,10 @@ class Turn:
         The revert of the node's own unfinished change is exempt. It must stay possible while
         another control plane is down.
         """
-        wanted = self.wanted
-        if not self.observed.is_voting or (self.node.mark and wanted.reverts_change):
+        mark = self.node.mark
+        if not self.observed.is_voting or (mark and mark.wanted != digest(self.planned)):
             return False
-        return config_change.can_cut_off_etcd(config_changes(self.observed, wanted))
+        return config_change.can_cut_off_etcd(config_changes(self.observed, self.wanted))
 
     def _change_in_service(self, config: str, keys: Sequence[str], *, applies: bool) -> None:
         node = self.node
@@ -392,6 +325,12 @@ class Turn:
     def _restart(self, todo: Sequence[Step], config: str) -> None:
         """Drain the node, make all changes that need a reboot, and restart it once."""
         node, upgrade = self.node, self.upgrade if Step.INSTALL in todo else None
+        if not self.history.expects_restart:
+            keys = summary(config_changes(self.observed, self.wanted))
+            raise OxideError(
+                f"{node.name} needs a drain and a reboot to apply {keys or 'its settings'}, which "
+                "the preview did not show. The next preview shows it"
+            )
         restart = self._type_change().restart if Step.CHANGE_TYPE in todo else node.restart
 
         def stage_and_restart() -> None:

@@ -13,6 +13,7 @@ from oxide_components.errors import OxideError
 from oxide_components.hetzner.api import explained
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.nodes import journal
 from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.mark import set_mark
@@ -20,8 +21,10 @@ from oxide_components.nodes.observation import Observed, Power
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.startup import running_api_server
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
+from . import unreachable
 from .inputs import NodeInputs
 from .revival import Revival
 
@@ -78,13 +81,32 @@ class WatchedNode(ClusterNode):
         """
         self.keeps_mark = False
         """Whether `finish` leaves the `oxide/change` annotation for a later run to remove."""
+        self.unfinished: str | None = None
+        """The `journal.Action` that the server's label recorded when it was last read."""
         self._sign_of_life: Callable[[], str | None] | None = None
 
     def server(self) -> BoundServer | None:
         """Return the node's Hetzner server, or None if it does not exist."""
         with explained(self.name):
             found: BoundServer | None = by_id(self.project.client.servers, self.props.server_id)
+        self.unfinished = journal.unfinished(found)
         return found
+
+    @property
+    def never_started(self) -> bool:
+        """Whether the cluster has not worked since this server was created or got its type."""
+        if self.unfinished == journal.Action.TYPE_CHANGE:
+            return self.is_only_control_plane
+        return self.unfinished == journal.Action.BOOTSTRAP
+
+    @property
+    def is_only_control_plane(self) -> bool:
+        return [one.name for one in self.props.control_planes] == [self.name]
+
+    def record(self, action: journal.Action | None) -> None:
+        """Set or remove the server's `unfinished` label."""
+        journal.record(self.server(), action)
+        self.unfinished = action
 
     def restart(self) -> None:
         """Reboot the node and wait until it has booted."""
@@ -212,6 +234,8 @@ class WatchedNode(ClusterNode):
         self.put_back()
         if node and node.change and not self.keeps_mark:
             set_mark(self.api, self.name, None)
+        if self.unfinished:
+            self.record(None)
 
     def wait_until_back(self) -> None:
         """
@@ -240,7 +264,7 @@ class WatchedNode(ClusterNode):
         Return whether the node is down according to `observed`, and does not recover by itself.
 
         If the outage may be brief, such as an API server restart, wait up to `DOWN_AFTER` seconds
-        for the node to recover.
+        for the node to recover. Raise if the node may only be unreachable from this machine.
         """
         if self.is_new or not observed.is_down:
             return False
@@ -248,8 +272,26 @@ class WatchedNode(ClusterNode):
         is_cordoned_by_oxide = observed.node is not None and observed.node.is_cordoned_by_oxide
         if self.is_down or self.went_down or is_off or is_cordoned_by_oxide:
             return True
-        self.is_down = not comes_true(self.has_recovered, DOWN_AFTER, interval=2)
-        return self.is_down
+        is_unseen = self.is_control_plane and observed.is_registered is None
+        container = running_api_server(self.machine) if is_unseen else ""
+        if comes_true(self.has_recovered, DOWN_AFTER, interval=2):
+            return False
+        if container and self._seems_cut_off(container):
+            raise OxideError(
+                f"the Kubernetes API does not answer this machine, although Talos shows that etcd "
+                f"and the API server run on {self.name}. Check that adminCidrs and your network "
+                "allow TCP port 6443. If a setting has broken the API server, revert it, run "
+                f"`hcloud server poweroff {self.props.server_id}`, and then `pulumi up`"
+            )
+        self.is_down = True
+        return True
+
+    def _seems_cut_off(self, container: str) -> bool:
+        """Return whether nothing but a missing response suggests that the API server is down."""
+        # Compare the containers, because a crashing API server also runs for a moment.
+        if running_api_server(self.machine) != container or self.health.etcd_reason(self.name):
+            return False
+        return not (self.health.api_reason(self.name) or "").startswith("HTTP 5")
 
     def has_recovered(self) -> bool:
         with suppress(ApiUnavailableError, TalosError):
@@ -348,51 +390,30 @@ class WatchedNode(ClusterNode):
 
         return comes_true(answers, seconds)
 
-    def answers_soon(self) -> bool:
+    def await_answer(self) -> None:
         """
-        Wait up to a minute for the node's Talos API to respond, and return whether it did.
+        Wait up to a minute for the node's Talos API to respond.
 
         If the node has Oxide's cordon annotation, an earlier run may have restarted it, and it may
         still be booting. In that case, keep waiting until the node has been NotReady for
         `rollout.nodeTimeout`.
         """
         if self._answers_within(ANSWER_TIMEOUT):
-            return True
-        node = self.node()
-        if node is None or not node.has_cordon_annotation:
-            return False
-        rest = self.props.node_timeout - max(node.not_ready_for, ANSWER_TIMEOUT)
-        return rest > 0 and self._answers_within(rest)
+            return
+        if (node := self.node()) and node.has_cordon_annotation:
+            rest = self.props.node_timeout - max(node.not_ready_for, ANSWER_TIMEOUT)
+            if rest > 0:
+                self._answers_within(rest)
 
     def silent_error(self, reason: str) -> OxideError:
         if is_interrupted():
             return OxideError(f"{reason}. The node may still be booting: leave it running")
-        if not (self.is_control_plane or self._has_quorum()):
-            return OxideError(
-                f"{reason}. Oxide reaches workers through the control planes, and no control "
-                "plane is healthy. Repair them first: `oxide diagnose` shows the problem"
-            )
-        reset = f"`hcloud server reset {self.props.server_id}`"
-        fix = f"reinstall it with `{self._replace_command()}`, or add it to rollout.skipNodes"
-        if self.is_control_plane and not self._has_quorum():
-            # Do not advise `oxide replace`: it needs the other members to have quorum.
-            fix = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
-        return OxideError(
-            f"{reason}. Check the server's console at Hetzner for the cause. If a setting is the "
-            f"cause, revert it. Otherwise reset the server ({reset}); if that does not help, {fix}"
-        )
-
-    def _replace_command(self) -> str:
-        command = f"oxide replace {self.name}"
+        fix = ""
         with suppress(OxideError):
-            if (server := self.server()) and server.protection.get("rebuild"):
-                return f"hcloud server disable-protection {server.id} delete rebuild && {command}"
-        return command
-
-    def _has_quorum(self) -> bool:
-        """Return whether another control plane has a healthy etcd member, which implies quorum."""
-        others = (one.name for one in self.props.control_planes if one.name != self.name)
-        return any(not self.health.etcd_reason(name) for name in others)
+            if server := self.server():
+                me = unreachable.Failed(name=self.name, server=server, was_restarted=self.went_down)
+                fix = unreachable.advice(self.talosctl, self.api, self.props, me)
+        return OxideError(f"{reason}. {fix or '`oxide diagnose` shows the problem'}")
 
     def gone_error(self) -> OxideError:
         return OxideError(

@@ -34,9 +34,22 @@ def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
     return ""
 
 
-def _exited_component(node: TalosNode) -> str:
+def running_api_server(node: TalosNode) -> str:
+    """Return the ID of the node's running kube-apiserver container, or "" if Talos shows none."""
+    with suppress(TalosError):
+        for id_, name, state in _containers(node):
+            if (name, state) == ("kube-apiserver", "RUNNING"):
+                return id_
+    return ""
+
+
+def _containers(node: TalosNode) -> list[tuple[str, str, str]]:
     # Use --kubernetes, because talosctl 1.13 has no --namespace flag.
-    containers = _CONTAINER.findall(node.ask("containers", "--kubernetes"))
+    return _CONTAINER.findall(node.ask("containers", "--kubernetes"))
+
+
+def _exited_component(node: TalosNode) -> str:
+    containers = _containers(node)
     for component in _COMPONENTS:
         states = {state: id_ for id_, name, state in containers if name == component}
         if "EXITED" in states and "RUNNING" not in states:

@@ -48,7 +48,8 @@ class FakeServer:
 
     def __init__(self, cluster: FakeCluster, name: str, server_type: str = "cpx21") -> None:
         self._cluster = cluster
-        self._name = name
+        self._name = self.name = name
+        self.labels: dict[str, str] = {}
         self._address = cluster.addresses[name]
         self.server_type = SimpleNamespace(name=server_type, architecture="x86")
         self.primary_disk_size = 80
@@ -79,6 +80,9 @@ class FakeServer:
         assert int(server_id) in (10, 11, 12)
         self.look_ups += 1
         return self
+
+    def update(self, *, labels: dict[str, str]) -> None:
+        self.labels = labels
 
     def reload(self) -> None:
         pass

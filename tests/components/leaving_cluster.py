@@ -1,6 +1,7 @@
 """A fake cluster for node removal, and the inputs of its roster."""
 
 from collections.abc import Mapping
+from functools import cached_property
 from pathlib import Path
 from types import MappingProxyType, SimpleNamespace
 from typing import Any
@@ -42,6 +43,11 @@ class LeavingCluster(FakeCluster):
     strangers: Mapping[int, str] = MappingProxyType({})
     """Names of servers outside the cluster, by ID."""
 
+    @cached_property
+    def labels(self) -> dict[str, dict[str, str]]:
+        """The labels of the servers that have been updated."""
+        return {}
+
     def hetzner(self, _account: Any, **_patience: Any) -> Any:
         """Hetzner's client."""
         kinds = ("networks", "primary_ips", "placement_groups", "load_balancers")
@@ -74,7 +80,8 @@ class LeavingCluster(FakeCluster):
             id=id_,
             delete=delete,
             name=self.renamed.get(name, name),
-            labels=_labels(name),
+            labels=self.labels.get(name) or labels_of(name),
+            update=lambda *, labels: self.labels.update({name: labels}),
             protection={"delete": name in self.protected},
             status="running" if name in self.alive.values() else "off",
             STATUS_OFF="off",
@@ -84,7 +91,7 @@ class LeavingCluster(FakeCluster):
         )
 
 
-def _labels(node: str) -> dict[str, str]:
+def labels_of(node: str) -> dict[str, str]:
     cluster, pool, *generation, index = node.split("-")
     number = int(generation[0].removeprefix("g")) if generation else 1
     return naming.labels(cluster, pool=pool, index=int(index), generation=number)

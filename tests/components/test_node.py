@@ -447,15 +447,11 @@ def test_with_a_dead_cluster_destroying_and_refreshing_work(living: Living) -> N
     assert living.cluster.calls == []
 
 
-def test_the_preview_announces_that_a_node_without_a_node_object_may_be_rebuilt(
-    living: Living,
-) -> None:
+def test_the_preview_announces_that_a_node_that_is_down_may_be_restarted(living: Living) -> None:
     name = "demo-worker-1"
-    news = living.props(name, **config(name, **LABELS))
     living.cluster.kill(name)
-    living.preview(Owner(), living.props(name), news)
-    assert "rebuilt" not in " ".join(living.said)
 
-    del living.cluster.nodes[name]
-    living.preview(Owner(), living.props(name), news)
-    assert "its server is rebuilt" in living.said[-1]
+    living.preview(Owner(), living.props(name), living.props(name, **config(name, **LABELS)))
+
+    assert living.said[-1].startswith(f"{name} is down")
+    assert "may be restarted without a drain" in living.said[-1]

@@ -389,15 +389,23 @@ def test_what_talos_takes_at_once_is_applied_without_a_drain(living: Living) -> 
     assert living.recorded == []
 
 
-@pytest.mark.parametrize(
+def test_a_reboot_that_only_talos_asks_for_is_announced_by_the_next_preview(living: Living) -> None:
     # Talos 1.14 applies every change immediately. Older versions reject some.
-    "machine",
-    [NEEDS_REBOOT, {"nodeLabels": {"note": "needs-a-reboot"}}],
-)
-def test_what_needs_a_reboot_is_staged_drained_and_rebooted(
-    living: Living, machine: dict[str, Any]
-) -> None:
-    wanted = config("demo-worker-1", **machine)
+    name = "demo-worker-1"
+    news = living.props(name, **config(name, nodeLabels={"note": "needs-a-reboot"}))
+    with pytest.raises(OxideError, match="needs a drain and a reboot"):
+        Owner().update(name, living.props(name), news)
+    assert living.cluster.done == []
+
+    ((_, failed, _),) = living.recorded
+    assert living.preview(Owner(), failed, news)
+    assert "drained and rebooted" in " ".join(living.said)
+    Owner().update(name, failed, news)
+    assert f"reboot {name}" in living.cluster.done
+
+
+def test_what_needs_a_reboot_is_staged_drained_and_rebooted(living: Living) -> None:
+    wanted = config("demo-worker-1", **NEEDS_REBOOT)
     update(living, "demo-worker-1", **wanted)
 
     assert living.cluster.done == [

@@ -11,13 +11,13 @@ from oxide_components.errors import OxideError
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes import places
 from oxide_components.kubernetes.places import LeftBehindError
-from oxide_components.nodes import foresight, roster
+from oxide_components.nodes import foresight, journal, roster
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText
 
 from .fake_cluster import FakeCluster
-from .leaving_cluster import leaving_cluster, roster_props, update_roster
+from .leaving_cluster import labels_of, leaving_cluster, roster_props, update_roster
 
 
 @pytest.fixture
@@ -250,7 +250,7 @@ def test_a_silent_worker_with_a_local_volume_is_not_rebuilt(cluster: FakeCluster
     cluster.kill("demo-worker-1")
     cluster.kill("demo-worker-2")
     for name in ("demo-worker-1", "demo-worker-2"):
-        cluster.nodes[name]["spec"]["unschedulable"] = True
+        cluster.labels[name] = {**labels_of(name), journal.LABEL: journal.Action.REMOVAL}
 
     update_roster(second, first)
 

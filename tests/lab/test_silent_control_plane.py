@@ -1,4 +1,4 @@
-"""The substitutes that a repair uses if it cannot fetch a kubeconfig or query Kubernetes."""
+"""The kubeconfig that a repair issues if it cannot fetch one."""
 
 from collections.abc import Callable
 from urllib.parse import urlsplit
@@ -9,24 +9,12 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.nodes.reaching import issued_kubeconfig
 from oxide_components.rollout.inputs import ChangeInputs
-from oxide_components.rollout.stored_objects import may_have_node, may_have_volumes
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
 from .stacks import Stack
 
 NODE = "silent-cp-1"
-
-VOLUME = {
-    "apiVersion": "v1",
-    "kind": "PersistentVolume",
-    "metadata": {"name": "data"},
-    "spec": {
-        "capacity": {"storage": "1Gi"},
-        "accessModes": ["ReadWriteOnce"],
-        "hostPath": {"path": "/var/data"},
-    },
-}
 
 
 @pytest.fixture(scope="module")
@@ -54,12 +42,3 @@ def test_the_api_accepts_a_kubeconfig_from_the_machine_config(cluster: ChangeInp
     kubeconfig = issued_kubeconfig(config, cluster.control_planes, "silent")
 
     assert [node.name for node in KubernetesApi(kubeconfig).list_nodes()] == [NODE]
-
-
-def test_an_etcd_snapshot_shows_nodes_and_volumes(stack: Stack, cluster: ChangeInputs) -> None:
-    with Talosctl(cluster.talosconfig) as talosctl:
-        assert may_have_node(talosctl, cluster, NODE)
-        assert not may_have_node(talosctl, cluster, "silent-cp-2")
-        assert not may_have_volumes(talosctl, cluster)
-        stack.apply(VOLUME)
-        assert may_have_volumes(talosctl, cluster)

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from .promises import is_ill
 from .things import Server
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ _NOT_FOLLOWED = (
     r"kubectl( -n \S+)? (get|logs|describe) .*",
     r"oxide (status|diagnose)",
     # It deletes the cluster, so tests/lab/test_destroy.py covers it instead.
-    r"pulumi destroy",
+    r"pulumi destroy|pulumi state unprotect --all",
 )
 
 PLAIN_UP = "pulumi up"
@@ -106,6 +107,8 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
                     return "cannot delete Pods that declare no controller"
                 life.cordoned_by_hand |= set() if node.cordoned else {name}
                 node.cordoned, node.pods = True, {}
+        case ["kubectl", "-n", "default", "delete", "pvc", claim]:
+            world.local_volumes.discard(claim.removeprefix("local-"))
         case ["hcloud", "server", "reset"]:
             for server in world.servers.values():
                 if world.hangs(server):
@@ -138,8 +141,13 @@ def _on_server(life: "Life", server: Server, words: list[str]) -> str | None:
     match words:
         case ["reset"] if not server.on:
             return "the server is off"
+        # Each is advised only if the server's console shows that the node does not work.
+        case ["reset" | "poweroff"] if not (server.dead or is_ill(life.world, server)):
+            pass
         case ["reset"]:
             life.world.boot(server)
+        case ["poweroff"]:
+            server.on = False
         case ["poweron"]:
             if not server.on:
                 life.world.boot(server)

@@ -25,6 +25,7 @@ from tests.by_text import LIFE_CYCLES, new_run
 
 from .cloud import REPLACED_FOR, Cloud, CloudError, VanishedError
 from .fakes import in_place
+from .harm import unannounced
 from .program import (
     IDENTITY,
     IMAGE,
@@ -39,7 +40,7 @@ from .program import (
     with_unknowns,
 )
 from .state import Resource, Run, State, deletion_of, resource_of
-from .wish import CLUSTER
+from .wish import CLUSTER, node_of
 from .world import KilledError, World
 
 _OUTPUTS = {
@@ -63,6 +64,8 @@ class Engine:
         self.state = State()
         self.last = Run()
         self._goals: Sequence[Goal] = ()
+        self.unannounced: list[tuple[str, str]] = []
+        """The harmful actions of all runs that their previews did not name."""
         self.cloud = Cloud(world)
         self._random = random.Random(seed)  # noqa: S311  a test repeats itself
 
@@ -81,7 +84,7 @@ class Engine:
             replace: URNs of `--replace`.
         """
         run = self.last = Run()
-        self._goals = goals
+        self._goals, first = goals, len(self.world.touched)
         with self.in_place():
             try:
                 new_run().has_program = True
@@ -94,6 +97,9 @@ class Engine:
             except KilledError:
                 run.killed = True
                 self.world.calls_until_kill = None
+        # The engine itself shows the servers that it replaces or deletes.
+        done = [one for one in self.world.touched[first:] if one[1] != "server deleted"]
+        self.unannounced += unannounced(done, run.announced)
         return run
 
     def destroy(self) -> Run:
@@ -146,6 +152,7 @@ class Engine:
             life_cycle = LIFE_CYCLES[goal.type]
             old = self.state.resources.get(goal.urn)
             inputs = with_unknowns(filled(goal.inputs, self._known))
+            self.world.said.clear()
             checked = life_cycle.check(dict(old.inputs) if old else {}, inputs)
             if checked.failures:
                 run.failures[goal.name] = "; ".join(f.reason for f in checked.failures)
@@ -154,6 +161,7 @@ class Engine:
                     life_cycle.diff(old.id, dict(old.outputs), checked.inputs)
                 except OxideError as error:
                     run.failures[goal.name] = str(error)
+            run.announced += [f"{node_of(goal.name) or ''}: {text}" for text in self.world.said]
         run.refused = bool(run.failures)
 
     # Creations and updates

@@ -7,6 +7,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.kubeconfig import credentials
+from tests.components.fake_cluster import _local_volume
 
 from . import workloads
 from .machine_config_text import kubelet_version
@@ -41,6 +42,9 @@ class FakeKubernetesApi(KubernetesApi):
         if world.api_refusals > 0:
             world.api_refusals -= 1
             raise ConnectionRefusedError(111, "Connection refused")
+        if "Kubernetes" in world.locked_out:
+            world.sleep(self._timeout)
+            raise TimeoutError("timed out")
         if serving is None or not world.serves(serving):
             world.sleep(2)
             raise ConnectionRefusedError(111, "Connection refused")
@@ -76,12 +80,8 @@ class FakeKubernetesApi(KubernetesApi):
             case "GET", ["apis", "apps", "v1", "namespaces", _, "deployments"]:
                 return 200, {"items": []}
             case "GET", ["api", "v1", "persistentvolumes"]:
-                return 200, {"items": []}
+                return 200, {"items": [*map(_local_volume, sorted(world.local_volumes))]}
             case "GET", ["api", "v1", "namespaces", _, "secrets" | "configmaps"]:
-                return 200, {"items": []}
-            case "GET", ["api", "v1", "persistentvolumes"]:
-                return 200, {"items": []}
-            case "GET", ["apis", "apps", "v1", "namespaces", _, "deployments"]:
                 return 200, {"items": []}
             case _, ["api", "v1", "nodes", name]:
                 return self._on_node(method, name, body)

@@ -70,6 +70,9 @@ class FakeTalosctl:
         if world.talos_refusals > 0:
             world.talos_refusals -= 1
             raise _failed(args, node, "rpc error: code = Unavailable desc = connection refused")
+        if "Talos" in world.locked_out:
+            world.sleep(timeout)
+            raise NoAnswerError(f"talosctl {args[0]} on {node}: no answer within {timeout:.0f} s")
         via = next((s for s in world.servers.values() if s.public == endpoint), None)
         server = world.server_at(node)
         if via is None or server is None or not (world.is_up(via) and world.is_up(server)):
@@ -208,9 +211,7 @@ class FakeTalosctl:
                 ]
             )
         if words[0] == "snapshot":
-            keys = [f"/registry/minions/{name}" for name in world.nodes]
-            keys += [f"/registry/persistentvolumes/{name}" for name in world.volumes]
-            Path(words[1]).write_bytes(etcd_snapshot(content=" ".join(keys).encode()))
+            Path(words[1]).write_bytes(etcd_snapshot())
             return ""
         if not world.has_quorum():
             raise _failed(["etcd"], server.private, "etcdserver: request timed out")
@@ -256,8 +257,10 @@ class FakeTalosctl:
         ended = words == ["etcd"] and (own is None or not self._world.started(own))
         return service_text(waits="etcd is to join" if ended else None)
 
-    def _containers(self, _server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
-        return "NODE   NAMESPACE   ID   IMAGE   PID   STATUS\n"
+    def _containers(self, server: Server, _words: Sequence[str], _flags: dict[str, str]) -> str:
+        name = f"kube-system/kube-apiserver-{server.name}:kube-apiserver:{server.boot}"
+        row = f"{server.private}   k8s.io   {name}   image   7   CONTAINER_RUNNING\n"
+        return "NODE   NAMESPACE   ID   IMAGE   PID   STATUS\n" + row * self._world.serves(server)
 
     def _logs(self, _server: Server, words: Sequence[str], _flags: dict[str, str]) -> str:
         assert words == ["etcd"], words

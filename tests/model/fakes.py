@@ -98,7 +98,9 @@ def _snapshot(world: World, source: image_builder.TalosSource, *_: object) -> st
     return id_
 
 
-def _log(world: World, _urn: str | None, message: str, *, severity: int, **_: object) -> None:
+def _log(world: World, _urn: str | None, message: str, *, severity: int, ephemeral: bool) -> None:
+    if not ephemeral:
+        world.said.append(message)
     if severity == engine_pb2.WARNING:
         world.warnings.append(message)
 

@@ -13,7 +13,8 @@ from oxide_components.errors import ConfigError
 from . import promises, way_back
 from .engine import Engine
 from .flaws import TYPES, schematic
-from .machine_config_text import kubelet_version, main_document
+from .harm import Consent
+from .machine_config_text import kubelet_version, main_document, with_kubernetes
 from .order import CHANGES, unordered
 from .program import OWN, ROSTER, SERVER, Goal, filled, wanted
 from .replacing import Result, oxide_replace
@@ -21,7 +22,7 @@ from .state import Run, recovered
 from .stock import Stock
 from .things import Server
 from .wish import Wish, node_of, pool_of
-from .world import World
+from .world import Api, World
 
 _NODE_KINDS = (SERVER, f"{OWN}Node", f"{OWN}NodeConfig")
 
@@ -39,6 +40,7 @@ class Trouble:
     api_refusals: int = 0
     talos_refusals: int = 0
     apply_refusals: int = 0
+    locked_out: tuple[Api, ...] = ()
 
 
 NONE = Trouble()
@@ -57,11 +59,11 @@ class Life:
         self.killed = False
         self._was_downgraded = False
         self.cordoned_by_hand: set[str] = set()
-        self.unregistered_by_hand: set[str] = set()
         self.runs = 0
         self.on_roster: Wish | None = None
         self._settled: dict[str, tuple[object, ...]] = {}
         self._owed: set[str] = set()
+        self._consent = Consent()
 
     def up(self, wish: Wish, trouble: Trouble = NONE, replace: Collection[str] = ()) -> Run:
         """Run `up` with these values and check the invariants. Run `recover` first after a kill."""
@@ -77,7 +79,7 @@ class Life:
         concerned = self._concerned(wish)
         started = len(self.world.touched)
         held = self._protected() - set(wish.nodes())
-        has_no_place = self._has_no_place(wish)
+        has_no_place = self._has_no_place(wish) or self._loses_volume(wish)
         start, is_calm = promises.Before.of(self.world), trouble == NONE and self._is_whole()
         self._was_downgraded |= wish.kubernetes < before.kubernetes
         self._bring_on(trouble)
@@ -89,7 +91,7 @@ class Life:
         self._end_trouble()
         self.cordoned_by_hand &= set(self.world.nodes)
         self.runs += 1
-        self._check(run, wish, concerned, started)
+        self._check(run, wish, concerned, started, confirmed=replace)
         start.check_damage(self.world, wish.max_unavailable, is_green=run.ok and not wish.skip)
         if is_calm and not self.broken():
             start.check_one_restart(self.world)
@@ -119,6 +121,9 @@ class Life:
         staying = [node for name, node in self.world.nodes.items() if name in wish.nodes()]
         ready = filter(self.world.node_is_ready, staying)
         return all(node.cordoned or node.taints for node in ready)
+
+    def _loses_volume(self, wish: Wish) -> bool:
+        return bool(self.world.local_volumes - wish.nodes().keys())
 
     def _protected(self) -> set[str]:
         return {server.name for server in self.world.servers.values() if server.protected}
@@ -165,10 +170,12 @@ class Life:
         """`oxide replace`, answered with yes."""
         while self.killed:
             self.recover()
-        concerned, started = self._concerned(self.wish) | {arguments[0]}, len(self.world.touched)
+        names = {one for one in arguments if not one.startswith("--")}
+        concerned, started = self._concerned(self.wish) | names, len(self.world.touched)
         result = oxide_replace(self.engine, self._goals(self.wish), *arguments, typed="yes\n")
-        self._owed.add(arguments[0])
-        self._check(Run(), self.wish, concerned, started)
+        progress._interrupted.clear()
+        self._owed |= names
+        self._check(Run(), self.wish, concerned, started, confirmed=names)
         return result
 
     def _note_success(self) -> None:
@@ -180,6 +187,14 @@ class Life:
             for name, spec in self.wish.nodes().items()
         }
         self._owed &= skipped
+        self._consent.settled(self.wish.nodes())
+        self._check_done()
+
+    def _check_done(self) -> None:
+        """A run that succeeds has left out no change, except on nodes that it was told to skip."""
+        for server in self.world.servers.values():
+            if self.is_wanted(server) and server.name not in self.wish.skip and server.config:
+                self._check_settings(server)
 
     def good_settings(self, *, whole: bool) -> Wish:
         """The settings without their bad values, or the `whole` last ones that were good."""
@@ -261,6 +276,8 @@ class Life:
             return False
         if self.world.nodes.keys() - nodes.keys() and self._has_no_place(wish):
             return False
+        if self._loses_volume(wish):
+            return False
         staying = {name for name in nodes if pool_of(name) == "cp"}
         if staying <= set(replace) and len(self.world.voters()) > len(staying):
             # The other control planes cannot be removed while the only remaining one is replaced.
@@ -320,8 +337,16 @@ class Life:
         behind = (one for one in world.servers.values() if one.config)
         return self._owed | {one.name for one in behind if kubelet_version(one.config) != version}
 
-    def _check(self, run: Run, wish: Wish, concerned: set[str], started: int) -> None:
+    def _check(
+        self,
+        run: Run,
+        wish: Wish,
+        concerned: set[str],
+        started: int,
+        confirmed: Collection[str] = (),
+    ) -> None:
         assert not self.world.violations, "; ".join(self.world.violations)
+        self._check_harm(wish, started, confirmed)
         promises.check_skew(self.world, patch_counts=not self._was_downgraded)
         done = self.world.touched[started:]
         assert {name for name, _ in done} <= concerned, f"touched without need: {done}"
@@ -333,20 +358,18 @@ class Life:
         changed = {node_of(name) for _, kind, name in run.ops if kind in _NODE_KINDS}
         assert changed <= concerned, f"changed without need: {run.ops}"
 
+    def _check_harm(self, wish: Wish, started: int, confirmed: Collection[str]) -> None:
+        world = self.world
+        self._consent.check(world.touched[started:], wish.nodes(), confirmed, world.local_volumes)
+        assert not self.engine.unannounced, f"not in the preview: {self.engine.unannounced}"
+        guessed = [one for one in world.interrupted if one[0] not in confirmed]
+        world.interrupted.clear()
+        assert not guessed, f"a healthy node was stopped without a drain: {guessed}"
+
     def _check_configs(self) -> None:
-        if not any(goal.type == f"{OWN}NodeConfig" for goal in self._goals(self.wish)):
-            return
-        version = self.wish.settings()["kubernetesVersion"]
-        wants = {
-            goal.inputs["name"]: filled(
-                goal.inputs["userData"],
-                lambda one: version if one.endswith(".kubernetes") else None,
-            )
-            for goal in self._goals(self.wish)
-            if goal.type == SERVER
-        }
         for server in self.world.servers.values():
-            live, meant = main_document(server.config or ""), main_document(wants[server.name])
+            self._check_settings(server)
+            live, meant = main_document(server.config or ""), self._wanted_config(server)
             assert live["machine"] == meant["machine"], f"config of {server.name}"
             assert live["cluster"] == meant["cluster"], f"config of {server.name}"
             labels = self.world.nodes[server.name].labels
@@ -354,11 +377,33 @@ class Life:
             assert self._taints_of(server.name) == self.wish.taints_of(server.name), (
                 f"taints of {server.name}"
             )
-            assert server.talos == self.wish.talos_version, f"Talos of {server.name}"
-            wanted_schematic = schematic(self.wish.extensions or 0)
-            assert server.schematic == wanted_schematic, f"schematic of {server.name}"
-            types = (self._type_of(server.name), *self.wish.fallback_types)
-            assert server.type in types, f"type of {server.name}"
+
+    def _check_settings(self, server: Server) -> None:
+        """Kubernetes versions are not compared: a node that is down gets them when it returns."""
+        live = main_document(with_kubernetes(server.config or "", self._kubernetes))
+        meant = self._wanted_config(server)
+        assert live["machine"] == meant["machine"], f"config of {server.name}"
+        assert live["cluster"] == meant["cluster"], f"config of {server.name}"
+        assert server.talos == self.wish.talos_version, f"Talos of {server.name}"
+        wanted_schematic = schematic(self.wish.extensions or 0)
+        assert server.schematic == wanted_schematic, f"schematic of {server.name}"
+        types = (self._type_of(server.name), *self.wish.fallback_types)
+        assert server.type in types, f"type of {server.name}"
+
+    @property
+    def _kubernetes(self) -> str:
+        return str(self.wish.settings()["kubernetesVersion"])
+
+    def _wanted_config(self, server: Server) -> dict[str, Any]:
+        goals = (one for one in self._goals(self.wish) if one.type == SERVER)
+        goal = next(one for one in goals if one.inputs["name"] == server.name)
+        version = self._kubernetes
+        return main_document(
+            filled(
+                goal.inputs["userData"],
+                lambda one: version if one.endswith(".kubernetes") else None,
+            )
+        )
 
     def _taints_of(self, name: str) -> list[str]:
         return [taint["value"] for taint in self.world.nodes[name].taints]
@@ -375,6 +420,7 @@ class Life:
             "api_refusals",
             "talos_refusals",
             "apply_refusals",
+            "locked_out",
         ):
             setattr(world, fault, getattr(trouble, fault))
         if trouble.ctrl_c_at is not None:

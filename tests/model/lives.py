@@ -69,6 +69,8 @@ _TROUBLES: Final = {
     "apply_refusals": (1, 2),
 }
 
+_LOCKOUTS: Final = (("Talos",), ("Kubernetes",), ("Talos", "Kubernetes"))
+
 
 @dataclass(frozen=True)
 class Story:
@@ -124,7 +126,22 @@ def _simpler(steps: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
 
 
 def story(number: int) -> Story:
-    """The life with this number."""
+    """The life with this number. Every second one has lockouts and local volumes."""
+    found, luck = plain_story(number), random.Random(f"hazards {number}")  # noqa: S311
+    if luck.random() < 0.5:
+        return found
+    steps = []
+    for step in found.steps:
+        if luck.random() < 0.25:
+            steps.append(replace(step, trouble=Trouble(locked_out=luck.choice(_LOCKOUTS))))
+        steps.append(step)
+        if luck.random() < 0.25:
+            steps.append(Step(what="add a local volume", value=luck.randrange(20)))
+    return Story(number, tuple(steps))
+
+
+def plain_story(number: int) -> Story:
+    """The life with this number, without lockouts and local volumes."""
     plan, fate = (random.Random(seed) for seed in (f"plan {number // FATES}", number))  # noqa: S311
     steps = [Step(what="change stock", value=fate.randrange(21))] * (fate.random() < 0.15)
     for step in _plan(plan):

@@ -108,6 +108,8 @@ class Run:
     ops: list[tuple[str, str, str]] = field(default_factory=list)
     """Operation, type and name of every changed resource, in order."""
     failures: dict[str, str] = field(default_factory=dict)
+    announced: list[str] = field(default_factory=list)
+    """The messages of the preview, each after the name of its resource's node."""
     refused: bool = False
     """The preview failed; nothing was touched."""
     interrupted: bool = False

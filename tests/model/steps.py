@@ -122,7 +122,13 @@ def _delete_a_node_object(life: Life, step: Step) -> None:
     if (names := sorted(life.world.nodes)) and life.world.api_serves():
         del life.world.nodes[name := names[step.value % len(names)]]
         life.cordoned_by_hand.discard(name)
-        life.unregistered_by_hand.add(name)
+
+
+def _add_a_local_volume(life: Life, step: Step) -> None:
+    world = life.world
+    usable = [name for name, node in world.nodes.items() if not node.cordoned]
+    if (names := sorted(life.wish.nodes().keys() & set(usable))) and world.api_serves():
+        world.local_volumes.add(names[step.value % len(names)])
 
 
 def _delete_cilium(life: Life, _step: Step) -> None:
@@ -242,6 +248,7 @@ _EVENTS: dict[str, Callable[[Life, Step], None]] = {
     "delete a server": _delete_a_server,
     "delete a Node object": _delete_a_node_object,
     "settle with a revert": _settle_with_a_revert,
+    "add a local volume": _add_a_local_volume,
     "delete Cilium": _delete_cilium,
     "change stock": _change_stock,
     "oxide replace": _oxide_replace,

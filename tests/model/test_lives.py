@@ -11,7 +11,7 @@ import pytest
 
 from tests.soak import SEED, SOAK
 
-from .lives import story
+from .lives import Story, plain_story, story
 
 _COUNT = int(os.environ.get("OXIDE_LIVES", "500"))
 _REGRESSIONS = (
@@ -22,11 +22,20 @@ _REGRESSIONS = (
     *(60033, 60038, 60918, 61125),
     70264,
 )
-_FEW = (1, 2, 3, 11, 12, 13, 21, 22, 23, 31, 32, 33, *_REGRESSIONS)
+_FEW = (1, 2, 3, 11, 12, 13, 21, 22, 23, 31, 32, 33)
 
 
 @pytest.mark.parametrize("number", range(SEED, SEED + _COUNT) if SOAK else _FEW)
 def test_every_life_of_a_cluster_keeps_the_invariants(number: int) -> None:
-    if story(number).failure() is not None:
-        shortest = story(number).shrunk()
+    _live(story(number))
+
+
+@pytest.mark.parametrize("number", _REGRESSIONS)
+def test_a_life_that_once_failed_keeps_the_invariants(number: int) -> None:
+    _live(plain_story(number))
+
+
+def _live(life: Story) -> None:
+    if life.failure() is not None:
+        shortest = life.shrunk()
         pytest.fail(f"{shortest.failure()}\n{shortest}", pytrace=False)

@@ -101,7 +101,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "a server is replaced for its user data": (
         lambda patch: patch.setattr(server, "_AT_CREATION_ONLY", []),
         (_step("sysctl", 1),),
-        "etcd would lose its quorum",
+        "erased without consent",
     ),
     "the provider changes server types": (
         lambda patch: patch.setattr(server, "_AT_CREATION_ONLY", ["user_data"]),

@@ -1,4 +1,4 @@
-"""Lives in which a setting breaks nodes. The last good settings and one `up` bring them back."""
+"""Lives in which a setting breaks nodes. The last good settings bring them back."""
 
 from dataclasses import replace
 
@@ -38,6 +38,15 @@ def _reverts(life: Life, good: Wish) -> None:
     assert run.ok, run.failures
     life.check_agreement()
     life.check_repeated()
+
+
+def _reverts_with(life: Life, good: Wish, command: str) -> None:
+    """`up` stops and names the command. That command and another `up` bring the cluster back."""
+    assert not life.up(good).ok
+    assert "rebuilt" not in {what for _, what in life.world.touched}
+    (fix,) = (one for one in advice_in(life.messages) if one.command.startswith(command))
+    fix.follow(life)
+    _reverts(life, good)
 
 
 def _done_to(life: Life, name: str) -> list[str]:
@@ -158,14 +167,14 @@ def test_a_server_that_is_deleted_before_the_bootstrap_is_named() -> None:
     life.settle()
 
 
-def test_a_replaced_server_that_never_booted_is_rebuilt_after_the_revert() -> None:
+def test_a_replaced_server_that_never_booted_is_reinstalled_after_the_revert() -> None:
     life = _started(WITH_POOL, Flaw("pool_udev", "boot"))
     bad = _with_pool(WITH_POOL, pool_udev=BAD)
     assert not life.up(bad, replace=["demo-a-1"]).ok
     # The Node object belongs to the old server.
     assert "demo-a-1" in life.world.nodes
 
-    _reverts(life, WITH_POOL)
+    _reverts_with(life, WITH_POOL, "oxide replace demo-a-1")
 
 
 def test_a_kubernetes_upgrade_names_the_fix_for_a_deleted_node_object() -> None:
@@ -183,7 +192,7 @@ def test_control_planes_that_a_revert_removes_still_count_for_the_repair() -> No
     assert not life.up(replace(THREE, talos=BAD)).ok
     assert not life.up(replace(SINGLE, talos=BAD)).ok
 
-    _reverts(life, SINGLE)
+    _reverts_with(life, SINGLE, "oxide replace demo-cp-1")
 
 
 def test_a_bad_patch_is_reverted_after_a_first_run_without_enough_servers() -> None:
@@ -290,7 +299,7 @@ def test_a_new_worker_does_not_get_the_version_of_a_reverted_upgrade() -> None:
     _reverts(life, replace(SINGLE, pools={"worker": Pool(count=2)}))
 
 
-def test_a_type_change_behind_a_closed_firewall_stops_at_the_first_control_plane() -> None:
+def test_a_type_change_behind_a_closed_firewall_touches_no_node() -> None:
     life = _started(THREE)
     good = replace(THREE, sysctl=1)
     assert life.up(good).ok
@@ -298,7 +307,7 @@ def test_a_type_change_behind_a_closed_firewall_stops_at_the_first_control_plane
     closed = Trouble(talos_refusals=10**6, api_refusals=10**6)
 
     assert not life.up(replace(good, control_plane_type=1), closed).ok
-    assert {name for name, _ in life.world.touched} <= {"demo-cp-1"}
+    assert life.world.touched == []
     _reverts(life, good)
 
 
@@ -337,13 +346,13 @@ def test_a_control_plane_that_breaks_during_a_scale_down_is_repaired_by_the_next
     _reverts(life, THREE)
 
 
-def test_a_control_plane_that_hangs_is_rebuilt_once_the_others_serve_the_api() -> None:
+def test_a_control_plane_that_hangs_in_a_new_cluster_is_replaced() -> None:
     life, bad = Life(1), replace(THREE, extensions=0, api_argument=BAD)
     life.world.flaws += [Flaw("api_argument", "api"), Flaw("talos", "boot", "demo-cp-1")]
     assert not life.up(bad).ok
     assert not life.up(replace(bad, talos=BAD)).ok
 
-    _reverts(life, replace(THREE, extensions=0))
+    _reverts_with(life, replace(THREE, extensions=0), "oxide replace demo-cp-1")
 
 
 def test_a_dead_worker_that_is_removed_does_not_hold_up_its_pool() -> None:
@@ -441,7 +450,7 @@ def test_a_repair_that_failed_is_not_repeated_once_the_control_planes_are_health
     assert not life.up(replace(WITH_POOL, control_planes=3, control_plane_type=BAD)).ok
     life.world.server_named("demo-cp-2").dead = True
 
-    _reverts(life, THREE)
+    _reverts_with(life, THREE, "hcloud server poweroff")
 
 
 def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
@@ -502,20 +511,21 @@ def _without_api_and_one_member() -> Life:
     return life
 
 
-def test_a_control_plane_that_hangs_is_rebuilt_although_no_api_server_works() -> None:
-    _reverts(_without_api_and_one_member(), THREE)
-
-
-def test_without_an_api_server_no_node_is_rebuilt_in_a_cluster_with_volumes() -> None:
+def test_a_control_plane_that_hangs_is_replaced_although_no_api_server_works() -> None:
     life = _without_api_and_one_member()
-    life.world.volumes.append("data")
 
+    _reverts_with(life, THREE, "oxide replace demo-cp-2 --erase-local-volumes")
+
+
+def test_without_an_api_server_a_replacement_needs_consent_to_erase_local_volumes() -> None:
+    life = _without_api_and_one_member()
     assert not life.up(THREE).ok
 
-    assert "demo-cp-2 does not answer and is not rebuilt. It may have local" in str(life.messages)
-    assert "oxide replace" not in str(life.messages)
+    refused = life.replace_node("demo-cp-2")
+
+    assert "cannot check whether it has local PersistentVolumes" in refused.text
+    assert "`oxide replace demo-cp-2 --erase-local-volumes`" in refused.text
     assert life.world.server_named("demo-cp-2").etcd_data
-    assert life.world.has_quorum()
 
 
 def test_a_new_cluster_without_its_first_server_names_the_fix() -> None:

@@ -1,7 +1,8 @@
 """
 The two invariants of a broken cluster.
 
-- `pulumi up` with the last good settings restores it, as long as etcd has kept its data.
+- `pulumi up` with the last good settings restores it, or stops and names a command that does.
+  Without a reachable quorum, that is the restore.
 - Every command that a message advises works in the state that printed it.
 
 The simulated user repairs nothing by hand: they only set values, run `up`, and follow messages.
@@ -12,14 +13,11 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from oxide_components.kubernetes.objects import CHANGING
-
 from .advice import PLAIN_UP, advice_in
 from .flaws import BAD, PATCHES, TYPES
 from .program import OWN, SERVER
 from .state import Run
 from .stock import LIMIT, NO_STOCK, Stock
-from .things import Server
 from .wish import Pool, Wish
 
 if TYPE_CHECKING:
@@ -31,8 +29,9 @@ _IN_STEPS = re.compile(r"Scale down in steps \(\d+ -> (\d+) -> \d+\)")
 _SERVER_FIRST = re.compile(r"Set controlPlanes back to (\d+) and run `pulumi up --refresh`")
 _SKIP = re.compile(r"To update the other nodes first, add (.+?) to rollout.skipNodes")
 _NO_SERVER = re.compile(f"{NO_STOCK}|{LIMIT}|sold out")
+_LAST_RESORT = re.compile(r"restore an etcd snapshot|pulumi destroy|hcloud server poweroff")
 _REFRESH = "has no server: `pulumi up --refresh`"
-_REVERT_FIRST = "If a setting is the cause, revert it. Otherwise"
+_REVERT_FIRST = "If a setting is the cause and you have not reverted it yet"
 _OLD_NUMBER = "If the cluster has never started, either restore the previous node count"
 
 
@@ -73,11 +72,14 @@ def come_back(life: "Life", wish: Wish) -> bool:
     life.wish, followed, has_looked = wish, set[str](), False
     for _ in range(_MOST_RUNS):
         life.world.sleep(200)
-        must_succeed = not (life.killed or _damage_from_outside(life))
+        must_succeed = not (life.killed or _needs_a_command(life))
         is_short = life.world.stock != Stock()
         run = life.up(wish)
         if is_beyond_reach(life):
             assert not run.ok or not run.ops, "success without a quorum"
+            assert not run.failures or run.refused or _LAST_RESORT.search(str(life.messages)), (
+                f"no quorum, and no advice to restore: {life.messages}"
+            )
             return False
         fresh = [
             one
@@ -168,34 +170,29 @@ def _run_between(life: "Life", between: Wish, failed: Run) -> None:
             one.follow(life)
 
 
-def _damage_from_outside(life: "Life") -> bool:
-    """Whether something is wrong that no setting has caused."""
+def _needs_a_command(life: "Life") -> bool:
+    """Whether something is wrong that `up` does not repair by itself."""
     servers = life.world.servers.values()
     return (
         any(one.dead or one.protected for one in servers)
         or bool(life.cordoned_by_hand)
         or bool(missing(life))
-        or _hangs_without_a_mark(life)
+        or bool(life.world.local_volumes - life.wish.nodes().keys())
+        or _hangs(life)
     )
 
 
-def _hangs_without_a_mark(life: "Life") -> bool:
+def _hangs(life: "Life") -> bool:
     """
-    Whether a node got a bad value outside of a tracked change, or a user deleted its Node object.
+    Whether a node hangs that only `oxide replace` or `hcloud server poweroff` brings back.
 
-    Oxide then cannot know that a setting is the cause, so it erases no disk and advises a
-    replacement.
+    `up` changes a type that does not boot if Kubernetes reports the node as down, if the node is
+    the only control plane, or if the cluster has never started.
     """
     world = life.world
-
-    def lacks_mark(server: Server) -> bool:
-        if (node := world.nodes.get(server.name)) is None:
-            return server.name in life.unregistered_by_hand
-        # A server that has never joined is rebuilt without a mark.
-        return node.boot_id.startswith(f"boot-{server.id}-") and CHANGING not in node.annotations
-
-    hanging = (one for one in world.servers.values() if world.hangs(one))
-    return any(lacks_mark(one) for one in hanging if one.type != TYPES[BAD])
+    hanging = [one for one in world.servers.values() if world.hangs(one)]
+    is_evident = world.api_serves() or not world.founded or life.wish.control_planes == 1
+    return any(one.type != TYPES[BAD] or not is_evident for one in hanging)
 
 
 def missing(life: "Life") -> set[str]:

@@ -7,7 +7,7 @@ events, and `touched` records the actions on each node.
 
 import random
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, Literal
 
 from .flaws import Flaw, Part
 from .machine_config_text import is_encrypted, kubelet_version, main_document
@@ -23,6 +23,8 @@ IDLE_PAUSE = 25.0
 """Polling once a second until a timeout would be most of the time of a life with broken nodes."""
 STATIC_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 MARK = "talos.dev/config-version"
+
+Api = Literal["Talos", "Kubernetes"]
 
 
 class KilledError(BaseException):
@@ -46,8 +48,14 @@ class World:
         self.has_cilium = True
         """False after a user has deleted Cilium's DaemonSet."""
         self.founded = False
-        self.volumes: list[str] = []
-        """The names of PersistentVolumes. Only etcd snapshots show them."""
+        self.local_volumes: set[str] = set()
+        """The nodes that have a bound local PersistentVolume, whose PVC is `local-NODE`."""
+        self.locked_out: tuple[Api, ...] = ()
+        """The APIs whose requests from the operator's machine a firewall drops."""
+        self.said: list[str] = []
+        """All messages of the life cycles, except progress."""
+        self.interrupted: list[tuple[str, str]] = []
+        """The actions that stopped a healthy node that was not cordoned."""
         self.violations: list[str] = []
         self.touched: list[tuple[str, str]] = []
         self.calls_until_kill: int | None = None
@@ -224,12 +232,19 @@ class World:
         Power off, wipe or delete a server. Stopping a member that the quorum needs is a violation.
         """
         self.touch(server.name, what)
+        if self._is_in_service(server):
+            self.interrupted.append((server.name, what))
         member = self.member_on(server)
         # Restarting a member that is already down does not affect the quorum.
         votes = member is not None and self.started(member) and len(self.voters()) > 1
         server.on = False
         if member is not None and (for_good or votes) and not self.has_quorum():
             self.violations.append(f"{what} of {server.name} took etcd's quorum")
+
+    def _is_in_service(self, server: Server) -> bool:
+        node = self.nodes.get(server.name)
+        works = self.serves(server) if server.is_control_plane else self.api_serves()
+        return bool(works and self.runs_kubelet(server) and node and not node.cordoned)
 
     def touch(self, name: str, what: str) -> None:
         """Record an action on a node."""

@@ -17,7 +17,7 @@ ETCD = {"config": f"{CONFIG}cluster:\n  etcd: {{extraArgs: {{a: b}}}}\n"}
 TYPE = {"server_type": "cx43"}
 TALOS = {"talos_version": "v1.14.1"}
 SCHEMATIC = {"schematic_id": "other", "needs_schematic": True}
-REVERTED = {"is_unfinished": True, "reverts_change": True}
+UNFINISHED = {"is_unfinished": True}
 
 
 def _node(ready):
@@ -27,6 +27,7 @@ def _node(ready):
 DOWN = _node("Unknown")
 SILENT = {"config": None, "talos_version": None, "schematic": None}
 NO_API = {"is_registered": None, "node": None}
+LOCKED_OUT = {**SILENT, **NO_API, "is_voting": False, "serves_api": False}
 OFF = {**SILENT, **DOWN, "power": Power.OFF}
 
 OBSERVED = Observed(
@@ -77,12 +78,13 @@ TABLE = {
     "no API, a reverted patch": ({**NO_API, **UDEV}, {}, "DRAIN STAGE REBOOT"),
     "off": (OFF, UDEV, "START"),
     "off, a type": (OFF, TYPE, "CHANGE_TYPE"),
-    "silent but Ready": (SILENT, {**TYPE, **REVERTED}, "WAIT"),
-    "silent, and nothing else answers": ({**SILENT, **NO_API}, {**TYPE, **REVERTED}, "WAIT"),
+    "silent but Ready": (SILENT, {**TYPE, **UNFINISHED}, "WAIT"),
+    "silent, and nothing else answers": (LOCKED_OUT, {**TYPE, **UNFINISHED}, "WAIT"),
+    "silent to etcd checks, but Ready": ({**SILENT, "is_voting": False}, TYPE, "WAIT"),
+    "silent and NotReady, but serving": ({**SILENT, **DOWN, "serves_api": True}, TYPE, "WAIT"),
     "silent and down": ({**SILENT, **DOWN}, {"is_unfinished": True}, "WAIT"),
     "silent on another type": ({**SILENT, **DOWN}, TYPE, "DRAIN CHANGE_TYPE"),
-    "silent since a reverted change": ({**SILENT, **DOWN}, REVERTED, "RESET"),
-    "silent, power unknown": ({**SILENT, **DOWN, "power": None}, REVERTED, "WAIT"),
+    "silent since a reverted change": ({**SILENT, **DOWN}, {**UDEV, **UNFINISHED}, "WAIT"),
     "type unknown": ({"server_type": None}, {}, "WAIT"),
     "version unknown": ({"talos_version": None}, {}, "WAIT"),
     "schematic unknown": ({"schematic": None}, SCHEMATIC, "WAIT"),
@@ -96,12 +98,12 @@ def test_steps(observed, wanted, expected):
     assert " ".join(step.name for step in found) == expected
 
 
-def test_a_server_is_rebuilt_only_if_a_reset_has_not_helped_after_a_revert():
-    silent = replace(OBSERVED, **SILENT, **DOWN)
+def test_a_control_plane_that_never_started_gets_its_type_unless_it_shows_life():
+    silent, wanted = replace(OBSERVED, **LOCKED_OUT), replace(WANTED, **TYPE)
 
-    assert steps(silent, replace(WANTED, **REVERTED), was_reset=True) == [Step.REBUILD]
-    assert steps(silent, WANTED, was_reset=True) == [Step.WAIT]
-    assert steps(OBSERVED, replace(WANTED, **REVERTED), was_reset=True) == [Step.APPLY]
+    assert steps(silent, wanted, never_started=True) == [Step.DRAIN, Step.CHANGE_TYPE]
+    assert steps(silent, WANTED, never_started=True) == [Step.WAIT]
+    assert steps(replace(silent, serves_api=True), wanted, never_started=True) == [Step.WAIT]
 
 
 def test_every_combination_has_at_most_one_restart_and_drains_before_it():

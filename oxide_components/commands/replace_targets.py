@@ -1,0 +1,134 @@
+"""Read from the state what `oxide replace` needs: the settings of the last `pulumi up`."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from hcloud.servers import BoundServer
+
+from oxide_components.engine.properties import load
+from oxide_components.engine.run import Run
+from oxide_components.errors import OxideError, listed
+from oxide_components.facts.certificates import has_expired
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.hetzner.api import SERVER
+from oxide_components.hetzner.project import Project
+from oxide_components.nodes.reaching import DESTROY, RESTORE
+from oxide_components.rollout.inputs import inputs_of_server
+from oxide_components.rollout.node_config import NodeConfigProps
+from oxide_components.rollout.node_props import NodeProps
+from oxide_components.rollout.repairs import RepairsProps, fetched_kubeconfig
+from oxide_components.rollout.replacement import Target
+
+from .accounts import Accounts
+from .recorded_cluster import unwrapped
+from .stack import PulumiCli, exported, identities_of, resources_of
+
+
+def targets_of(pulumi: PulumiCli, names: Sequence[str]) -> list[Target]:
+    """
+    Return those of the named nodes that have a server, control planes first.
+
+    The settings come from `NodeConfig` and `Repairs`, which a run records before it changes a node.
+    A failed or killed run may never have reached the node's own `Node` resource.
+    """
+    state = _State(pulumi)
+    found = [target for name in names if (target := state.target(name))]
+    return sorted(found, key=lambda one: not one.props.is_control_plane)
+
+
+class _State:
+    def __init__(self, pulumi: PulumiCli) -> None:
+        self._deployment = exported(pulumi, "--show-secrets")
+        self._accounts = Accounts(pulumi, self._deployment)
+        self._resources = resources_of(self._deployment)
+        self._configs, self._nodes = (
+            {one["inputs"]["node_name"]: one for one in self._of_type(kind)}
+            for kind in ("NodeConfig", "Node")
+        )
+        self._clusters: dict[str, tuple[RepairsProps, dict[str, BoundServer]]] = {}
+
+    def target(self, name: str) -> Target | None:
+        config, repairs = self._settings(name)
+        if repairs["urn"] not in self._clusters:
+            self._clusters[repairs["urn"]] = self._cluster(repairs)
+        cluster, servers = self._clusters[repairs["urn"]]
+        if (server := servers.get(name)) is None or server.status == "deleting":
+            return None
+        if all(one.get("id") != str(server.id) for one in self._of_type(SERVER)):
+            raise OxideError(f"The server of {name} is not in the state. Run `oxide recover`")
+        if not cluster.kubeconfig:
+            fix = RESTORE if self._is_bootstrapped(cluster.cluster_name) else DESTROY
+            raise OxideError(
+                f"{name} cannot be replaced, because no control plane answers. Nothing was changed. "
+                "Check that your IP address is in adminCidrs. If Hetzner's console shows that no "
+                f"control plane boots, {fix}"
+            )
+        skipped = [one for one in cluster.skip_nodes if one != name]
+        props = inputs_of_server(replace(cluster, skip_nodes=skipped), config.wanted, server)
+        if (recorded := self._recorded(name, server)) and recorded.private_address:
+            # The server can be attached to several networks.
+            props = replace(props, private_address=recorded.private_address)
+        location = server.location.name
+        return Target(props=props, wanted=config.wanted, location=location, recorded=recorded)
+
+    def _of_type(self, kind: str) -> list[Any]:
+        return [one for one in self._resources if one["type"] in (kind, f"oxide:index:{kind}")]
+
+    def _settings(self, name: str) -> tuple[NodeConfigProps, Mapping[str, Any]]:
+        if name not in self._configs:
+            names = listed(sorted(self._configs), 12) or "none"
+            raise OxideError(
+                f"{name} is not a node of this stack (its nodes: {names}). If {name} is an "
+                "autoscaled node, drain it and delete its server instead"
+            )
+        inputs = unwrapped(self._configs[name]["inputs"])
+        repairs = [
+            one
+            for one in self._of_type("Repairs")
+            if one["inputs"]["cluster_name"] == inputs["cluster_name"]
+        ]
+        if not (repairs and inputs.get("image_id")):
+            raise OxideError(
+                f"The state lacks the settings that are needed to reinstall {name}. Run `pulumi "
+                "up` first"
+            )
+        # Each separately declared pool has its own.
+        own = max(repairs, key=lambda one: name in one["inputs"]["nodes"])
+        return load(NodeConfigProps, inputs), own
+
+    def _cluster(self, repairs: Mapping[str, Any]) -> tuple[RepairsProps, dict[str, BoundServer]]:
+        cluster = load(RepairsProps, unwrapped(repairs["inputs"]))
+        run, name = Run(account=self._accounts.of(repairs)), cluster.cluster_name
+        if has_expired(cluster.talosconfig):
+            raise OxideError("The state has no valid talosconfig. Run `pulumi up` first")
+        for identity in identities_of(self._deployment):
+            if (outputs := identity.get("outputs") or {}).get("cluster_name") == name:
+                run.cluster(name).uid = outputs.get("uid")
+        ids = {
+            node: one["inputs"].get("server_id", "")
+            for node, one in self._nodes.items()
+            if one["inputs"]["cluster_name"] == name
+        }
+        servers = Project.of(run, name).by_node(ids)
+        ways = [*cluster.control_planes, *(cluster.removed or ())]
+        cluster = replace(cluster, run=run, control_planes=ways)
+        with cluster.locked() as talosctl:
+            kubeconfig = fetched_kubeconfig(talosctl, cluster, servers)
+        return replace(cluster, kubeconfig=kubeconfig), servers
+
+    def _recorded(self, name: str, server: BoundServer) -> NodeProps | None:
+        if node := self._nodes.get(name):
+            recorded = load(NodeProps, unwrapped(node["outputs"]))
+            if recorded.server_id == str(server.id):
+                return replace(recorded, held=node["inputs"].get("held", ""))
+        return None
+
+    def _is_bootstrapped(self, cluster: str) -> bool:
+        """Also True if the stack only has workers of a cluster that another stack has created."""
+        has_control_planes = any(
+            (one["inputs"]["cluster_name"], one["inputs"]["role"]) == (cluster, ROLE_CONTROL_PLANE)
+            for one in self._configs.values()
+        )
+        names = (one["inputs"]["cluster_name"] for one in self._of_type("Bootstrap"))
+        return cluster in names or not has_control_planes

@@ -1,0 +1,55 @@
+"""The invariants for drains, restarts and erased disks."""
+
+import re
+from collections.abc import Collection, Sequence
+
+Done = Sequence[tuple[str, str]]
+
+ERASES = ("reset", "rebuilt", "server deleted")
+
+_RESTART = r"rebooted|restart|will be removed|rebuilt"
+_ANNOUNCED_AS = {
+    "drained": rf"drained|{_RESTART}",
+    **dict.fromkeys(("reboot", "upgrade", "shut down", "powered off"), _RESTART),
+    "reset at Hetzner": r"reset",
+    "reset": r"will be removed",
+    "rebuilt": r"will be rebuilt",
+}
+
+
+def unannounced(done: Done, preview: Sequence[str]) -> list[tuple[str, str]]:
+    """The harmful actions that the preview did not name. A new server has nothing to lose."""
+    new = {name for name, what in done if what == "server created"}
+
+    def is_announced(name: str, what: str) -> bool:
+        lines = (line for line in preview if re.search(rf"{name}\b|any node", line))
+        return any(re.search(_ANNOUNCED_AS[what], line) for line in lines)
+
+    harmful = (one for one in done if one[1] in _ANNOUNCED_AS and one[0] not in new)
+    return [one for one in harmful if not is_announced(*one)]
+
+
+class Consent:
+    """Follows which disks the user has given up, without Oxide's code."""
+
+    def __init__(self) -> None:
+        self._removed: set[str] = set()
+        """The nodes that a run has begun to remove."""
+
+    def check(
+        self, done: Done, wanted: Collection[str], confirmed: Collection[str], volumes: set[str]
+    ) -> None:
+        """Fail if a disk was erased without consent. Remove the erased ones from `volumes`."""
+        for name, what in done:
+            if name not in wanted:
+                self._removed.add(name)
+            if what not in ERASES:
+                continue
+            if name not in confirmed:
+                assert name in self._removed, f"erased without consent: {name} {what}"
+                assert name not in volumes, f"a local volume was erased: {name} {what}"
+            volumes.discard(name)
+
+    def settled(self, nodes: Collection[str]) -> None:
+        """These nodes are wanted and in service again."""
+        self._removed -= set(nodes)
