@@ -143,7 +143,7 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
         if loss.volumes is None:
             print(f"This stops {name} without a drain and {what}, including any local volumes.")
         else:
-            print(f"This drains {name} and {what}.")
+            print(f"This drains {name}, if it is running, and {what}.")
         if loss.volumes:
             print(f"{_local_text(name, loss)}, and will be lost.")
     if maybe_local := sorted({claim for loss in losses.values() for claim in loss.maybe_local}):

@@ -57,7 +57,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
     def check(
         self, _olds: ReplacedWorkersProps | None, news: ReplacedWorkersProps
     ) -> Iterable[str]:
-        """Announce the removals. `Roster` does that only in a run that changes the desired nodes."""
+        """Announce the removals, which `Roster` does only if the desired nodes change."""
         for node in news.nodes if news.nodes and is_known(news.nodes) else ():
             if departures.is_blocked(news.run, [node.name]):
                 log_info(news.urn, f"{node.name} will be removed: drained, reset and deleted")

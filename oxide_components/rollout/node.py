@@ -52,6 +52,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             yield problem
         if olds is None:
             _warn_if_unrecorded(news)
+        if olds is None or olds.server_id != news.server_id:
             _announce_first_update(news)
         if olds is None and (config := news.wanted.config) and is_known(config):
             yield from config_change.ineffective_on_new_node(news, config)

@@ -140,8 +140,8 @@ class _Survey:
         else:
             last = RESTORE
         return (
-            f"{check}. Otherwise, if Talos hangs, run {self._each('reset', names)}. If that does "
-            f"not help, {last}"
+            f"{check}. Otherwise, if the console shows that Talos hangs, run "
+            f"{self._each('reset', names)}. If that does not help, {last}"
         )
 
     def _needs_type(self, name: str) -> bool:

@@ -243,3 +243,13 @@ def test_a_removal_that_an_earlier_run_has_deferred_is_announced_again() -> None
 
     assert run.ok
     assert "demo-worker-1 will be removed" in str(run.announced)
+
+
+def test_the_upgrade_of_a_server_that_an_earlier_run_has_replaced_is_announced() -> None:
+    good = replace(THREE, extensions=0)
+    life = _started(good, Flaw("extensions", "kubelet", "demo-cp-1"))
+    assert not life.up(replace(good, extensions=BAD), replace=["demo-worker-1"]).ok
+
+    _reverts(life, good)
+
+    assert ("demo-worker-1", "upgrade") in life.world.touched

@@ -7,6 +7,7 @@ import pytest
 
 from oxide_components.commands.recovery import recover
 from oxide_components.hetzner import deletions, server
+from oxide_components.kubernetes import places
 from oxide_components.nodes import etcd_membership, removal, roster
 from oxide_components.nodes.cluster_node import ClusterNode
 from oxide_components.rollout import gates, node, node_update, order, turn
@@ -47,6 +48,7 @@ def _step(what: str, value: int = 0, pool: str = "", **trouble: int) -> Step:
 _SCALE_DOWN = (_step("control_planes", 1),)
 _FEWER_WORKERS = (_step("count", 1, "worker"),)
 _REBOOT = (_step("udev", 1),)
+_BOTH_APIS = ("Talos", "Kubernetes")
 
 
 def _nothing(*_args: Any, **_options: Any) -> None:
@@ -157,6 +159,24 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         _forget_a_new_server,
         (_step("count", 3, "worker", kill_at=9999),),
         "does not converge",
+    ),
+    "reboots are not announced": (
+        lambda patch: [patch.setattr(node, name, _nothing) for name in ("announce", "_foresee")],
+        _REBOOT,
+        "not in the preview",
+    ),
+    "local volumes are not checked": (
+        lambda patch: patch.setattr(places, "_local_claims", lambda *_: ()),
+        (_step("add a local volume", 4), *_FEWER_WORKERS),
+        "a local volume was erased",
+    ),
+    "a node that does not answer counts as down": (
+        lambda patch: [
+            patch.setattr(steps_of_turn, "_is_known_down", lambda *_, **__: True),
+            patch.setattr(gates.Gate, "before_restart_of_down", _nothing),
+        ],
+        (Step(what="control_plane_type", value=1, trouble=Trouble(locked_out=_BOTH_APIS)),),
+        "a healthy node was stopped",
     ),
     "configs never reach living nodes": (
         lambda patch: patch.setattr(turn.Turn, "_apply", lambda *_: True),
