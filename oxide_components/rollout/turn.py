@@ -300,7 +300,11 @@ class Turn:
             self._restart([Step.DRAIN, Step.STAGE, Step.REBOOT], config)
             return
         may_need_reboot = node.is_down and node.next_mark and node.next_mark.may_need_reboot
-        if may_need_reboot and not self.recovers():
+        if not may_need_reboot or self.recovers():
+            return
+        # The evidence that it was down is outdated: it may have recovered out of sight.
+        node.is_down = False
+        if node.stays_down(self.observe()):
             self._restart([Step.DRAIN, Step.REBOOT], config)
 
     def recovers(self) -> bool:

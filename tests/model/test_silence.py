@@ -9,6 +9,7 @@ from oxide_components.rollout import server_type
 from .advice import advice_in
 from .flaws import BAD, Flaw
 from .life import Life, Trouble
+from .program import wanted
 from .test_ways_back import SINGLE, THREE, _reverts, _started
 from .wish import Pool
 
@@ -88,6 +89,31 @@ def test_a_lockout_after_the_observation_shuts_down_no_control_plane(
 
     assert not life.up(replace(THREE, kubelet_argument=BAD, control_plane_type=1)).ok
     assert "shut down" not in {what for _, what in life.world.touched}
+
+
+def test_a_control_plane_that_recovers_out_of_sight_is_not_rebooted() -> None:
+    life = _started(SINGLE, Flaw("api_argument", "api"))
+    assert not life.up(replace(SINGLE, api_argument=BAD)).ok
+
+    assert not life.up(SINGLE, Trouble(locked_out=("Kubernetes",))).ok
+
+    assert life.world.api_serves()
+    assert life.world.server_named("demo-cp-1").boot == 1
+
+
+def test_an_api_server_that_runs_unreachably_is_restarted_after_the_advised_poweroff() -> None:
+    life, changed = _started(SINGLE), replace(SINGLE, api_argument=1)
+    locked_out = Trouble(locked_out=("Kubernetes",))
+    assert not life.up(changed, locked_out).ok
+    (fix,) = (one for one in advice_in(life.messages) if "poweroff" in one.command)
+    server = life.world.servers[fix.command.split()[-1]]
+
+    server.on = False
+    life.world.locked_out = locked_out.locked_out
+    life.engine.up(wanted(changed.settings()))
+
+    assert server.on
+    assert "api-1" in server.config
 
 
 def test_a_server_that_the_user_powers_off_gets_its_type() -> None:
