@@ -5,6 +5,7 @@ import gzip
 import json
 from collections.abc import Mapping
 from typing import Any
+from urllib.parse import unquote
 
 import pytest
 import yaml
@@ -33,12 +34,19 @@ class StoredObjects:
         self.post_status = 201
         monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
 
+    def add_revision(self, release: str, number: int, status: str, **content: Any) -> None:
+        packed = base64.b64encode(gzip.compress(json.dumps(content).encode()))
+        metadata = {
+            "name": f"{release}.v{number}",
+            "creationTimestamp": f"2026-01-0{number}T12:00:00Z",
+            "labels": {"owner": "helm", "name": release, "version": str(number), "status": status},
+        }
+        data = {"release": base64.b64encode(packed).decode()}
+        self.add(f"{SYSTEM}/secrets", {"metadata": metadata, "data": data})
+
     def install(self, release: str, manifest: str) -> None:
         """Do what `helm install` does."""
-        packed = base64.b64encode(gzip.compress(json.dumps({"manifest": manifest}).encode()))
-        labels = {"owner": "helm", "name": release, "version": "1", "status": "deployed"}
-        secret = {"data": {"release": base64.b64encode(packed).decode()}}
-        self.add(f"{SYSTEM}/secrets", {"metadata": {"name": release, "labels": labels}, **secret})
+        self.add_revision(release, 1, "deployed", manifest=manifest)
         for one in yaml.load_all(manifest, yaml.BaseLoader):
             root = next(root for root in _KINDS if root.endswith(f"/{one['apiVersion']}"))
             scope = "/namespaces/kube-system" * _KINDS[root][one["kind"]]
@@ -69,6 +77,13 @@ class StoredObjects:
         elif not found and (path == "/readyz" or path.endswith("s")):
             items = [one for at, one in self.objects.items() if at.rpartition("/")[0] == path]
             if path.endswith("/secrets"):
-                items = [one for one in items if query.endswith(f"%3D{one['metadata']['name']}")]
+                selector = unquote(query).removeprefix("labelSelector=")
+                items = [one for one in items if _matches(one["metadata"], selector)]
             found = {"items": items}
         return (200, json.dumps(found).encode()) if found else (404, b"{}")
+
+
+def _matches(metadata: Mapping[str, Any], selector: str) -> bool:
+    labels = metadata.get("labels") or {}
+    terms = (term.split("=") for term in selector.split(","))
+    return all((labels.get(key.rstrip("!")) == value) != key.endswith("!") for key, value in terms)

@@ -37,7 +37,7 @@ from .findings_nodes import (
 from .recorded_cluster import RecordedCluster
 from .stack import for_stack
 from .survey import Survey, Topic
-from .survey_workloads import RELEASE, Component
+from .survey_workloads import RELEASE, Component, releases_of
 
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
 """
@@ -66,7 +66,8 @@ def findings(survey: Survey) -> list[Finding]:
             found += [one for one in check(survey) if one.subject not in named]
     with_other_secrets = {one.subject for one in secret_findings(survey)}
     found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
-    found += [*_unfinished(cluster), *_components(survey), *_budgets(survey), *_backups(survey)]
+    found += [*_unfinished(cluster), *_releases(survey), *_components(survey)]
+    found += [*_budgets(survey), *_backups(survey)]
     found += [
         *encryption_findings(survey),
         *_conditions(survey),
@@ -130,6 +131,14 @@ def _unfinished(cluster: RecordedCluster) -> Iterator[Finding]:
             f"the rotation to generation {generation} is not finished: it has reached {last_pass}"
         )
         yield Finding("CAs", problem, f"run `pulumi up` ({ROTATION_PAGE})", Severity.WARNING)
+
+
+def _releases(survey: Survey) -> Iterator[Finding]:
+    for name in releases_of(survey.cluster):
+        if revision := (survey.incomplete_releases or {}).get(name):
+            problem = f"its {revision} is pending or has failed, so it may be only partly applied"
+            step = "unless an update is running, run `pulumi up --refresh`, which applies it again"
+            yield Finding(f"{RELEASE} {name}", problem, step)
 
 
 def _components(survey: Survey) -> Iterator[Finding]:

@@ -17,6 +17,7 @@ from oxide_components.errors import OxideError, listed
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.conditions import unmet_conditions
+from oxide_components.kubernetes.helm_history import incomplete_releases
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.health import Health
@@ -83,6 +84,7 @@ class Survey:
         if it is ready.
         """
         self.components: list[Component] | None = None
+        self.incomplete_releases: dict[str, str] | None = None
         self.budgets: list[dict[str, Any]] | None = None
         self.backups: Backups | None = None
         self.unmet_conditions: list[str] | None = None
@@ -217,6 +219,7 @@ class Survey:
         self.budgets = self._try(Topic.BUDGETS, lambda: api.items(budgets))
         self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
         self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
+        self.incomplete_releases = self._try(Topic.COMPONENTS, lambda: incomplete_releases(api))
         self.unmet_conditions = self._try(
             Topic.CONDITIONS, lambda: unmet_conditions(api, self._conditions)
         )

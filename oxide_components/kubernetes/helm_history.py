@@ -6,9 +6,12 @@ import gzip
 import json
 import zlib
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from urllib.parse import quote
+
+import pulumi
 
 from oxide_components.errors import OxideError
 
@@ -30,7 +33,10 @@ Its value is the number of the revision that the upgrade will create.
 _DEPLOYED = "deployed"
 _FAILED = "failed"
 _SUPERSEDED = "superseded"
-_UNFINISHED = frozenset({"pending-install", "pending-upgrade", "pending-rollback"})
+_UNFINISHED = frozenset({"pending-install", "pending-upgrade", "pending-rollback", "uninstalling"})
+
+_MADE_BASE = "; the next revision starts from it"
+"""Ends the description of a revision that is marked as deployed only for the next upgrade."""
 
 
 def owned_by(release: str) -> dict[str, dict[str, str | None]]:
@@ -68,6 +74,37 @@ class Revision:
                 "Helm's release history cannot be decoded; inspect it with `helm history`"
             ) from None
         return release
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether Helm has applied the whole revision."""
+        description = ""
+        with suppress(OxideError):
+            description = (self.release.get("info") or {}).get("description", "")
+        return self.status == _DEPLOYED and not description.endswith(_MADE_BASE)
+
+
+class KnowsReleases:
+    """The base class of a resource that records incomplete Helm revisions during a refresh."""
+
+    incomplete_releases: pulumi.Output[Mapping[str, str] | None]
+    """The last incomplete revision that any refresh has found, by release name."""
+
+
+def incomplete_releases(api: KubernetesApi) -> dict[str, str]:
+    """Describe the newest revision of each release in which that revision is not complete."""
+    selector = quote(f"owner=helm,status!={_SUPERSEDED}")
+    revisions = map(Revision, api.items(f"{_SECRETS}?labelSelector={selector}"))
+    newest = {
+        one.metadata["labels"]["name"]: one
+        for one in sorted(revisions, key=lambda revision: revision.number)
+    }
+    # Include the time, because the numbers start again if a release is reinstalled.
+    return {
+        name: f"revision {one.number} of {one.metadata['creationTimestamp']}"
+        for name, one in newest.items()
+        if not one.is_complete
+    }
 
 
 class HelmHistory:
@@ -151,7 +188,7 @@ class HelmHistory:
         if not revisions:
             return []
         *before, last = revisions
-        if last.status == _FAILED or last.status in _UNFINISHED:
+        if last.status != _DEPLOYED:
             self._make_base(last, [one for one in before if one.status == _DEPLOYED], bool(killed))
         announcement = {"annotations": {NEXT_IS_OURS: str(last.number + 1)}}
         self._change(last, "PATCH", {"metadata": announcement})
@@ -168,7 +205,7 @@ class HelmHistory:
         only marked as failed.
         """
         release = last.release
-        release["info"]["description"] = f"Was {last.status}; the next revision starts from it"
+        release["info"]["description"] = f"Was {last.status}{_MADE_BASE}"
         if killed and deployed:
             # Append the previous revision's manifest, so that the next upgrade deletes the objects
             # that the killed upgrade should have deleted.

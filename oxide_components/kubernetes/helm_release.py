@@ -16,7 +16,7 @@ from oxide_components.errors import OxideError, without_credentials
 from oxide_components.settings.checks.helm_values import weaknesses
 
 from .api import LOOK_UP_TIMEOUT, KubernetesApi
-from .helm_history import NAMESPACE, HelmHistory
+from .helm_history import NAMESPACE, HelmHistory, KnowsReleases
 
 RELEASE_TIMEOUT = 900
 """Seconds that Helm waits for an add-on's pods, including their image pulls."""
@@ -100,6 +100,7 @@ def helm_release(
         version=version,
         repository_opts={"repo": _stored(repository)} if repository else None,
         values=pulumi.Output.from_input(values).apply(checked),
+        description=pulumi.Output.from_input(_description(name, kubeconfig)),
         timeout=timeout,
         # Keep a failed first install in the state, so that the next `pulumi up` repairs it.
         atomic=False,
@@ -108,6 +109,23 @@ def helm_release(
         take_ownership=take_ownership or None,
         opts=pulumi.ResourceOptions.merge(opts, own),
     )
+
+
+async def _description(release: str, kubeconfig: pulumi.Input[str] | None) -> Any:
+    """
+    Return a release description that changes whenever a refresh finds an incomplete revision.
+
+    The Kubernetes provider's refresh records the values of a pending or failed revision as applied.
+    It does not read the description, so a new description makes it upgrade the release again. The
+    resource that records such revisions is one of the kubeconfig's dependencies.
+    """
+    for one in await pulumi.Output.from_input(kubeconfig).resources():
+        if isinstance(one, KnowsReleases):
+            # A preview treats an unset output as unknown, and `future` turns that into None.
+            found = await one.incomplete_releases.future() or {}
+            if release in found:
+                return f"Applied by Pulumi. Last incomplete: {found[release]}"
+    return None
 
 
 def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:

@@ -4,7 +4,7 @@ The `ApiGate` resource, which waits until the Kubernetes API is ready.
 Resources that need the API depend on it.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -20,6 +20,7 @@ from oxide_components.facts.certificates import RENEWAL, expiry_notice, has_expi
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, switch_off_refusals
 from oxide_components.kubernetes.api import ATTACHMENTS, LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.helm_history import KnowsReleases, incomplete_releases
 from oxide_components.kubernetes.talos_manifests import INVENTORY
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.startup import startup_obstacle
@@ -84,6 +85,10 @@ class ApiGateProps(Properties):
     """
     was_down: bool = False
     """Whether a refresh found that the API server at the `serving` URL was not ready."""
+    incomplete_releases: Mapping[str, str] | None = None
+    """
+    See `KnowsReleases`. Entries are never removed, because that would change the release again.
+    """
 
     @property
     def id(self) -> str:
@@ -152,14 +157,17 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         if _needs_api(olds, news):
             api = KubernetesApi(news.kubeconfig)
             _wait_for_any(api, api.servers, news)
+        news = replace(news, incomplete_releases=olds.incomplete_releases)
         return _selected(olds, news, ELECTION_TIMEOUT)
 
     def previewed(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
+        news = replace(news, incomplete_releases=olds.incomplete_releases)
         return _selected(olds, news, 0) if is_known(news.kubeconfig) else news
 
     def read(self, props: ApiGateProps) -> ApiGateProps:
         """
-        Warn if the credentials expire soon or the Kubernetes API is not ready.
+        Record incomplete Helm revisions. Warn if the credentials expire soon or the Kubernetes API
+        is not ready.
 
         Expired credentials and an unready API both make the refresh of Kubernetes resources fail.
         """
@@ -174,6 +182,9 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
                 if not (props.can_fail_over and props.serving):
                     log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))
                 return replace(props, was_down=True)
+            if found := incomplete_releases(KubernetesApi(props.kubeconfig)):
+                known = props.incomplete_releases or {}
+                return replace(props, incomplete_releases={**known, **found})
         return props
 
 
@@ -258,7 +269,7 @@ def _obstacle(props: ApiGateProps) -> str:
         return startup_obstacle(machine, is_control_plane=True)
 
 
-class ApiGate(Resource[ApiGateProps], life_cycle=ApiGateLifeCycle):
+class ApiGate(Resource[ApiGateProps], KnowsReleases, life_cycle=ApiGateLifeCycle):
     """A resource whose creation waits until the Kubernetes API is ready."""
 
     serving: pulumi.Output[str | None]

@@ -78,6 +78,21 @@ def test_the_revision_before_can_be_taken_back_with_helm(halt: Stack) -> None:
     assert agent_config(halt)["debug"] == "false"
 
 
+def test_a_refresh_does_not_take_a_pending_release_for_applied(halt: Stack) -> None:
+    halt.set("cilium.values.podAnnotations.attempt", "second")
+    killed(halt, UP, lambda stack: _release(stack)["status"] == "pending-upgrade")
+    pending = int(_release(halt)["revision"])
+    assert f"Helm release cilium: its revision {pending} " in halt.diagnose().stdout
+    run = halt.recover()
+
+    assert run.code == 0, run.text
+    release = _release(halt)
+    assert (release["status"], int(release["revision"])) == ("deployed", pending + 1)
+    assert agent_config(halt)["debug"] == "true"
+    halt.ok("up", "--yes", "--skip-preview", "--refresh")
+    assert _release(halt)["revision"] == release["revision"]
+
+
 def test_the_firewall_can_be_updated_alone_while_the_settings_add_resources(halt: Stack) -> None:
     """The CI recipe does this first, with any commit."""
     settings = halt.project / f"Pulumi.{halt.name}.yaml"

@@ -119,6 +119,17 @@ def test_a_deleted_daemon_set_and_a_killed_run(demo: SurveyedCluster) -> None:
     assert f"is changing {CP_2}, or was killed" in found["last update"]
 
 
+@pytest.mark.parametrize("status", ["pending-upgrade", "failed"])
+def test_a_release_that_is_not_deployed_is_a_problem(demo: SurveyedCluster, status: str) -> None:
+    demo.kubernetes.add_revision("cilium", 2, status)
+    demo.kubernetes.add_revision("not-of-this-stack", 1, status)
+
+    ((subject, said),) = demo.findings().items()
+    assert subject == "Helm release cilium"
+    assert said.startswith("problem: its revision 2 ")
+    assert "`pulumi up --refresh`" in said
+
+
 @pytest.mark.parametrize("balancer", [(), ("192.0.2.9",)])
 def test_behind_a_closed_firewall_everything_is_unknown_soon(
     demo: SurveyedCluster, balancer: tuple[str, ...]
