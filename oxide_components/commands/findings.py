@@ -23,13 +23,13 @@ from oxide_components.facts.rotation import PAGE as ROTATION_PAGE
 from oxide_components.settings.checks.upgrade_steps import deadline
 
 from .finding import Finding, Severity
+from .findings_etcd import etcd_findings
 from .findings_hetzner import server_findings, stock_findings
 from .findings_nodes import (
     access_findings,
     address_findings,
     drift_findings,
     encryption_findings,
-    etcd_findings,
     health_findings,
     secret_findings,
     silent_findings,

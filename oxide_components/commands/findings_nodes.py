@@ -9,7 +9,6 @@ from oxide_components.facts.firewall_rules import FOR_CURRENT, OPEN_FIREWALL, co
 from oxide_components.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
 from oxide_components.facts.ports import TALOS_API_PORT
 from oxide_components.hetzner.api import FIREWALL
-from oxide_components.talos.etcd import Quorum
 from oxide_components.talos.secret_drift import drift, drift_fix, secrets_patch
 from oxide_components.talos.volume_changes import encrypted_volumes
 
@@ -72,37 +71,6 @@ def _to_talos(rules: Iterable[tuple[str | None, Sequence[str] | None]]) -> set[s
     return {cidr for cidrs in matching for cidr in cidrs or ()}
 
 
-def etcd_findings(survey: Survey) -> Iterator[Finding]:
-    members = [
-        one
-        for one in survey.nodes
-        if one.observed.is_control_plane and one.recorded and one.recorded.has_server
-    ]
-    failed = [one for one in members if one.observed.is_voting is False]
-    for one in (one for one in failed if "etcd" in one.given_up):
-        step = f"run `talosctl -n {one.address} reboot`: Talos retries etcd only after a reboot"
-        if not survey.may_have_etcd_data:
-            step = "run `pulumi up`, which bootstraps it again"
-        yield Finding(one.name, f"Talos has stopped retrying etcd: {one.given_up['etcd']}", step)
-    quorum = Quorum(members=len(members), voting=len(members) - len(failed))
-    if failed and not quorum.holds:
-        reasons = (f"{one.name}: {one.etcd_reason or one.observed.down_reason}" for one in failed)
-        yield Finding(
-            "etcd",
-            f"has no quorum: {len(failed)} of {quorum.members} members are not healthy, but "
-            f"{quorum.needed} must be healthy. {'; '.join(reasons)}",
-            "start any control planes that are off. If a change to the settings broke etcd, revert "
-            "it. Then run `pulumi up`. Restore a snapshot only if the control planes' disks are "
-            "lost (docs/backups.md)",
-        )
-        return
-    for one in (one for one in failed if one.etcd_reason and "etcd" not in one.given_up):
-        step = (
-            f"look at `talosctl -n {one.address} service etcd`, or run `oxide replace {one.name}`"
-        )
-        yield Finding(one.name, f"etcd: {one.etcd_reason}", step)
-
-
 def secret_findings(survey: Survey) -> Iterator[Finding]:
     secrets, cluster = survey.cluster.join.get("machine_secrets"), survey.cluster
     for one in survey.nodes:
@@ -140,7 +108,7 @@ def _health(report: NodeReport) -> Iterator[Finding]:
             "that does not help"
         )
         yield Finding(name, "its server is running, but it has no Node object in Kubernetes", step)
-    elif report.unhealthy:
+    elif report.unhealthy and not (seen.has_etcd_alarm and report.unhealthy.startswith("etcd:")):
         step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
         if seen.silent and report.recorded:
             step = f"its Talos API does not answer. If that continues, run `oxide replace {name}`"

@@ -86,7 +86,7 @@ def _node(survey: Survey, report: NodeReport) -> dict[str, Any]:
         "is_ready": None if seen.is_registered is None else report.is_ready,
         "is_cordoned": node and node.is_cordoned,
         "is_healthy": False if report.is_stopped else report.is_healthy,
-        "is_etcd_healthy": seen.is_voting,
+        "is_etcd_healthy": seen.is_voting and not seen.has_etcd_alarm,
         "drift": report.drift if report.drift or is_compared else None,
         "is_fully_compared": is_compared,
     }

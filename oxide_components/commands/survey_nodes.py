@@ -45,7 +45,7 @@ class NodeReport:
     was not checked.
     """
     is_healthy: bool | None = None
-    etcd_reason: str = ""
+    member: etcd.MemberStatus | None = None
     given_up: dict[str, str] = field(default_factory=dict)
     """
     The Talos services on the node that have failed and that Talos no longer restarts. Maps each
@@ -186,10 +186,9 @@ class NodeSurvey:
     def _ask_services(self, report: NodeReport) -> None:
         failing = [] if report.is_ready else ["kubelet"]
         if me := [one for one in self.control_planes if one.name == report.name]:
-            reasons = etcd.unhealthy_reasons(self.patient, me)
-            report.etcd_reason = "; ".join(reasons).removeprefix(f"{report.name}: ")
-            report.observed = replace(report.observed, is_voting=not reasons)
-            failing += ["etcd"] if reasons else []
+            report.member = etcd.member_status(self.patient, me[0])
+            report.observed = report.observed.with_member(report.member)
+            failing += [] if report.member.is_voting else ["etcd"]
         machine = TalosNode(self.patient, report.name, report.address, me or self.control_planes)
         for name in failing:
             with suppress(TalosError):

@@ -70,10 +70,13 @@ class Health:
         """Return why a control plane's API server is not ready, or None if it is."""
         return self._api.not_ready_reason(server_url(self._control_planes[name].public_address))
 
+    def etcd_member(self, name: str) -> etcd.MemberStatus:
+        return etcd.member_status(self._talosctl, self._control_planes[name])
+
     def etcd_reason(self, *names: str) -> str | None:
         """
         Return None if the named control planes are all voting etcd members that agree on one
-        leader. Otherwise return a message that describes the problem.
+        leader and report no alarm. Otherwise return a message that describes the problem.
         """
         nodes = [self._control_planes[name] for name in names]
         reasons = etcd.unhealthy_reasons(self._talosctl, nodes)

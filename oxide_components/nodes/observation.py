@@ -9,6 +9,7 @@ from hcloud.servers import BoundServer
 
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.talos.etcd import MemberStatus
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import TalosError
 
@@ -50,7 +51,9 @@ class Observed:
     """
 
     is_voting: bool | None = None
-    """Whether a control plane is a healthy, voting etcd member."""
+    """Whether a control plane's etcd member responds and counts towards quorum."""
+    has_etcd_alarm: bool = False
+    """Whether the member reports an alarm, such as a full database. It can still be voting."""
     serves_api: bool | None = None
 
     is_registered: bool | None = None
@@ -73,6 +76,8 @@ class Observed:
             return f"its server is {self.power}"
         if self.is_voting is False:
             return "its etcd member is not healthy"
+        if self.has_etcd_alarm:
+            return "etcd has an alarm"
         if self.serves_api is False:
             return "its API server does not answer"
         return None if self.is_registered is None else not_ready_reason(self.node)
@@ -107,8 +112,11 @@ class Observed:
         """Return a copy with the health of a control plane's API server and etcd member."""
         if not self.is_control_plane:
             return self
-        serves, votes = health.api_reason(self.name) is None, not health.etcd_reason(self.name)
-        return replace(self, serves_api=serves, is_voting=votes)
+        serves = health.api_reason(self.name) is None
+        return replace(self, serves_api=serves).with_member(health.etcd_member(self.name))
+
+    def with_member(self, member: MemberStatus) -> Self:
+        return replace(self, is_voting=member.is_voting, has_etcd_alarm=bool(member.alarms))
 
     def with_config(self, machine: TalosNode) -> Self:
         return self._asked("Talos", lambda: replace(self, config=machine.config()))

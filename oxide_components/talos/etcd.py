@@ -27,7 +27,13 @@ empty, the partition is not mounted.
 _USUAL_TIME = 3.0
 """Seconds within which etcd normally responds, unless it is down or its disk is slow."""
 
+NO_SPACE = "NOSPACE"
+"""The alarm of a full database. etcd's only other alarm is CORRUPT."""
+
 _COLUMN = re.compile(r"\s{2,}")
+_ALARM = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(\w+)")
+_HEXADECIMAL = re.compile("[0-9a-f]+")
+_SIZE = re.compile(r"(\d+(?:\.\d+)?) ([kMG]?)B")
 
 # Matches etcd's log lines for data or a cluster that is newer than the binary. They come from
 # `schema.Validate` and `MustDetectDowngrade`.
@@ -53,6 +59,39 @@ class Member:
     """The host of the member's peer URL. Empty if unknown."""
     learner: bool = False
     """Whether the member is a learner, which does not vote yet."""
+
+
+@dataclass(frozen=True)
+class Alarm:
+    kind: str
+    member: int
+    """The ID of the member that caused the alarm, or 0 if etcd does not know it."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class MemberStatus:
+    """The status that one etcd member reports."""
+
+    not_voting_reason: str = ""
+    id: int | None = None
+    leader: str = ""
+    alarms: Sequence[Alarm] = ()
+    """The alarms of all members. etcd rejects writes while it has an alarm."""
+    size: int = 0
+    """The size of the database in bytes, which counts towards etcd's quota."""
+    size_in_use: int = 0
+    """The size that would remain after a defragmentation."""
+
+    @property
+    def is_voting(self) -> bool:
+        """Whether the member counts towards quorum. An alarm does not stop it from voting."""
+        return not self.not_voting_reason
+
+    @property
+    def unhealthy_reason(self) -> str:
+        kinds = " and ".join(sorted({one.kind for one in self.alarms}))
+        alarm = kinds and f"etcd has the alarm {kinds} (`oxide diagnose` shows the fix)"
+        return ", ".join(filter(None, (self.not_voting_reason, alarm)))
 
 
 def has_data(talosctl: Talosctl, node: Endpoint) -> bool:
@@ -282,31 +321,47 @@ def _state(talosctl: Talosctl, node: Endpoint) -> dict[str, str]:
     return next(iter(_table(answer(talosctl, node, "status"))), {})
 
 
+def member_status(talosctl: Talosctl, node: Endpoint) -> MemberStatus:
+    """Query a control plane's etcd member. A failed request becomes its `not_voting_reason`."""
+    try:
+        row = _state(talosctl, node)
+    except TalosError as error:
+        return MemberStatus(not_voting_reason=str(error))
+    if not row:
+        return MemberStatus(not_voting_reason="etcd reports no state")
+    errors, leader = row.get("ERRORS", ""), row.get("LEADER", "")
+    reason = _ALARM.sub("", errors).strip(", ")
+    if not reason and row.get("LEARNER") == "true":
+        reason = "is a learner and does not vote yet"
+    elif not reason and not leader.strip("0"):
+        reason = "has no leader"
+    return MemberStatus(
+        not_voting_reason=reason,
+        id=int(row["MEMBER"], 16) if _HEXADECIMAL.fullmatch(row.get("MEMBER", "")) else None,
+        leader=leader,
+        alarms=[Alarm(kind, int(member or 0)) for member, kind in _ALARM.findall(errors)],
+        size=_bytes(row.get("DB SIZE", "")),
+        size_in_use=_bytes(row.get("IN USE", "")),
+    )
+
+
+def _bytes(text: str) -> int:
+    """Parse a size that talosctl has rounded, such as "1.7 GB". Return 0 if it is unknown."""
+    found = _SIZE.match(text)
+    return round(float(found[1]) * 1000 ** ("", "k", "M", "G").index(found[2])) if found else 0
+
+
 def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> list[str]:
     """
     Return a message for each etcd problem on these control planes, or an empty list if etcd is
     healthy on all of them.
 
-    To be healthy, each control plane must be a voting member without errors, and all must follow
-    the same leader.
+    To be healthy, each control plane must be a voting member, etcd must have no alarm, and all must
+    follow the same leader.
     """
-    reasons, leaders = [], set()
-    for node in control_planes:
-        try:
-            row = _state(talosctl, node)
-        except TalosError as error:
-            reasons.append(f"{node.name}: {error}")
-            continue
-        if not row:
-            reasons.append(f"{node.name}: etcd reports no state")
-            continue
-        leaders.add(row.get("LEADER", ""))
-        if row.get("ERRORS"):
-            reasons.append(f"{node.name}: {row['ERRORS']}")
-        elif row.get("LEARNER") == "true":
-            reasons.append(f"{node.name}: is a learner and does not vote yet")
-        elif row.get("LEADER", "").strip("0") == "":
-            reasons.append(f"{node.name}: has no leader")
+    found = {node.name: member_status(talosctl, node) for node in control_planes}
+    reasons = [f"{name}: {why}" for name, one in found.items() if (why := one.unhealthy_reason)]
+    leaders = {one.leader for one in found.values()}
     if not reasons and len(leaders) > 1:
         reasons.append(f"no common leader: {', '.join(sorted(leaders))}")
     return reasons
@@ -314,7 +369,7 @@ def unhealthy_reasons(talosctl: Talosctl, control_planes: Sequence[Endpoint]) ->
 
 def is_full(reason: str | None) -> bool:
     """Return whether an error from `unhealthy_reasons` is etcd's NOSPACE alarm (quota exceeded)."""
-    return "NOSPACE" in (reason or "")
+    return NO_SPACE in (reason or "")
 
 
 def _table(text: str) -> list[dict[str, str]]:

@@ -57,7 +57,10 @@ for address, node in nodes.items():
     if node.get("refuses") or (words[0] == "etcd" and "etcd" in node):
         sys.exit("rpc error: connection refused" if node.get("refuses") else "no such file")
     elif words[0] == "etcd":
-        print(f"NODE         LEADER   LEARNER   ERRORS\\n{address:13}a1       false")
+        row = {"NODE": address, "MEMBER": f"{int(address[-2:]):016x}", "DB SIZE": "20 MB"}
+        row |= {"IN USE": "10 MB (50.00%)", "LEADER": "a1", "LEARNER": "false", "ERRORS": ""}
+        for cells in (row, (row | node.get("status", {})).values()):
+            print("".join(f"{cell:20}" for cell in cells))
     elif words[0] == "service":
         state, event = ("Failed", node[words[1]]) if words[1] in node else ("Running", "ok")
         print(f"STATE    {state}\\nEVENTS   [{state}]: {event} (2m ago)")

@@ -272,6 +272,26 @@ func (s *machineServer) EtcdAlarmList(ctx context.Context, _ *emptypb.Empty) (*m
 	return &machineapi.EtcdAlarmListResponse{Messages: []*machineapi.EtcdAlarm{alarm}}, nil
 }
 
+func (s *machineServer) EtcdAlarmDisarm(ctx context.Context, _ *emptypb.Empty) (*machineapi.EtcdAlarmDisarmResponse, error) {
+	client, err := s.client(ctx, "etcd alarm disarm", true)
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close() //nolint:errcheck
+
+	cleared, err := client.AlarmDisarm(ctx, &clientv3.AlarmMember{})
+	if err != nil {
+		return nil, fmt.Errorf("failed to disarm etcd alarm: %w", err)
+	}
+
+	alarm := &machineapi.EtcdAlarmDisarm{}
+	for _, member := range cleared.Alarms {
+		alarm.MemberAlarms = append(alarm.MemberAlarms, alarmProto(member))
+	}
+
+	return &machineapi.EtcdAlarmDisarmResponse{Messages: []*machineapi.EtcdAlarmDisarm{alarm}}, nil
+}
+
 func alarmProto(alarm *etcdserverpb.AlarmMember) *machineapi.EtcdMemberAlarm {
 	return &machineapi.EtcdMemberAlarm{MemberId: alarm.MemberID, Alarm: machineapi.EtcdMemberAlarm_AlarmType(alarm.Alarm)}
 }
