@@ -20,11 +20,11 @@ from oxide_components.engine.progress import log_info, stop_if_interrupted
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
-from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
+from oxide_components.facts.naming import LABEL_UID, ROLE_CONTROL_PLANE, ROLE_WORKER, node_name
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, explained, unless_gone
 from oxide_components.hetzner.conflicts import conflicts
-from oxide_components.hetzner.deletions import deletion_refusal
+from oxide_components.hetzner.deletions import deletion_refusal, is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
 
 from . import departures
@@ -175,6 +175,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Record new credentials, because removals use the ones in the state.
             and olds.talosconfig == news.talosconfig
             and not _readmitted(olds, news)
+            and not _needs_room(olds, news)
         ):
             return False
         # If Hetzner is unreachable, assume that all servers still exist.
@@ -185,6 +186,8 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def create(self, props: RosterProps) -> RosterProps:
         """Record the desired nodes of a new cluster or pool."""
+        if props.run.cluster(props.cluster_name).uid:
+            _make_room(props, (), props.names)
         return replace(props, superseded=(), leaving=())
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
@@ -193,9 +196,12 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
             # existing nodes.
             raise OxideError(refusal)
+        # A node whose server is gone can still have a primary IP.
+        left = {node.name for node in olds.leaving or ()}
         olds = _with_restarted(_without_finished(olds, news), news, REQUEST_TIMEOUT)
         now, superseded = nodes_to_remove(olds, news)
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
+        left = left.union(node.name for node in began) - news.names
         try:
             if names := _readmitted(olds, news):
                 # Include the control planes that this update removes afterwards, because they still
@@ -204,7 +210,8 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
                 voting = [one for one in olds.control_planes if one.name in there]
                 readmit(names, replace(news, control_planes=[*news.control_planes, *voting]))
             remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
-            _make_room(olds, news, {node.name for node in began} - news.names)
+            if left:
+                _make_room(news, left, [node.name for node in _staying(olds, news)])
         except UntouchedError:
             # Leave the state unchanged. No removal has started, so the user must be able to restore
             # the previous node count even if the cluster is unreachable.
@@ -353,22 +360,64 @@ def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode
     return [node for node in moved if node in with_server or node.name in kept]
 
 
-def _make_room(olds: RosterProps, news: RosterProps, left: Collection[str]) -> None:
+def _make_room(news: RosterProps, left: Collection[str], staying: Collection[str]) -> None:
     """
-    Delete the servers of the removed nodes (`left`) immediately, if one of the remaining nodes has
-    no server.
+    Delete the servers and primary IPs of removed nodes now, if a `staying` node has no server.
 
     Pulumi would delete them only at the end of the run, after creating the missing server. That
-    creation fails if the Hetzner project is at its server limit.
+    creation fails if the Hetzner project is at one of its limits.
     """
-    if not left:
+    project = news.project(REMOVAL_TIMEOUT)
+    if not {*staying} - project.with_server(staying):
         return
-    project, staying = news.project(REMOVAL_TIMEOUT), {one.name for one in _staying(olds, news)}
-    if staying - project.with_server(staying):
-        for name, server in project.by_node().items():
-            if name in left and server.status == server.STATUS_OFF:
-                stop_if_interrupted(f"deleting {name}")
-                remove_server(server)
+    for server in _spare_servers(project, left):
+        stop_if_interrupted(f"deleting {server.name}")
+        remove_server(server)
+    for address in _spare_addresses(project, news, left):
+        stop_if_interrupted(f"deleting {address.name}")
+        with explained(f"primary IP {address.name} cannot be deleted"), unless_gone():
+            address.delete()
+        log_info(
+            news.urn,
+            f"deleted the primary IP {address.name} to free quota. If this update fails and you "
+            "add its node again, run `pulumi up --refresh`",
+        )
+
+
+def _needs_room(olds: RosterProps, news: RosterProps) -> bool:
+    """Return whether nodes that an earlier run removed still hold quota that a desired node needs."""
+    left = {node.name for node in olds.leaving or ()} - news.names
+    if left and news.run.has_program:
+        with suppress(OxideError):
+            project = olds.project()
+            spare = _spare_servers(project, left) or _spare_addresses(project, news, left)
+            return bool(spare and news.names - project.with_server(news.names))
+    return False
+
+
+def _spare_servers(project: Project, left: Collection[str]) -> list[Any]:
+    servers = project.by_node().items() if left else ()
+    return [one for name, one in servers if name in left and one.status == one.STATUS_OFF]
+
+
+def _spare_addresses(project: Project, news: RosterProps, left: Collection[str]) -> list[Any]:
+    """
+    Return the unassigned primary IPs that Oxide created for control planes that are not desired.
+
+    A run that failed before it created the `Roster` has left no record of its nodes. Their IPs are
+    recognized by the cluster's unique ID.
+    """
+    if not any(node.role == ROLE_CONTROL_PLANE for node in news.planned):
+        # The IPs belong to another stack or component.
+        return []
+    return [
+        one
+        for _, one in project.own("primary IP")
+        if (node := node_name("", one.labels)) not in news.names
+        and (node in left or (project.uid and one.labels.get(LABEL_UID) == project.uid))
+        and one.name == f"{node}-ipv4"
+        and not (one.assignee_id or is_protected(one))
+    ]
 
 
 def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:

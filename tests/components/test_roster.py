@@ -10,11 +10,12 @@ from pulumi.output import Unknown
 
 from oxide_components.engine import progress
 from oxide_components.errors import OxideError, UntouchedError
+from oxide_components.facts import naming
 from oxide_components.hetzner.project import Project
 from oxide_components.nodes import cluster_node, etcd_membership, removal, roster
 from oxide_components.nodes.roster import RosterLifeCycle
 from oxide_components.talos.talosctl import TalosError
-from tests.by_text import ByText
+from tests.by_text import ByText, this_run
 
 from .fake_cluster import FakeCluster, address_of
 from .leaving_cluster import LeavingCluster, leaving_cluster, roster_props, update_roster
@@ -651,3 +652,42 @@ def test_nodes_leave_a_cluster_that_never_started_because_a_control_plane_got_no
 
     # A full project has room for the missing server only after this.
     assert "delete the server of demo-worker-3" in cluster.done
+
+
+def _address(cluster: LeavingCluster, index: int, uid: str = "own", **fields: Any) -> Any:
+    labels = {**naming.labels("demo", pool="cp", index=index), naming.LABEL_UID: uid}
+    defaults = {"name": f"demo-cp-{index}-ipv4", "assignee_id": None, "protection": {}}
+    made = SimpleNamespace(**{**defaults, **fields}, labels=labels)
+    made.delete = lambda: cluster.done.append(f"delete {made.name}")
+    return made
+
+
+def test_unused_primary_ips_of_a_run_without_a_roster_make_room(cluster: LeavingCluster) -> None:
+    this_run().cluster("demo").uid = "own"
+    cluster.addresses.clear()
+    kept = [
+        _address(cluster, 1),
+        _address(cluster, 3, assignee_id=7),
+        _address(cluster, 4, protection={"delete": True}),
+        _address(cluster, 5, uid="of-a-namesake"),
+        _address(cluster, 2, name="demo-cp-2-ipv4-4711"),
+    ]
+    cluster.others = {"primary_ips": [*kept, _address(cluster, 2)]}
+
+    ByText(RosterLifeCycle()).create(roster_props(1, 1))
+
+    assert cluster.done == ["delete demo-cp-2-ipv4"]
+
+
+def test_removed_nodes_make_room_in_the_run_after_a_new_node_got_no_server(
+    cluster: LeavingCluster,
+) -> None:
+    this_run().has_program = True
+    cluster.others = {"primary_ips": [_address(cluster, 2)]}
+    wanted = roster_props(1, 4)
+    outs = update_roster(roster_props(3, 3), wanted)
+    assert "delete demo-cp-2-ipv4" not in cluster.done
+
+    assert ByText(RosterLifeCycle()).diff("demo", outs, wanted).changes
+    update_roster(outs, wanted)
+    assert cluster.done[-2:] == ["delete the server of demo-cp-3", "delete demo-cp-2-ipv4"]
