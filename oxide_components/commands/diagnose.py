@@ -20,7 +20,7 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     Print the cluster's problems and warnings, each with its fix. Return the exit code: 0 if the
     cluster is known to be healthy, otherwise 1.
     """
-    survey = Survey(recorded_cluster(pulumi), THOROUGH_TIMEOUT)
+    survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
     found = findings(survey)
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))

@@ -39,6 +39,8 @@ from .stack import for_stack
 from .survey import Survey, Topic
 from .survey_workloads import RELEASE, Component, releases_of
 
+_APPROVER: Final = "kubelet-serving-cert-approver"
+
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
 """
 The labels that identify the PDBs of CloudNativePG and Zalando's Postgres operator, as (key, value).
@@ -48,18 +50,13 @@ A value of None matches any value.
 
 def findings(survey: Survey) -> list[Finding]:
     cluster, configs = survey.cluster, credentials_of(survey.cluster)
-    found = [*_expiry(configs), *server_findings(survey)]
+    found = [*_creation(cluster), *_expiry(configs), *server_findings(survey)]
     # Skip these checks if credentials have expired. They would only report that nothing responds,
     # and the expired credentials are already reported as the cause.
     if not any(map(has_expired, configs.values())):
         found += access_findings(survey)
-        for check in (
-            etcd_findings,
-            secret_findings,
-            health_findings,
-            silent_findings,
-            address_findings,
-        ):
+        checks = [etcd_findings] if survey.is_bootstrapped else []
+        for check in (*checks, secret_findings, health_findings, silent_findings, address_findings):
             # Skip a node or object that an earlier check has already reported, because further
             # findings about it are usually consequences of the first.
             named = {one.subject for one in found}
@@ -67,7 +64,7 @@ def findings(survey: Survey) -> list[Finding]:
     with_other_secrets = {one.subject for one in secret_findings(survey)}
     found += [one for one in drift_findings(survey) if one.subject not in with_other_secrets]
     found += [*_unfinished(cluster), *_releases(survey), *_components(survey)]
-    found += [*_budgets(survey), *_backups(survey)]
+    found += [*_certificates(survey), *_budgets(survey), *_backups(survey)]
     found += [
         *encryption_findings(survey),
         *_conditions(survey),
@@ -89,6 +86,15 @@ def verdict(found: list[Finding]) -> str:
 
 def credentials_of(cluster: RecordedCluster) -> dict[str, str]:
     return {name: cluster.outputs[name] for name in ("kubeconfig", "talosconfig")}
+
+
+def _creation(cluster: RecordedCluster) -> Iterator[Finding]:
+    if not cluster.outputs["kubeconfig"]:
+        step = (
+            "run `pulumi up`, which resumes it and reports the cause. If Hetzner has no servers or "
+            "the project is at a limit, see docs/scaling.md"
+        )
+        yield Finding("cluster", "its creation has not finished", step)
 
 
 def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
@@ -164,6 +170,19 @@ def _restoring(component: Component, *, can_restore: bool) -> str:
     # `Cluster`.
     manifest = f"helm -n kube-system get manifest {component.release}"
     return f"run `{manifest} | kubectl -n kube-system apply -f -`"
+
+
+def _certificates(survey: Survey) -> Iterator[Finding]:
+    registered = {one.name for one in survey.nodes if one.observed.node}
+    if names := [name for name in survey.uncertified or () if name in registered]:
+        yield Finding(
+            "kubelet certificates",
+            f"the requests of {listed(names)} are pending or denied. Without a certificate, "
+            "`kubectl logs`, `kubectl exec` and metrics fail for a node",
+            "look at `kubectl get csr` and `kubectl -n kube-system describe pods -l "
+            f"app.kubernetes.io/name={_APPROVER}`. If the approver is missing, run `pulumi up "
+            "--refresh`. Meanwhile, read logs with `talosctl logs -k`",
+        )
 
 
 def _budgets(survey: Survey) -> Iterator[Finding]:

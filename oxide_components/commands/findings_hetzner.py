@@ -6,20 +6,26 @@ its server types.
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from math import inf
+from typing import Final
 
 from oxide_components.clients.hetzner_client import suggested_fix
 from oxide_components.errors import listed
 from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
+from oxide_components.hetzner.api import SERVER
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.talos.etcd import Quorum
 
 from .accounts import token_fix, token_source
 from .finding import Finding, Severity
+from .stack import resources_of
 from .survey import Survey, Topic
+from .survey_hetzner import image_ids
 from .survey_nodes import NodeReport
 
 _RESTORE = "restore a snapshot: docs/backups.md, 'All control planes are lost'"
+
+NEEDS_OTHERS: Final = "a node can be reinstalled only while other control planes hold etcd's quorum"
 
 
 def server_findings(survey: Survey) -> Iterator[Finding]:
@@ -38,16 +44,17 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
             "remove the cluster from the state",
         )
         return
-    yield from _missing([one for one in survey.nodes if one.recorded])
+    yield from _missing(survey)
     for report in survey.nodes:
         yield from _unexpected(survey, report) if report.server else ()
     # Check the images: a missing one goes unnoticed until the next server is created.
     for architecture, status in survey.servers.images.items():
         if status != "available":
-            id_ = survey.cluster.join["images"][architecture]
+            id_ = image_ids(survey.cluster)[architecture]
+            snapshot = f"snapshot {id_}" if id_ else "its snapshot"
             yield Finding(
                 f"Talos image for {architecture}",
-                f"snapshot {id_} is {status}, so new servers cannot be created from it",
+                f"{snapshot} is {status}, so new servers cannot be created from it",
                 "run `pulumi up --refresh`. If you set this snapshot in talos.image, create it "
                 "again yourself",
             )
@@ -76,8 +83,25 @@ def kind_of(survey: Survey, report: NodeReport) -> str:
     return "unrecorded" if labels.get(LABEL_POOL) in pools else "external"
 
 
-def _missing(reports: Sequence[NodeReport]) -> Iterator[Finding]:
-    created = [one for one in reports if one.recorded and one.recorded.has_server]
+def is_replaceable(survey: Survey, report: NodeReport) -> bool:
+    """Return False if `oxide replace` would reject the node because etcd needs its data or vote."""
+    planes = [one for one in survey.nodes if one.observed.is_control_plane]
+    others = [one for one in planes if one is not report]
+    voting = sum(one.observed.is_voting is not False for one in others)
+    return not planes or Quorum(members=len(others), voting=voting).holds
+
+
+def fits_disk(survey: Survey, report: NodeReport, server_type: str) -> bool:
+    """Return False if the node's disk is too large for a change to this server type."""
+    size = report.server and report.server.primary_disk_size
+    return bool((size or 0) <= survey.disk_sizes.get(server_type, inf))
+
+
+def _missing(survey: Survey) -> Iterator[Finding]:
+    reports = [one for one in survey.nodes if one.recorded]
+    # Before the bootstrap there is no data to restore, so every server can be created again.
+    with_data = reports if survey.is_bootstrapped else []
+    created = [one for one in with_data if one.recorded and one.recorded.has_server]
     if created and not any(one.server for one in reports):
         yield Finding("Hetzner", "has none of the cluster's servers", _RESTORE)
         return
@@ -109,9 +133,17 @@ def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
     elif own and server.status != "running":
         yield Finding(name, f"its server is {server.status}", "wait, then check again")
     elif own and own.public_address not in ("", own.private_address, address):
+        if not own.is_control_plane and address in _recorded_addresses(survey):
+            # A failed run has recreated the server, and has not updated the stack outputs.
+            return
         # A control plane's primary IP is a separate resource, which `oxide recover` imports.
         step = f"run `{'oxide recover' if own.is_control_plane else 'pulumi up --refresh'}`"
         yield Finding(name, f"has {address} at Hetzner instead of {own.public_address}", step)
+
+
+def _recorded_addresses(survey: Survey) -> set[str]:
+    servers = (one for one in resources_of(survey.cluster.deployment) if one["type"] == SERVER)
+    return {(one.get("outputs") or {}).get("ipv4Address", "") for one in servers}
 
 
 def stock_findings(survey: Survey) -> Iterator[Finding]:
@@ -126,7 +158,7 @@ def stock_findings(survey: Survey) -> Iterator[Finding]:
         if report.server and report.recorded and (wanted := report.recorded.wanted):
             types = wanted.server_type, *wanted.fallback_types
             pools[types, report.server.location.name].append(wanted.pool)
-            yield from _cheaper(catalogue, report, types, report.server.location.name)
+            yield from _cheaper(survey, catalogue, report, types)
     for pool in survey.cluster.inputs("AutoscaledPool"):
         # Each option is a value of the cluster autoscaler's `--nodes` flag, in the form
         # min:max:type:location:name.
@@ -167,17 +199,27 @@ def _sold_out(catalogue: Catalogue, types: Sequence[str], location: str, pools: 
 
 
 def _cheaper(
-    catalogue: Catalogue, report: NodeReport, types: Sequence[str], location: str
+    survey: Survey, catalogue: Catalogue, report: NodeReport, types: Sequence[str]
 ) -> Iterator[Finding]:
-    has = report.observed.server_type or ""
+    assert report.server is not None  # noqa: S101
+    has, location = report.observed.server_type or "", report.server.location.name
     earlier = types[: types.index(has)] if has in types else ()
     better = next((one for one in earlier if catalogue.is_available(one, location)), "")
     if catalogue.prices.get((better, location), inf) < catalogue.prices.get((has, location), 0):
+        ways = []
+        if better == types[0] and fits_disk(survey, report, better):
+            ways.append(
+                f"remove {has} from fallbackServerTypes and run `pulumi up`, which restarts the "
+                "nodes of that type"
+            )
+        if is_replaceable(survey, report):
+            ways.append(f"run `oxide replace {report.name} --new-server`, which erases the disk")
+        step = f"to switch back, {', or '.join(ways)}" if ways else f"keep it: {NEEDS_OTHERS}"
         yield Finding(
             report.name,
             f"runs on the fallback type {has}, although the preferred type "
             f"{_priced(catalogue, better, has, location)} is available again",
-            f"to switch back, run `oxide replace {report.name} --new-server`",
+            step,
             Severity.WARNING,
         )
 

@@ -1,6 +1,7 @@
 """Detects problems with the nodes, with etcd, and with this machine's access to the cluster."""
 
 import json
+import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from urllib.parse import urlsplit
 
@@ -13,7 +14,7 @@ from oxide_components.talos.secret_drift import drift, drift_fix, secrets_patch
 from oxide_components.talos.volume_changes import encrypted_volumes
 
 from .finding import Finding, Severity
-from .findings_hetzner import kind_of
+from .findings_hetzner import NEEDS_OTHERS, fits_disk, is_replaceable, kind_of
 from .survey import Survey
 from .survey_nodes import NodeReport
 
@@ -23,7 +24,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
     running = [one for one in survey.nodes if one.observed.is_control_plane and not one.is_stopped]
     if survey.is_reachable or not running:
         return
-    admitted = survey.cluster.outputs.get("adminCidrs") or []
+    admitted = survey.admin_cidrs
     open_it = f"`{OPEN_FIREWALL}`"
     if lost := _lost_admin_cidrs(survey):
         problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"
@@ -93,10 +94,10 @@ def health_findings(survey: Survey) -> Iterator[Finding]:
         # Ignore autoscaled servers that have not joined: the autoscaler deletes them itself.
         is_other = kind in ("autoscaled", "external") and report.observed.node
         if is_other or (kind == "declared" and not report.is_stopped):
-            yield from _health(report)
+            yield from _health(survey, report)
 
 
-def _health(report: NodeReport) -> Iterator[Finding]:
+def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
     name, seen, talosctl = report.name, report.observed, f"talosctl -n {report.address}"
     if event := report.given_up.get("kubelet"):
         step = f"run `{talosctl} service kubelet start`"
@@ -111,7 +112,13 @@ def _health(report: NodeReport) -> Iterator[Finding]:
     elif report.unhealthy and not (seen.has_etcd_alarm and report.unhealthy.startswith("etcd:")):
         step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"
         if seen.silent and report.recorded:
-            step = f"its Talos API does not answer. If that continues, run `oxide replace {name}`"
+            server = shlex.quote(report.server.name) if report.server else name
+            step = f"its Talos API does not answer. Run `hcloud server reset {server}`"
+            if is_replaceable(survey, report):
+                step += (
+                    f". If the node is not Ready after ten minutes, run `oxide replace {name}`, "
+                    "which erases the disk"
+                )
         yield Finding(name, report.unhealthy, step)
     elif seen.node and seen.node.is_cordoned:
         resume = "run `pulumi up`, which resumes the change"
@@ -121,7 +128,9 @@ def _health(report: NodeReport) -> Iterator[Finding]:
 
 def silent_findings(survey: Survey) -> Iterator[Finding]:
     for one in survey.nodes if survey.is_reachable else ():
-        if one.recorded and not one.is_stopped and one.observed.config is None:
+        # Until the first run has finished, the state may lack the addresses of the workers.
+        is_expected = one.address or survey.cluster.outputs["kubeconfig"]
+        if one.recorded and is_expected and not one.is_stopped and one.observed.config is None:
             reason = one.observed.silent.get("Talos", "its IP address is unknown")
             step = f"check again; `talosctl -n {one.address} version` waits longer"
             yield Finding(
@@ -134,7 +143,10 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
     for one in survey.nodes:
         held = one.recorded.held if one.recorded else {}
         if open_ := [text for kind, text in one.drift.items() if kind not in held]:
-            yield Finding(one.name, f"has {', '.join(open_)}", "run `pulumi up --refresh`")
+            step = "run `pulumi up --refresh`"
+            if "type" in one.drift and "type" not in held:
+                step = _type_fix(survey, one)
+            yield Finding(one.name, f"has {', '.join(open_)}", step)
         if waiting := {text: held[kind] for kind, text in one.drift.items() if kind in held}:
             settings = " and ".join(sorted({*waiting.values()}))
             step = f"to continue, remove {settings} and run `pulumi up`"
@@ -146,6 +158,18 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
             step = f"remove {pool['held']} and run" if pool.get("held") else "run"
             step += " `pulumi up`, which replaces it"
             yield Finding(one.name, "has an outdated config", step, severity)
+
+
+def _type_fix(survey: Survey, report: NodeReport) -> str:
+    assert report.recorded and report.recorded.wanted  # noqa: S101, PT018
+    has, wanted = report.observed.server_type or "", report.recorded.wanted.server_type
+    keep = f"to keep {has}, add it to fallbackServerTypes and run `pulumi up --refresh`"
+    if fits_disk(survey, report, wanted):
+        return f"{keep}. To restart the node as {wanted} instead, run only that command"
+    keep += f". Its disk is too large for {wanted}"
+    if is_replaceable(survey, report):
+        keep += f", so a change back erases it: `oxide replace {report.name} --new-server`"
+    return keep
 
 
 def encryption_findings(survey: Survey) -> Iterator[Finding]:
@@ -161,13 +185,15 @@ def encryption_findings(survey: Survey) -> Iterator[Finding]:
         if (encrypted := encrypted_volumes(live)) != encrypted_volumes(wanted.config):
             problem = f"has {'an encrypted' if encrypted else 'an unencrypted'} system disk"
             step = f"run `oxide replace {one.name}`, which erases the disk"
+            if not is_replaceable(survey, one):
+                step = f"add or repair control planes first: {NEEDS_OTHERS}"
             yield Finding(one.name, f"{problem}, unlike its settings", step, Severity.WARNING)
 
 
 def address_findings(survey: Survey) -> Iterator[Finding]:
     """Yield a finding for each Kubernetes API endpoint that is not ready."""
     errors = dict(sorted(survey.api_errors.items()))
-    if not survey.is_reachable:
+    if not (survey.is_reachable and errors):
         return
     if all(errors.values()):
         reasons = "; ".join(f"{server}: {reason}" for server, reason in errors.items())

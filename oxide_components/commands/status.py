@@ -31,7 +31,7 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     Print the cluster's status. Return the exit code: 0 if the cluster is known to be healthy,
     otherwise 1.
     """
-    cluster = recorded_cluster(pulumi)
+    cluster = recorded_cluster(pulumi, partial=True)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     found = findings(survey)
     data = _data(survey, found)

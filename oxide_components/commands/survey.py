@@ -14,6 +14,7 @@ from hcloud import Client
 from oxide_components.clients.hetzner_client import ERRORS
 from oxide_components.cluster.admin_address import stranger_address
 from oxide_components.errors import OxideError, listed
+from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.conditions import unmet_conditions
@@ -26,10 +27,10 @@ from oxide_components.settings.catalogue import Catalogue
 from oxide_components.talos import etcd
 
 from .deadlines import TimedApi, TimedTalosctl
-from .recorded_cluster import RecordedCluster
+from .recorded_cluster import RecordedCluster, RecordedNode
 from .survey_hetzner import Servers, prices_of, servers_of
 from .survey_nodes import NodeReport, NodeSurvey, check_health
-from .survey_workloads import Backups, Component, backups_of, components_of
+from .survey_workloads import Backups, Component, backups_of, components_of, uncertified_nodes
 
 _T = TypeVar("_T")
 
@@ -77,6 +78,8 @@ class Survey:
         self.unknown: dict[Topic, str] = {}
         self.servers: Servers | None = None
         self.catalogue: Catalogue | None = None
+        self.disk_sizes: dict[str, int] = {}
+        """The disk size of each server type, in GB."""
         self.hetzner_error: Exception | None = None
         self.api_errors: dict[str, str | None] = {}
         """
@@ -85,6 +88,8 @@ class Survey:
         """
         self.components: list[Component] | None = None
         self.incomplete_releases: dict[str, str] | None = None
+        self.uncertified: list[str] | None = None
+        """The nodes whose kubelets are waiting for a serving certificate."""
         self.budgets: list[dict[str, Any]] | None = None
         self.backups: Backups | None = None
         self.unmet_conditions: list[str] | None = None
@@ -117,6 +122,25 @@ class Survey:
         return any(urlsplit(server).hostname in own for server in serving) or any(
             one.observed.talos_version for one in self.nodes
         )
+
+    @property
+    def admin_cidrs(self) -> list[str]:
+        """
+        The CIDRs that may reach the APIs. The firewalls in the state take precedence, because a
+        failed run does not update the stack outputs.
+        """
+        firewalls = self.cluster.inputs(hetzner_api.FIREWALL)
+        cidrs = (
+            cidr
+            for rule in (rule for one in firewalls for rule in one.get("rules") or ())
+            if str(rule.get("description")).endswith((" for administrators", FOR_CURRENT))
+            for cidr in rule.get("sourceIps") or ()
+        )
+        return list(dict.fromkeys(cidrs)) or self.cluster.outputs.get("adminCidrs") or []
+
+    @property
+    def is_bootstrapped(self) -> bool:
+        return bool(self.cluster.outputs["kubeconfig"] or self.cluster.inputs("Bootstrap"))
 
     def _look(self) -> None:
         talosconfig, control_planes = (
@@ -174,7 +198,8 @@ class Survey:
             return hetzner_api.look(cluster.account, 1.5 * self._timeout)
 
         def ask_prices(servers: Servers) -> None:
-            self.catalogue = self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers))
+            if found := self._try(Topic.PRICES, lambda: prices_of(cluster, client(), servers)):
+                self.catalogue, self.disk_sizes = found
 
         servers = self._try(Topic.SERVERS, lambda: servers_of(cluster, client()))
         if servers and not servers.is_elsewhere:
@@ -195,13 +220,15 @@ class Survey:
         background.
         """
         kubeconfig = self.cluster.outputs["kubeconfig"]
-        quick = TimedApi(kubeconfig, self._timeout)
 
         def probe(server: str) -> str:
             self.api_errors[server] = quick.not_ready_reason(server)
             return server
 
-        self._probes = [self._threads.submit(probe, one) for one in quick.servers]
+        # The state has no kubeconfig until the Kubernetes API has been ready once.
+        if kubeconfig:
+            quick = TimedApi(kubeconfig, self._timeout)
+            self._probes = [self._threads.submit(probe, one) for one in quick.servers]
         probes = as_completed(self._probes)
         serving = (server for one in probes if not self.api_errors[server := one.result()])
         if (first := next(serving, None)) is None:
@@ -220,6 +247,8 @@ class Survey:
         self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
         self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
         self.incomplete_releases = self._try(Topic.COMPONENTS, lambda: incomplete_releases(api))
+        if any(map(_requests_certificate, self.cluster.nodes)):
+            self.uncertified = self._try(Topic.COMPONENTS, lambda: uncertified_nodes(api))
         self.unmet_conditions = self._try(
             Topic.CONDITIONS, lambda: unmet_conditions(api, self._conditions)
         )
@@ -263,7 +292,7 @@ class Survey:
         def look_up() -> None:
             self.refused_address = stranger_address(admitted)
 
-        if admitted := self.cluster.outputs.get("adminCidrs") or []:
+        if admitted := self.admin_cidrs:
             # Use a daemon thread, so that a slow IP lookup service cannot delay the command.
             (thread := Thread(target=look_up, daemon=True)).start()
             thread.join(self._timeout / 3)
@@ -282,6 +311,10 @@ class Survey:
         for topic, nodes in gaps.items():
             if names := [one.name for one in nodes]:
                 self.unknown.setdefault(topic, f"no answer from {listed(names)}")
+
+
+def _requests_certificate(node: RecordedNode) -> bool:
+    return bool(node.wanted and "rotate-server-certificates" in node.wanted.config)
 
 
 def _if_done(future: Future[Any]) -> Any:

@@ -13,7 +13,8 @@ from oxide_components.clients.hetzner_client import by_id
 from oxide_components.facts.naming import LABEL_CLUSTER
 from oxide_components.settings.catalogue import Catalogue, catalogue_of
 
-from .recorded_cluster import RecordedCluster
+from .recorded_cluster import RecordedCluster, unwrapped
+from .stack import resources_of
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -30,13 +31,30 @@ class Servers:
     firewalls: Sequence[Any]
 
 
+def image_ids(cluster: RecordedCluster) -> dict[str, str | None]:
+    """
+    Return the IDs of the Talos images by architecture. None means that a refresh found no image.
+
+    The resources take precedence, because a failed run does not update the stack outputs.
+    """
+    built = {
+        one["outputs"]["architecture"]: unwrapped(one["outputs"].get("image_id"))
+        for one in resources_of(cluster.deployment)
+        if one["type"] == "oxide:index:TalosImage" and one["inputs"]["cluster_name"] == cluster.name
+    }
+    exported = cluster.join.get("images") or {}
+    # If talos.image has changed, the nodes' settings have the new ID.
+    used = {one.get("image_id") for one in cluster.inputs("NodeConfig")} - {None, ""}
+    return {key: id_ for key, id_ in exported.items() if id_ in used or not used} | built
+
+
 def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
     """Fetch the cluster's servers and related objects. Raises the hcloud client's errors."""
     view = cluster.accounts.view(cluster.account, cluster.deployment, client)
-    ids = cluster.join.get("images") or {}
+    ids = image_ids(cluster)
     with ThreadPoolExecutor() as threads:
         servers = threads.submit(lambda: view.servers_of_nodes)
-        images = threads.map(lambda id_: by_id(client.images, id_), ids.values())
+        images = threads.map(lambda id_: id_ and by_id(client.images, id_), ids.values())
         balancers = threads.submit(client.load_balancers.get_all)
         selector = f"{LABEL_CLUSTER}={cluster.name}"
         firewalls = threads.submit(client.firewalls.get_all, label_selector=selector)
@@ -58,10 +76,16 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
     )
 
 
-def prices_of(cluster: RecordedCluster, client: Client, servers: Servers) -> Catalogue:
-    """Fetch server types, availability and billing data. Raises the hcloud client's errors."""
+def prices_of(
+    cluster: RecordedCluster, client: Client, servers: Servers
+) -> tuple[Catalogue, dict[str, int]]:
+    """
+    Fetch server types, availability and billing data, and the disk size of each type in GB. Raises
+    the hcloud client's errors.
+    """
     subnet = IPv4Network(cluster.identity.get("worker_subnet_cidr") or "0.0.0.0/0")
     with ThreadPoolExecutor() as threads:
         types = threads.submit(client.server_types.get_all)
         billing = look_up_billing(client, cluster.name, subnet, [*servers.by_node.values()])
-    return replace(catalogue_of(types.result()), billing=billing)
+    disks = {one.name: one.disk for one in types.result()}
+    return replace(catalogue_of(types.result()), billing=billing), disks

@@ -1,7 +1,8 @@
-"""Query the workloads of Cilium and the add-ons, and the status of scheduled backups."""
+"""Query the workloads of Cilium and the add-ons, kubelet certificates and scheduled backups."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from oxide_components.facts.naming import ETCD_BACKUP
@@ -12,6 +13,8 @@ from oxide_components.kubernetes.release_objects import WORKLOADS, ready_pods, r
 from .recorded_cluster import RecordedCluster
 
 RELEASE: Final = "Helm release"
+
+_APPROVAL_TIME: Final = timedelta(minutes=1)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -85,6 +88,23 @@ def _component(
         ready=ready,
         desired=desired,
         version=image.partition("@")[0].rpartition("/")[2].partition(":")[2],
+    )
+
+
+def uncertified_nodes(api: KubernetesApi) -> list[str]:
+    """Return the nodes whose requests for a kubelet serving certificate have not been answered."""
+    selector = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving"
+    requests = api.items(f"/apis/certificates.k8s.io/v1/certificatesigningrequests?{selector}")
+    waiting: dict[str, str] = {}
+    for one in sorted(requests, key=lambda one: str(one["metadata"]["creationTimestamp"])):
+        node = one["spec"].get("username", "").removeprefix("system:node:")
+        if (one.get("status") or {}).get("certificate"):
+            waiting.pop(node, None)
+        else:
+            waiting.setdefault(node, one["metadata"]["creationTimestamp"])
+    overdue = datetime.now(UTC) - _APPROVAL_TIME
+    return sorted(
+        node for node, since in waiting.items() if datetime.fromisoformat(since) < overdue
     )
 
 
