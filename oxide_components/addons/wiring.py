@@ -72,6 +72,7 @@ def cloud_cleanup(
             route_prefix_length=config.network.node_cidr_mask_size if has_routes else 0,
             delete_volumes=config.delete_volumes,
             encrypted_volumes=ENCRYPTION in guarded_addons(config),
+            is_protected=config.deletion_protection,
         ),
         opts,
     )

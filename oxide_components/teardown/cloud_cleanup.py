@@ -7,8 +7,9 @@ controllers have created.
 """
 
 import shlex
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from ipaddress import IPv4Network, ip_address
 
 from hcloud.load_balancers import BoundLoadBalancer
@@ -26,6 +27,7 @@ from oxide_components.engine.progress import (
     log_warning,
 )
 from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
@@ -40,6 +42,11 @@ SAVE_PASSPHRASE = (
     f"-o jsonpath='{{.data.{PASSPHRASE_KEY}}}' | base64 -d"
 )
 """Command that prints the passphrase of encrypted volumes."""
+
+_PASSPHRASE_WARNING = (
+    "a destroy deletes the passphrase of encrypted volumes. Without it, you cannot decrypt the "
+    f"volumes that are kept. Save the passphrase first: `{SAVE_PASSPHRASE}`"
+)
 
 DETACH_TIMEOUT = 60.0
 """Seconds to wait for Hetzner to detach a volume from a deleted server."""
@@ -142,6 +149,12 @@ class CloudCleanupProps(ClusterNetwork):
     Whether the cluster has a storage class for encrypted volumes. A destroy deletes their
     passphrase, so the user is warned if the destroy keeps any volume.
     """
+    is_protected: bool | None = None
+    """The setting `deletionProtection`. None if an older Oxide release wrote the state."""
+
+    @property
+    def can_lose_passphrase(self) -> bool:
+        return self.encrypted_volumes and self.is_protected is False
 
 
 class Leftovers:
@@ -156,6 +169,10 @@ class Leftovers:
         self._volumes = project.volumes(int(props.network_id))
         self._kept = [one for one in self._volumes if not props.delete_volumes or is_protected(one)]
 
+    @property
+    def keeps_volumes(self) -> bool:
+        return bool(self._kept)
+
     def announce(self) -> None:
         """Log which load balancers and volumes a destroy would delete or keep."""
         for balancer in self._balancers:
@@ -168,11 +185,7 @@ class Leftovers:
             fate = f"kept ({why})" if volume in self._kept else "deleted"
             log_info(self._urn, f"volume {_volume(volume)} will be {fate}")
         if self._kept and self._props.encrypted_volumes:
-            log_warning(
-                self._urn,
-                "a destroy deletes the passphrase of encrypted volumes. Without it, you cannot "
-                f"decrypt the volumes that are kept. Save the passphrase first: {SAVE_PASSPHRASE}",
-            )
+            log_warning(self._urn, _PASSPHRASE_WARNING)
 
     def clear(self) -> list[str]:
         """
@@ -280,14 +293,30 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
     the cluster is down.
     """
 
+    def check(self, olds: CloudCleanupProps | None, news: CloudCleanupProps) -> Iterable[str]:
+        """
+        Warn in the update after which a destroy could leave volumes without their passphrase.
+
+        The destroy itself cannot warn in time, because its preview calls no provider.
+        """
+        was_warned = (
+            olds and olds.can_lose_passphrase and olds.delete_volumes <= news.delete_volumes
+        )
+        if news.can_lose_passphrase and not was_warned and _may_keep_volumes(olds, news):
+            log_warning(news.urn, _PASSPHRASE_WARNING)
+        return ()
+
     def diff(self, olds: CloudCleanupProps, news: CloudCleanupProps) -> bool:
         """
         Return whether any input changed, so that Pulumi saves the new values for a later destroy.
         """
-        return olds != news
+        # Only `check` reads `is_protected`, from the inputs, which every run saves.
+        return replace(olds, is_protected=news.is_protected) != news
 
     def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
-        """During a refresh, log which load balancers and volumes a destroy would delete or keep."""
+        """In `pulumi refresh`, log the load balancers and volumes that a destroy deletes or keeps."""
+        if is_update():
+            return props
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             Leftovers(Project.for_preview(props.run, props.cluster_name), props).announce()
@@ -326,6 +355,20 @@ class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle
     A destroy has to delete it after the servers and before the subnets. So the servers must depend
     on this resource, and this resource on the subnets.
     """
+
+
+def is_update() -> bool:
+    """Return whether a refresh is part of `pulumi up` or `pulumi preview`, not of a teardown."""
+    return not {"up", "update", "preview", "pre"}.isdisjoint(engine_command()[1:])
+
+
+def _may_keep_volumes(olds: CloudCleanupProps | None, news: CloudCleanupProps) -> bool:
+    if olds and olds.encrypted_volumes and olds.is_protected is not False:
+        # The protection is being disabled, so a destroy is likely to follow.
+        with suppress(OxideError):
+            project = Project.for_preview(news.run, olds.cluster_name)
+            return Leftovers(project, replace(news, network_id=olds.network_id)).keeps_volumes
+    return not news.delete_volumes
 
 
 def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:

@@ -24,7 +24,7 @@ from oxide_components.hetzner.deletions import is_protected, protection, used_by
 from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project
 
-from .cloud_cleanup import ClusterNetwork
+from .cloud_cleanup import ClusterNetwork, is_update
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """
@@ -163,7 +163,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
 
     def read(self, props: DestroyGuardProps) -> DestroyGuardProps:
         """
-        During a refresh, log everything that would block a destroy.
+        In `pulumi refresh`, log everything that would block a destroy.
 
         This is done here because the preview of `pulumi destroy` never calls the resource provider,
         and so cannot report these problems.
@@ -171,7 +171,8 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
             project = Project.for_preview(props.run, props.cluster_name)
-            for line in obstacles(project, props):
+            found = obstacles(project, props)
+            for line in () if is_update() else found:
                 log_info(props.urn, f"a destroy would be refused: {line}")
             return replace(props, is_gone=_is_unseen(project, props) or None)
         return props

@@ -236,6 +236,44 @@ def test_the_passphrase_of_kept_volumes_is_to_be_saved_before_it_goes(
     assert not [line for line in said if "passphrase" in line]
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "warns"),
+    [
+        ({"is_protected": True}, {}, True),
+        ({"is_protected": None}, {}, True),
+        ({"encrypted_volumes": False}, {}, True),
+        ({"delete_volumes": True}, {}, True),
+        ({}, {}, False),
+        ({"is_protected": None}, {"is_protected": True}, False),
+        ({"is_protected": True}, {"delete_volumes": True}, False),
+        ({"is_protected": True}, {"encrypted_volumes": False}, False),
+    ],
+)
+def test_the_update_that_exposes_the_passphrase_to_a_destroy_warns(
+    cloud: Cloud, said: list[str], before: dict[str, Any], after: dict[str, Any], warns: bool
+) -> None:
+    exposed = {**PROPS, "encrypted_volumes": True, "is_protected": False}
+    ByText(CloudCleanupLifeCycle()).check(exposed | before, exposed | after)
+
+    assert [cloud_cleanup.SAVE_PASSPHRASE in line for line in said] == [True] * warns
+
+
+def test_a_released_state_needs_no_update_for_the_protection() -> None:
+    protected = {**PROPS, "is_protected": True}
+
+    assert not ByText(CloudCleanupLifeCycle()).diff("demo", PROPS, protected).changes
+
+
+@pytest.mark.parametrize("command", ["preview", "up"])
+def test_the_refresh_of_a_plan_or_an_update_says_nothing_about_a_destroy(
+    cloud: Cloud, said: list[str], monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    monkeypatch.setattr(cloud_cleanup, "engine_command", lambda: ["pulumi", command, "--refresh"])
+    ByText(CloudCleanupLifeCycle()).read("demo", {**PROPS, "encrypted_volumes": True})
+
+    assert said == []
+
+
 def test_what_somebody_has_protected_is_kept_and_named(cloud: Cloud, said: list[str]) -> None:
     """Users are advised to protect a load balancer whose IP address must be kept."""
     for kept in (cloud.balancer_objects[0], cloud.volume_objects[0]):

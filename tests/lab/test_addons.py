@@ -207,6 +207,14 @@ def test_a_destroy_clears_load_balancers_and_keeps_volumes_and_what_is_protected
     (volume,) = addons.cloud.volumes.get_all()
     balancer = _protected(addons)
     stranger = _stranger(addons)
+    addons.set("deletionProtection", "true")
+    addons.up()
+    plan = addons.oxide("plan", "--refresh").stdout
+    assert "Nodes: no changes" in plan
+    assert "destroy" not in plan
+    assert "will be" not in plan
+    addons.set("deletionProtection", "false")
+    assert "Save the passphrase first: `kubectl " in addons.up().text
     told = addons.ok("refresh", "--yes").text
     assert "will be deleted with the cluster" in told
     assert f"volume {volume.name} (12 GB) will be kept" in told
