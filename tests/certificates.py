@@ -17,9 +17,9 @@ def day(days: int) -> str:
     return f"{datetime.now(UTC) + timedelta(days=days):%Y-%m-%d}"
 
 
-def kubeconfig(days: int, *hosts: str) -> str:
+def kubeconfig(days: int, *hosts: str, age: int = 335) -> str:
     key = _KEY.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    user = {"client-certificate-data": _certificate(days), "client-key-data": _encoded(key)}
+    user = {"client-certificate-data": _certificate(days, age), "client-key-data": _encoded(key)}
     authority = {"certificate-authority-data": _certificate(3000)}
     servers = [f"https://{host}:6443" for host in hosts or ["127.0.0.1"]]
     clusters = [{"cluster": {"server": one, **authority}} for one in servers]
@@ -31,11 +31,10 @@ def talosconfig(days: int) -> str:
     return "context: demo\ncontexts:\n  demo:\n" + "".join(f"    {one}\n" for one in lines)
 
 
-def _certificate(days: int) -> str:
+def _certificate(days: int, age: int = 335) -> str:
     name, end = x509.Name.from_rfc4514_string("CN=demo"), datetime.now(UTC) + timedelta(days=days)
-    builder = x509.CertificateBuilder(
-        name, name, _KEY.public_key(), 1, datetime(2020, 1, 1), end.replace(tzinfo=None)
-    )
+    start = datetime.now(UTC) - timedelta(days=age)
+    builder = x509.CertificateBuilder(name, name, _KEY.public_key(), 1, start, end)
     return _encoded(builder.sign(_KEY, None).public_bytes(_PEM))
 
 

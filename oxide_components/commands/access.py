@@ -12,7 +12,7 @@ from typing import Any
 
 from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import OxideError
-from oxide_components.facts.certificates import RENEWAL, expiry_notice, has_expired
+from oxide_components.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.formats import go_yaml
 from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
@@ -100,7 +100,7 @@ def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
     expired.
     """
     if notice := expiry_notice(**configs):
-        text = f"the stack's {notice}; {for_stack(RENEWAL, stack)}"
+        text = f"the stack's {notice}; {for_stack(renewal_advice(configs['kubeconfig']), stack)}"
         if all(map(has_expired, configs.values())):
             raise OxideError(text)
         print(f"oxide: warning: {text}", file=sys.stderr)

@@ -13,10 +13,10 @@ from typing import Any, Final
 from oxide_components.errors import listed
 from oxide_components.facts.certificates import (
     NOTICE,
-    RENEWAL,
     authority_expiry,
     expiry_notice,
     has_expired,
+    renewal_advice,
 )
 from oxide_components.facts.naming import ETCD_BACKUP
 from oxide_components.facts.rotation import PAGE as ROTATION_PAGE
@@ -100,8 +100,9 @@ def _creation(cluster: RecordedCluster) -> Iterator[Finding]:
 def _expiry(configs: Mapping[str, str]) -> Iterator[Finding]:
     if notice := expiry_notice(**configs):
         is_over = any(map(has_expired, configs.values()))
+        step = renewal_advice(configs["kubeconfig"])
         yield Finding(
-            "credentials", notice, RENEWAL, Severity.PROBLEM if is_over else Severity.WARNING
+            "credentials", notice, step, Severity.PROBLEM if is_over else Severity.WARNING
         )
     end = min(filter(None, map(authority_expiry, configs.values())), default=None)
     # Warn earlier than for client certificates, because replacing the CAs takes longer.

@@ -3,7 +3,10 @@
 import base64
 import re
 from datetime import UTC, datetime, timedelta
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from cryptography.x509 import Certificate
 
 NOTICE: Final = timedelta(days=28)
 """
@@ -11,11 +14,17 @@ Oxide warns about a certificate that expires within this time. The period is sho
 because the Pulumi providers renew a certificate only during its last month.
 """
 
-RENEWAL: Final = 'run `pulumi up` without `--refresh`, then `eval "$(bin/oxide access)"`'
+_RENEWAL: Final = 'run `pulumi up` without `--refresh`, then `eval "$(bin/oxide access)"`'
 """
 The advice that messages give for an expired client certificate. It says to omit `--refresh`,
 because a refresh would use the expired certificate before the update renews it.
 """
+
+LIFETIME_PATH: Final = "cluster.adminKubeconfig.certLifetime"
+"""The machine config field that sets the lifetime of the stack's kubeconfig."""
+
+MIN_LIFETIME: Final = timedelta(days=60)
+"""Twice the period before its expiry in which every run renews a certificate."""
 
 _CLIENT: Final = re.compile(r"\b(?:client-certificate-data|crt)\W+([\w+/=]+)")
 _AUTHORITY: Final = re.compile(r"\b(?:certificate-authority-data|ca)\"?:\W+([\w+/=]+)")
@@ -53,13 +62,27 @@ def expiry_notice(**configs: str) -> str | None:
     return "; ".join(f"{' and '.join(names)} {when}" for when, names in groups.items()) or None
 
 
+def renewal_advice(kubeconfig: str) -> str:
+    """Return the fix for credentials that have expired or expire soon."""
+    found = _certificate(_CLIENT, kubeconfig)
+    if found and found.not_valid_after_utc - found.not_valid_before_utc < MIN_LIFETIME:
+        # The first update renews the kubeconfig before it changes the machine configs.
+        return f"remove {LIFETIME_PATH} from the patches and run `pulumi up`. Then {_RENEWAL}"
+    return _RENEWAL
+
+
 def _expiry(pattern: re.Pattern[str], config: str) -> datetime | None:
+    found = _certificate(pattern, config)
+    return found.not_valid_after_utc if found else None
+
+
+def _certificate(pattern: re.Pattern[str], config: str) -> "Certificate | None":
     if not (found := pattern.search(config)):
         return None
     # The import is slow, and most runs read no date.
     from cryptography import x509
 
     try:
-        return x509.load_pem_x509_certificate(base64.b64decode(found[1])).not_valid_after_utc
+        return x509.load_pem_x509_certificate(base64.b64decode(found[1]))
     except ValueError:
         return None

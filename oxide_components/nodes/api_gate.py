@@ -16,7 +16,7 @@ from oxide_components.engine.progress import comes_true, log_info, log_warning
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.facts.certificates import RENEWAL, expiry_notice, has_expired
+from oxide_components.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, switch_off_refusals
 from oxide_components.kubernetes.api import ATTACHMENTS, LOOK_UP_TIMEOUT, KubernetesApi
@@ -172,7 +172,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         Expired credentials and an unready API both make the refresh of Kubernetes resources fail.
         """
         if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
-            log_warning(props.urn, f"the stack's {notice}; {RENEWAL}")
+            log_warning(props.urn, f"the stack's {notice}; {renewal_advice(props.kubeconfig)}")
         if has_expired(props.kubeconfig):
             return props
         # A refresh must succeed even with invalid credentials.
