@@ -10,6 +10,8 @@ from typing import Any, Final, Literal, Self
 
 import yaml
 
+from .own_command import spelled
+
 _PLAIN_TEXT = re.compile(r"[\w./:@=,+-]+")
 _SHOWN_LENGTH = 80
 _SEARCHED_LENGTH = 8000
@@ -156,7 +158,7 @@ class Problem:
         setting = without_credentials(self.setting)
         line = (
             f"{self.namespace or namespace}:{setting}: {self.value} {self.reason}; "
-            f"{self.fix}{command}"
+            f"{spelled(self.fix)}{command}"
         )
         return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line)
 

@@ -53,18 +53,19 @@ def _run(given: argparse.Namespace) -> int:
         "recover": _recover,
         "replace": _replace,
     }
-    pulumi = PulumiCli(given.stack, getattr(given, "cluster", None))
+    cluster = getattr(given, "cluster", None)
+    pulumi = PulumiCli(given.stack, cluster)
     try:
         return commands[given.command](pulumi, given)
     except OxideError as error:
-        raise OxideError(for_stack(str(error), given.stack)) from None
+        raise OxideError(for_stack(str(error), given.stack, cluster)) from None
 
 
 def _access(pulumi: PulumiCli, given: argparse.Namespace) -> int:
     print(access(pulumi))
     if sys.stdout.isatty():
-        hint = '# To run these lines in this shell: eval "$(bin/oxide access)"'
-        print(for_stack(hint, given.stack), file=sys.stderr)
+        hint = '# To run these lines in this shell: eval "$(oxide access)"'
+        print(for_stack(hint, given.stack, given.cluster), file=sys.stderr)
     return 0
 
 

@@ -14,6 +14,7 @@ from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import OxideError
 from oxide_components.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.formats import go_yaml
+from oxide_components.own_command import spelled
 from oxide_components.talos.secret_drift import secrets_patch
 from oxide_components.talos.talosctl import write_private
 
@@ -154,6 +155,7 @@ def _refusals(stack: Path) -> dict[str, str]:
         f"use the path that `oxide access` prints: {stack} is shared by several clusters. If only "
         "one of these clusters still exists, remove that directory and run `oxide access` again"
     )
+    reason = spelled(reason)
     # talosctl prints an invalid endpoint in its error, so put the message there.
     talosconfig = {"context": "none", "contexts": {"none": {"endpoints": [f"% {reason}"]}}}
     kubeconfig = {"apiVersion": "v1", "kind": "Config", "current-context": reason}

@@ -13,6 +13,7 @@ from oxide_components.engine.compression import unpack
 from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import SECRET_TEXT, OxideError, listed
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
+from oxide_components.own_command import spelled
 from oxide_components.rollout.kubernetes_version import KubernetesVersion
 from oxide_components.talos.config_masks import Masks, plain_diff
 from oxide_components.talos.dry_run import DesiredConfig, receiving
@@ -201,7 +202,7 @@ def _compare(
         elif one.text and not has_server:
             lines = ["# New: `pulumi up` creates the node."]
         elif reason := _obstacle(one, report):
-            lines, failed = [f"# Not compared: {reason}."], True
+            lines, failed = [spelled(f"# Not compared: {reason}.")], True
         else:
             live = reports[one.node].observed.config or ""
             both = live, for_running_node(live, one.text)
@@ -246,4 +247,4 @@ def _order(one: DesiredConfig) -> tuple[object, ...]:
 
 
 def _tell(message: str) -> None:
-    print(f"oxide: {message}", file=sys.stderr)
+    print(f"oxide: {spelled(message)}", file=sys.stderr)

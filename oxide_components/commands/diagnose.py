@@ -21,7 +21,7 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     cluster is known to be healthy, otherwise 1.
     """
     survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
-    found = findings(survey)
+    found = findings(survey, pulumi.cluster)
     if as_json:
         print(json.dumps([asdict(one) for one in found], indent=2))
     else:

@@ -8,6 +8,7 @@ Problems that are likely causes are listed before their consequences.
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 from oxide_components.errors import listed
@@ -48,7 +49,8 @@ A value of None matches any value.
 """
 
 
-def findings(survey: Survey) -> list[Finding]:
+def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
+    """`selected` is the value of `--cluster`, for the suggested commands."""
     cluster, configs = survey.cluster, credentials_of(survey.cluster)
     found = [*_creation(cluster), *_expiry(configs), *server_findings(survey)]
     # Skip these checks if credentials have expired. They would only report that nothing responds,
@@ -73,7 +75,8 @@ def findings(survey: Survey) -> list[Finding]:
     ]
     if all(one.severity == Severity.WARNING for one in found):
         found += _unchecked(survey)
-    return [replace(one, next_step=for_stack(one.next_step, cluster.stack)) for one in found]
+    complete = partial(for_stack, stack=cluster.stack, cluster=selected)
+    return [replace(one, next_step=complete(one.next_step)) for one in found]
 
 
 def verdict(found: list[Finding]) -> str:

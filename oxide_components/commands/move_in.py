@@ -24,6 +24,7 @@ from oxide_components.kubernetes.addon_guard import CSI_DRIVER
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.own_command import spelled
 from oxide_components.rollout.etcd_snapshot import take
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.talos.node_api import TalosNode
@@ -252,7 +253,7 @@ def _address(server: str) -> Difference:
         if not host.endswith(".internal"):
             new = f"{_KEPT} name: point its DNS record at the new control planes"
             return Difference("API", server, new, {"apiHostname": host})
-    return Difference("API", server, "new addresses and credentials: `oxide access`")
+    return Difference("API", server, spelled("new addresses and credentials: `oxide access`"))
 
 
 def problems(settings: Mapping[str, str]) -> Sequence[str]:

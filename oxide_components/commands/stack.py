@@ -12,12 +12,16 @@ from typing import Any, Final
 
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.own_command import spelled
 
 _ADVISED: Final = re.compile(
-    r"(`pulumi (config (set|rm)|up|refresh|destroy)|`oxide (recover|replace|diagnose)"
-    r"|\$\(bin/oxide access)\b(?! --stack)"
+    r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy)|`oxide (?:recover|replace|plan)"
+    r"|(`oxide (?:diagnose|status)|\$\((?:bin/)?oxide access))\b(?! --stack)"
 )
-"""Matches the start of a suggested command that acts on a stack and does not name one yet."""
+"""
+Matches the start of a suggested command that acts on a stack and does not name one yet. Group 1
+matches if the command also accepts `--cluster`.
+"""
 
 
 class PulumiError(OxideError):
@@ -99,14 +103,18 @@ class PulumiCli:
         return self.read("stack", "--show-name", "--fully-qualify-stack-names").strip()
 
 
-def for_stack(advice: str, stack: str | None) -> str:
+def for_stack(advice: str, stack: str | None, cluster: str | None = None) -> str:
     """
-    Add `--stack <stack>` to the `pulumi` and `oxide` commands that the message `advice` suggests,
-    so that they act on the right stack when a user copies them.
+    Complete the `pulumi` and `oxide` commands that a message suggests, so that users can paste
+    them: add `--stack` and `--cluster`, and the path of `oxide`.
     """
-    if not stack:
-        return advice
-    return _ADVISED.sub(lambda command: f"{command[0]} --stack {shlex.quote(stack)}", advice)
+
+    def completed(command: re.Match[str]) -> str:
+        options = {"--stack": stack, "--cluster": command[1] and cluster}
+        given = (f" {name} {shlex.quote(value)}" for name, value in options.items() if value)
+        return command[0] + "".join(given)
+
+    return spelled(_ADVISED.sub(completed, advice))
 
 
 def outputs_of(

@@ -33,9 +33,9 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     """
     cluster = recorded_cluster(pulumi, partial=True)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
-    found = findings(survey)
+    found = findings(survey, pulumi.cluster)
     data = _data(survey, found)
-    print(json.dumps(data, indent=2) if as_json else "\n".join(_lines(data, found, pulumi.stack)))
+    print(json.dumps(data, indent=2) if as_json else "\n".join(_lines(data, found, pulumi)))
     return int(data["health"] != "healthy")
 
 
@@ -116,7 +116,7 @@ def _support(survey: Survey) -> dict[str, Any]:
     return {"version": minor and str(minor), "ends": end and end.isoformat()}
 
 
-def _lines(data: Mapping[str, Any], found: Sequence[Finding], stack: str | None) -> Iterator[str]:
+def _lines(data: Mapping[str, Any], found: Sequence[Finding], pulumi: PulumiCli) -> Iterator[str]:
     health = "health unknown" if data["health"] == "unknown" else data["health"]
     yield f"Cluster {data['cluster']}: {health}"
     if all(data["desired_versions"].values()):
@@ -136,7 +136,7 @@ def _lines(data: Mapping[str, Any], found: Sequence[Finding], stack: str | None)
     if found:
         yield ""
         yield from (wrapped(f"- {text}") for text, _ in grouped(found))
-        yield for_stack("Run `oxide diagnose` for the fixes.", stack)
+        yield for_stack("Run `oxide diagnose` for the fixes.", pulumi.stack, pulumi.cluster)
 
 
 def _node_row(node: Mapping[str, Any]) -> list[str]:

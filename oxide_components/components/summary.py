@@ -3,11 +3,8 @@ Logs the summary at the end of a run: the node counts, the versions, and the com
 kubectl and talosctl.
 """
 
-import os
 import shlex
-import sys
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 import pulumi
@@ -15,6 +12,7 @@ from pulumi.runtime import get_root_resource
 
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.nodes.node_info import NodeInfo
+from oxide_components.own_command import command
 
 
 def print_summary(
@@ -53,7 +51,7 @@ def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:
 
 def _access(kubeconfig: pulumi.Output[str]) -> str:
     option = f" --cluster {shlex.quote(exported)}" if (exported := _exported_as(kubeconfig)) else ""
-    return f'eval "$({_command()} access{option})"'
+    return f'eval "$({command()} access{option})"'
 
 
 def _count(number: int, noun: str) -> str:
@@ -97,11 +95,3 @@ def _exports() -> Mapping[str, Any]:
     Python.
     """
     return getattr(get_root_resource(), "outputs", {})
-
-
-def _command() -> str:
-    """Return the path of the `oxide` command, relative to the project."""
-    if Path("bin/oxide").exists():
-        return "bin/oxide"
-    installed = Path(sys.prefix) / "bin" / "oxide"
-    return os.path.relpath(installed) if installed.exists() else "oxide"

@@ -16,6 +16,7 @@ from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import PLAN_DATA
+from oxide_components.own_command import spelled
 
 _FAILED_REQUEST: Final = re.compile(
     r"talosctl \w+ on |HTTP \d{3}|https://\S+: |\[Errno |Connection "
@@ -147,6 +148,7 @@ def log_warning(urn: str | None, message: str) -> None:
 
 
 def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> None:
+    message = spelled(message)
     if _printed and _printed != [message]:
         _printed[:] = [message]
         prefix = "warning: " if severity == engine_pb2.WARNING else ""

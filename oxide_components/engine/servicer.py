@@ -16,6 +16,7 @@ from pulumi.runtime import proto, rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
 from oxide_components.errors import OxideError
+from oxide_components.own_command import spelled
 from oxide_components.private_names import require
 
 from .life_cycle import LifeCycle, LifeCycles, P, UnfinishedError
@@ -79,7 +80,7 @@ def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
             )
         except UnfinishedError as error:
             details = await asyncio.to_thread(_unfinished, life_cycle, request, error)
-            await context.abort(grpc.StatusCode.UNKNOWN, str(error), details)
+            await context.abort(grpc.StatusCode.UNKNOWN, _message(error), details)
         except Exception as error:
             await context.abort(grpc.StatusCode.UNKNOWN, _message(error))
 
@@ -153,7 +154,7 @@ class Servicer(ProviderServicer):
         news = life_cycle.filled(olds, self._loaded(life_cycle, request, request.news))
         if life_cycle.shares_credentials:
             self._credentials.keep(news)
-        failures = [proto.CheckFailure(reason=reason) for reason in life_cycle.check(olds, news)]
+        failures = [proto.CheckFailure(reason=spelled(one)) for one in life_cycle.check(olds, news)]
         return proto.CheckResponse(inputs=_recorded(life_cycle, news), failures=failures)
 
     @_in_thread
@@ -256,7 +257,7 @@ def _credentials_in(inputs: Any) -> Any:
 
 def _message(error: Exception) -> str:
     is_for_people = isinstance(error, OxideError | RunError)
-    return str(error) if is_for_people else f"{type(error).__name__}: {error}"
+    return spelled(str(error)) if is_for_people else f"{type(error).__name__}: {error}"
 
 
 def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
@@ -273,7 +274,7 @@ def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:
 
 def _unfinished(life_cycle: LifeCycle[Any], request: Any, error: UnfinishedError) -> Any:
     """Return the gRPC error details that make the engine save a resource whose change failed."""
-    text, id_ = str(error), getattr(request, "id", "") or error.recorded.id
+    text, id_ = _message(error), getattr(request, "id", "") or error.recorded.id
     recorded = _recorded(life_cycle, error.recorded)
     detail = any_pb2.Any()
     detail.Pack(provider_pb2.ErrorResourceInitFailed(id=id_, properties=recorded, reasons=[text]))

@@ -14,7 +14,7 @@ Oxide warns about a certificate that expires within this time. The period is sho
 because the Pulumi providers renew a certificate only during its last month.
 """
 
-_RENEWAL: Final = 'run `pulumi up` without `--refresh`, then `eval "$(bin/oxide access)"`'
+_RENEWAL: Final = 'run `pulumi up` without `--refresh`, then `eval "$(oxide access)"`'
 """
 The advice that messages give for an expired client certificate. It says to omit `--refresh`,
 because a refresh would use the expired certificate before the update renews it.

@@ -255,7 +255,7 @@ def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
     """
     old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
     if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):
-        fix = 'Afterwards, run `eval "$(bin/oxide access)"`'
+        fix = 'Afterwards, run `eval "$(oxide access)"`'
         log_warning(news.urn, f"the stack's {notice}; this update renews them. {fix}")
 
 

@@ -385,7 +385,7 @@ def _make_room(news: RosterProps, left: Collection[str], staying: Collection[str
 
 
 def _needs_room(olds: RosterProps, news: RosterProps) -> bool:
-    """Return whether nodes that an earlier run removed still hold quota that a desired node needs."""
+    """Return whether nodes that an earlier run removed hold quota that a new server may need."""
     left = {node.name for node in olds.leaving or ()} - news.names
     if left and news.run.has_program:
         with suppress(OxideError):

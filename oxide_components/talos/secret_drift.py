@@ -74,7 +74,7 @@ def drift_fix(role: str, address: str, cluster: str = "", stack: str = "") -> st
     options = ["--patch", role]
     for option, value in (("--cluster", cluster), ("--stack", stack)):
         options += [option, value] if value else []
-    patch = f"<(bin/oxide secrets {shlex.join(options)})"
+    patch = f"<(oxide secrets {shlex.join(options)})"
     return (
         "to keep the node's new secrets, migrate the cluster to a new stack with `oxide move-in` "
         "(docs/move-in.md). Restoring the old secrets instead makes revoked credentials valid "

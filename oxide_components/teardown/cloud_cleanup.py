@@ -314,7 +314,7 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
         return replace(olds, is_protected=news.is_protected) != news
 
     def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
-        """In `pulumi refresh`, log the load balancers and volumes that a destroy deletes or keeps."""
+        """In `pulumi refresh`, log what a destroy would do with load balancers and volumes."""
         if is_update():
             return props
         # A refresh must succeed even if the cluster is down.

@@ -17,7 +17,7 @@ def break_and_revert(stack: Stack, *, node_timeout: int) -> None:
     recorded = {one["urn"] for one in stack.resources()}
 
     refresh = stack.run("refresh", "--yes", "--skip-preview")
-    assert "`oxide recover`" in refresh.text
+    assert "`bin/oxide recover`" in refresh.text
     recovery = stack.recover()
     assert recovery.code != 0
     assert "Correct the setting" in recovery.text

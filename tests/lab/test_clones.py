@@ -86,4 +86,4 @@ def test_a_terminal_stays_with_its_cluster(shell: Callable[..., str]) -> None:
         f"KUBECONFIG={KNOWN_PATH}/kubeconfig kubectl get nodes",
         f"TALOSCONFIG={KNOWN_PATH}/talosconfig talosctl version",
     ):
-        assert "use the path that `oxide access` prints" in shell("one", script)
+        assert "use the path that `bin/oxide access` prints" in shell("one", script)

@@ -301,7 +301,7 @@ def test_all_that_a_refresh_did_not_see_is_taken_over(hands: Stack) -> None:
     refused = hands.run("up", "--yes")
     assert refused.code != 0
     assert "exist at Hetzner but are missing from the stack's state: hands-cp-1" in refused.text
-    assert "`oxide recover`" in refused.text
+    assert "`bin/oxide recover`" in refused.text
 
     said = _recover(hands)
 

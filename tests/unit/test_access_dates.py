@@ -41,5 +41,5 @@ def test_access_warns_before_the_expiry_and_fails_after_it(
     printed = capsys.readouterr()
     assert (".oxide" in printed.out) == (code == 0)
     assert said in printed.err
-    renewal = '`pulumi up --stack prod` without `--refresh`, then `eval "$(bin/oxide access --stack'
+    renewal = '`pulumi up --stack prod` without `--refresh`, then `eval "$(oxide access --stack'
     assert (renewal in printed.err) == bool(said)

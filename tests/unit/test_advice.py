@@ -9,7 +9,7 @@ from oxide_components.hetzner.api import FIREWALL
 
 from .surveyed_cluster import NAMES, SurveyedCluster
 from .test_status import NOT_READY
-from .test_status import demo as demo  # noqa: PLC0414
+from .test_status import demo as demo
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
 

@@ -8,7 +8,7 @@ from oxide_components.settings.checks.machine_config_patches import user_patch_p
 from tests.certificates import kubeconfig
 
 from .surveyed_cluster import SurveyedCluster
-from .test_status import demo as demo  # noqa: PLC0414
+from .test_status import demo as demo
 
 
 def _patch(lifetime: str) -> str:

@@ -1,0 +1,31 @@
+"""
+Spells the `oxide` command in messages so that users can paste it.
+
+Messages are written with a plain `oxide`. `spelled` is called where text leaves the process.
+"""
+
+import os
+import re
+import shlex
+import sys
+from pathlib import Path
+from typing import Final
+
+_QUOTED_OR_COMMAND: Final = re.compile(
+    r"""(?<!\S)"(?:[^"\\\n]|\\.)*"(?![^\s,;:.])|`pulumi config set [^`]*`"""
+    r"""|(`|eval "\$\(|<\()(?:bin/)?oxide(?= [a-z])"""
+)
+"""Matches the start of a command as group 1, and users' values, which must not change."""
+
+
+def command() -> str:
+    """Return the path of the `oxide` command, relative to the working directory."""
+    here = Path.cwd()
+    project = next((one for one in (here, *here.parents) if (one / "Pulumi.yaml").exists()), here)
+    found = (path for root in (project, Path(sys.prefix)) if (path := root / "bin/oxide").exists())
+    return shlex.quote(os.path.relpath(next(found, "oxide")))
+
+
+def spelled(message: str) -> str:
+    """Replace `oxide` with its path in the commands that a message suggests."""
+    return _QUOTED_OR_COMMAND.sub(lambda one: one[1] + command() if one[1] else one[0], message)
