@@ -169,10 +169,6 @@ class Leftovers:
         self._volumes = project.volumes(int(props.network_id))
         self._kept = [one for one in self._volumes if not props.delete_volumes or is_protected(one)]
 
-    @property
-    def keeps_volumes(self) -> bool:
-        return bool(self._kept)
-
     def announce(self) -> None:
         """Log which load balancers and volumes a destroy would delete or keep."""
         for balancer in self._balancers:
@@ -363,11 +359,11 @@ def is_update() -> bool:
 
 
 def _may_keep_volumes(olds: CloudCleanupProps | None, news: CloudCleanupProps) -> bool:
-    if olds and olds.encrypted_volumes and olds.is_protected is not False:
-        # The protection is being disabled, so a destroy is likely to follow.
+    if olds and news.delete_volumes:
+        # Protected volumes are kept even with `delete_volumes`.
         with suppress(OxideError):
             project = Project.for_preview(news.run, olds.cluster_name)
-            return Leftovers(project, replace(news, network_id=olds.network_id)).keeps_volumes
+            return any(map(is_protected, project.volumes(int(olds.network_id))))
     return not news.delete_volumes
 
 
