@@ -84,7 +84,7 @@ def _space(answers: Sequence[_Answer]) -> Iterator[Finding]:
         )
         # Deleting objects does not help a full etcd: Kubernetes cannot compact it without a write.
         step = (
-            f"{larger}. Whenever the update waits for the alarm, run `{disarm}`"
+            f"{larger}. Each time the update waits for a rebooted node, run `{disarm}`"
             if is_full
             else f"delete unused Kubernetes objects, or {larger}"
         )

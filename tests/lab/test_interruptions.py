@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -11,6 +12,8 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+
+from lab import orphans
 
 from .cilium_agents import agent_config
 from .documented_commands import documented
@@ -80,7 +83,13 @@ def test_the_revision_before_can_be_taken_back_with_helm(halt: Stack) -> None:
 
 def test_a_refresh_does_not_take_a_pending_release_for_applied(halt: Stack) -> None:
     halt.set("cilium.values.podAnnotations.attempt", "second")
-    killed(halt, UP, lambda stack: _release(stack)["status"] == "pending-upgrade")
+    # A webhook that never responds holds the upgrade before it has changed Cilium's config.
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        halt.apply(_webhook(listener.getsockname()[1]))
+        killed(halt, UP, lambda stack: _release(stack)["status"] == "pending-upgrade")
+        orphans.end(halt.lab.home)
+    halt.kubectl("delete", "validatingwebhookconfiguration", "slow")
+    assert agent_config(halt)["debug"] == "false"
     pending = int(_release(halt)["revision"])
     assert f"Helm release cilium: its revision {pending} " in halt.diagnose().stdout
     run = halt.recover()
@@ -140,6 +149,25 @@ def test_recover_without_a_stack_says_so_in_one_line(halt: Stack) -> None:
     assert done.returncode == 1
     (line,) = done.stderr.splitlines()
     assert line.endswith("no stack named 'nobody' found")
+
+
+def _webhook(port: int) -> dict[str, Any]:
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"]}
+    hook = {
+        "name": "slow.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "timeoutSeconds": 30,
+        "clientConfig": {"url": f"https://127.0.0.1:{port}/"},
+        "matchConditions": [{"name": "cilium", "expression": "request.name == 'cilium-config'"}],
+        "rules": [{**rule, "resources": ["configmaps"]}],
+    }
+    return {
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": "slow"},
+        "webhooks": [hook],
+    }
 
 
 def _release(stack: Stack) -> dict[str, Any]:
