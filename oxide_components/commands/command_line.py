@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
+from oxide_components.own_command import spelled
 
 _Add = Callable[..., argparse.ArgumentParser]
 """
@@ -49,7 +50,9 @@ def _access(add: _Add) -> None:
         "access",
         "set up kubectl and talosctl for the cluster",
         "Writes the kubeconfig and the talosconfig below ~/.oxide with mode 600, and prints shell "
-        'commands that set KUBECONFIG and TALOSCONFIG. Use it as: eval "$(oxide access)"',
+        + spelled(
+            'commands that set KUBECONFIG and TALOSCONFIG. Use it as: eval "$(oxide access)"'
+        ),
         cluster=True,
     )
 

@@ -19,6 +19,7 @@ from oxide_components.kubernetes.drain import pods_to_move
 from oxide_components.kubernetes.places import placement
 from oxide_components.nodes.api_gate import ApiGate
 from oxide_components.nodes.bootstrap import Bootstrap
+from oxide_components.own_command import spelled
 from oxide_components.rollout.announcement import Effect
 from oxide_components.rollout.node import Node
 from oxide_components.rollout.node_config import NodeConfig
@@ -197,7 +198,9 @@ def as_text(plan: Plan, *, markdown: bool, width: int | None = None) -> str:
     counts = [f"{len(nodes)} {effect}" for effect, nodes in fates.items() if nodes]
     summary = ", ".join([*counts, *["drift unknown"] * bool(plan.unknown)]) or "no changes"
     lines = [f"{bold}Nodes: {summary}{bold}", ""]
-    items = [f"Not checked for drift (see `oxide diagnose`): {one}" for one in plan.unknown]
+    items = [
+        spelled(f"Not checked for drift (see `oxide diagnose`): {one}") for one in plan.unknown
+    ]
     if plan.nodes:
         rows = list(_rows(plan.nodes))
         lines += [*(table(rows) if markdown else columns(rows, width)), ""]

@@ -212,7 +212,7 @@ class _State:
         self._ways_in = [
             unwrapped(one["inputs"])
             for one in self.resources
-            if one["type"] in (f"{_OWN}Roster", f"{_OWN}ApiGate")
+            if one["type"] in (f"{_OWN}Roster", f"{_OWN}ApiGate", f"{_OWN}ClusterIdentity")
         ]
         self.names = list(dict.fromkeys(one["cluster_name"] for one in self._ways_in))
         """Names of the clusters in which the stack has nodes."""
@@ -221,28 +221,34 @@ class _State:
         roots = (one for one in self.resources if one["type"] == "pulumi:pulumi:Stack")
         return dict(unwrapped(next(roots, {}).get("outputs") or {}))
 
-    def unexported(self, name: str) -> RecordedCluster | None:
+    def unexported(self, name: str, *, partial: bool = False) -> RecordedCluster | None:
         """
         Build the `RecordedCluster` with this name from the resources in the state alone, without
         using the stack outputs.
 
-        Return None if the resources do not contain both a kubeconfig and a talosconfig.
+        Return None if the resources do not contain both a kubeconfig and a talosconfig. With
+        `partial`, a missing config is an empty string instead.
         """
         own = [one for one in self._ways_in if one["cluster_name"] == name]
         found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}
+        if partial:
+            found = dict.fromkeys(CREDENTIALS, "") | found
         outputs = {**found, "nodes": [], "join": {"name": name}}
         return RecordedCluster(outputs, self) if found.keys() == CREDENTIALS else None
 
 
-def recorded_cluster(pulumi: PulumiCli) -> RecordedCluster:
-    """Return the cluster selected with `--cluster`, or the stack's only cluster."""
+def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedCluster:
+    """
+    Return the cluster selected with `--cluster`, or the stack's only cluster. `partial` also
+    accepts a cluster whose first run failed before it had credentials.
+    """
     state = _State(pulumi)
     try:
         return RecordedCluster(outputs_of(state.outputs(), pulumi.cluster, _NEEDED), state)
     except OxideError:
         # Fall back to the resources: the first run failed, or the program exports no outputs.
         names = [name for name in state.names if pulumi.cluster in (None, name)]
-        if len(names) == 1 and (cluster := state.unexported(names[0])):
+        if len(names) == 1 and (cluster := state.unexported(names[0], partial=partial)):
             return cluster
         raise
 

@@ -123,11 +123,15 @@ class ServerPool:
             fallback_types=self.fallback_types,
             ssh_key_id=as_resolved(self.ssh_key_id),
         )
-        # Wait for the Talos image first: until it is built, the temporary server that builds it
-        # counts against the project's server limit.
-        built: Any = without_dependencies(apply_all(lambda _: None, self.image))
-        options = child_options(self.parent, opts, depends_on=[built])
+        options = child_options(self.parent, opts, depends_on=[self._image_built()])
         return replace(self, _types=ServerTypes(f"{self.name}-types", props, options))
+
+    def _image_built(self) -> Any:
+        """
+        Return a `depends_on` entry that waits for the Talos image. The temporary server that builds
+        it counts against the project's limits of servers and primary IPs.
+        """
+        return without_dependencies(apply_all(lambda _: None, self.image))
 
     def primary_ip(self, node: PlannedNode, *, protect: bool, moves: bool) -> hcloud.PrimaryIp:
         """
@@ -155,7 +159,7 @@ class ServerPool:
                 delete_before_replace=moves or None,
                 # Create the IPs one after another. If the project's limit is reached, the
                 # lowest-numbered nodes are then the ones that have an IP.
-                depends_on=waits_for(self._addresses[-1:]),
+                depends_on=[self._image_built(), *waits_for(self._addresses[-1:])],
             ),
         )
         self._addresses.append(address)

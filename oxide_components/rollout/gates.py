@@ -100,7 +100,7 @@ class Gate:
         others = [node for node in self._control_planes if node.name != name]
 
         def reason() -> str | None:
-            if voting := [node for node in others if self._votes(node.name)]:
+            if voting := [one for one in others if self._health.etcd_member(one.name).is_voting]:
                 return self._quorum_reason(voting)
             (me,) = (node for node in self._control_planes if node.name == name)
             if not self._health.etcd_reason(name):
@@ -186,16 +186,6 @@ class Gate:
 
         wait_for(f"a node for the pods of {name}", self._urn, timeout, reason, self._meanwhile)
         return found
-
-    def _votes(self, name: str) -> bool:
-        """
-        Return whether the control plane's etcd member counts towards quorum.
-
-        A member whose database is full (NOSPACE) counts, because it still votes. Not counting it
-        would block the restarts that are needed to raise etcd's quota.
-        """
-        reason = self._health.etcd_reason(name)
-        return reason is None or (etcd.is_full(reason) and "leader" not in reason)
 
     def _cause(self, node: Endpoint) -> str:
         machine = TalosNode(self._talosctl, node.name, node.private_address, self._control_planes)

@@ -27,6 +27,7 @@ from oxide_components.formats.secret_patches import SecretPatch
 from oxide_components.formats.split_keys import split_keys
 
 from .conflicting_kinds import combined, is_conflicting, main_path, translations
+from .credential_lifetime import lifetime_problems
 
 _DELETE: Final = {"$patch": "delete"}
 _SECTIONS: Final = ("version", "debug", "persist", "machine", "cluster")
@@ -341,6 +342,7 @@ def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Proble
             fix = "use the taints of workerPools, or talos.patches.controlPlanes"
             yield Problem(f"machine.nodeTaints[{key}]", show(value), _COSTS_LABELS, fix)
     yield from _registration_problems(document)
+    yield from lifetime_problems(document)
 
 
 def _registration_problems(document: Mapping[str, Any]) -> Iterator[Problem]:
