@@ -13,7 +13,7 @@ from typing import Final
 
 _QUOTED_OR_COMMAND: Final = re.compile(
     r"""(?<!\S)"(?:[^"\\\n]|\\.)*"(?![^\s,;:.])|`pulumi config set [^`]*`"""
-    r"""|(`|eval "\$\(|<\()(?:bin/)?oxide(?= [a-z])"""
+    r"""|(`|&& |eval "\$\(|<\()(?:bin/)?oxide(?= [a-z])"""
 )
 """Matches the start of a command as group 1, and users' values, which must not change."""
 

@@ -13,7 +13,7 @@ from oxide_components.kubernetes.places import maybe_local_warning
 from oxide_components.rollout.replacement import Loss, Replacement, Target
 
 from .replace_targets import targets_of
-from .stack import PulumiCli
+from .stack import PulumiCli, for_stack
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,7 +51,7 @@ def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
         print("Nothing was changed.", file=sys.stderr)
         return 1
     for batch in batches:
-        _run(request, batch, losses)
+        _run(request, batch, losses, pulumi.stack)
         request = request.without([one.wanted.name for one in batch])
         if request.new_server:
             _create_servers(pulumi, request)
@@ -87,7 +87,9 @@ def _checked(
     return losses, [hanging, *others] if hanging else others
 
 
-def _run(request: Request, batch: Sequence[Target], losses: Mapping[str, Loss]) -> None:
+def _run(
+    request: Request, batch: Sequence[Target], losses: Mapping[str, Loss], stack: str | None
+) -> None:
     """Replace the nodes of one batch. The advice after an error omits nodes that are finished."""
     try:
         for target in batch:
@@ -103,7 +105,8 @@ def _run(request: Request, batch: Sequence[Target], losses: Mapping[str, Loss]) 
                     f"{name} is healthy and in service, with Talos reinstalled on the same server."
                 )
             else:
-                print(f"{name} has booted with Talos reinstalled. Run `pulumi up --refresh` next.")
+                then = for_stack("Run `pulumi up --refresh` next", stack)
+                print(f"{name} has booted with Talos reinstalled. {then}.")
     except OxideError as error:
         raise OxideError(f"{error}. To resume, run `{request.command()}`") from None
 

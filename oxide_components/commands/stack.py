@@ -15,7 +15,8 @@ from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.own_command import spelled
 
 _ADVISED: Final = re.compile(
-    r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy)|`oxide (?:recover|replace|plan)"
+    r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy|state unprotect)"
+    r"|(?:`|&& )oxide (?:recover|replace|plan)"
     r"|(`oxide (?:diagnose|status)|\$\((?:bin/)?oxide access))\b(?! --stack)"
 )
 """

@@ -102,3 +102,9 @@ def test_errors_of_resources(monkeypatch: pytest.MonkeyPatch, step: str) -> None
     monkeypatch.setattr(ApiGateLifeCycle, step, fail)
     with pytest.raises(FailedError, match=r"run `\.venv/bin/oxide recover`"):
         Engine(ApiGate).up({"cluster_name": "demo", "kubeconfig": kubeconfig(300)})
+
+
+def test_chained_commands_and_the_destroy_get_the_stack() -> None:
+    advice = "`hcloud server reset 1 && oxide replace a`, or `pulumi state unprotect --all`"
+
+    assert for_stack(advice, "prod").count(" --stack prod") == 2
