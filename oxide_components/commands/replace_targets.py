@@ -69,8 +69,9 @@ class _State:
         if (recorded := self._recorded(name, server)) and recorded.private_address:
             # The server can be attached to several networks.
             props = replace(props, private_address=recorded.private_address)
-        location = server.location.name
-        return Target(props=props, wanted=config.wanted, location=location, recorded=recorded)
+        # If the last image build has failed, the image has the previous extensions.
+        wanted = replace(config.wanted, needs_schematic=bool(config.had_other_schematic))
+        return Target(props=props, wanted=wanted, location=server.location.name, recorded=recorded)
 
     def _of_type(self, kind: str) -> list[Any]:
         return [one for one in self._resources if one["type"] in (kind, f"oxide:index:{kind}")]

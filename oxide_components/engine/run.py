@@ -88,6 +88,8 @@ class ClusterRun:
     The Hetzner IDs of servers and placement groups, by (kind, name). Oxide needs an ID to find the
     object that it deletes. Resources that depend on the object supply the ID from their state.
     """
+    has_old_image: bool = False
+    """Whether an image build has failed, so that new servers boot from the previous image."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")

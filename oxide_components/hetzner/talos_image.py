@@ -83,6 +83,7 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
                 f"{error}. For now, new servers boot from the old image (Talos "
                 f"{olds.talos_version}). The next run tries to build the new image again",
             )
+            news.run.cluster(news.cluster_name).has_old_image = True
             return olds
 
     def read(self, props: TalosImageProps) -> TalosImageProps:

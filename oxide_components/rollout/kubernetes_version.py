@@ -122,6 +122,8 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         is_due = olds.version != news.version or bool(olds.has_failed)
         try:
             behind = _upgrade(news, is_due=is_due)
+            if is_due or olds.pending:
+                behind = [*behind, *_unregistered(news)]
         except OxideError as error:
             if isinstance(error, _ManifestsError):
                 unfinished = replace(unfinished, has_failed=True)
@@ -166,6 +168,18 @@ class _ManifestsError(OxideError):
 
     Oxide then assumes that only talosctl's last step failed, which updates the bootstrap manifests.
     """
+
+
+def _unregistered(props: KubernetesVersionProps) -> list[str]:
+    """Return the desired nodes that talosctl does not upgrade, because they have no Node object."""
+    if not (desired := props.run.cluster(props.cluster_name).wanted.copy().keys()):
+        return []
+    registered = {node.name for node in KubernetesApi(props.kubeconfig).list_nodes()}
+    names = sorted(desired - registered)
+    if unskipped := [name for name in names if name not in props.skip_nodes]:
+        text = "has no Node object and was not upgraded. Run `pulumi up` again when it is back"
+        log_warning(props.urn, f"{', '.join(unskipped)} {text}")
+    return names
 
 
 def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:

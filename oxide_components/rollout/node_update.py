@@ -84,7 +84,10 @@ def _planned(news: NodeProps, had: NodeProps | None) -> WantedNode:
     if had is None:
         # If the server was not created from the desired image, check its schematic. A failed run
         # may have created the server before the user changed the system extensions.
-        return replace(wanted, needs_schematic=news.made_from not in ("", wanted.image_id))
+        is_old = news.run.cluster(news.cluster_name).has_old_image
+        return replace(
+            wanted, needs_schematic=is_old or news.made_from not in ("", wanted.image_id)
+        )
     # A repair may have installed a schematic that this resource has never recorded.
     is_uncertain = bool(had.boots_other or (had.pending and wanted.needs_schematic))
     return replace(

@@ -147,6 +147,31 @@ def test_a_server_of_a_failed_run_gets_the_extensions_of_the_next() -> None:
     _reverts(life, replace(first, extensions=1))
 
 
+def test_a_server_from_the_old_image_gets_the_extensions_whose_image_was_not_built() -> None:
+    good = replace(SINGLE, extensions=0)
+    # The model builds no image for these extensions, and its other nodes can install them.
+    life = _started(good, Flaw("extensions", "installer", "demo-other-1"))
+    grown = replace(good, extensions=BAD, pools={"worker": Pool(count=2)})
+
+    assert life.up(grown).ok
+    life.check_agreement()
+    assert life.replace_node("demo-worker-1").code == 0
+    life.check_agreement()
+
+
+@pytest.mark.parametrize("skip", [frozenset(), frozenset({"demo-worker-1"})], ids=["", "skipped"])
+def test_a_worker_that_missed_a_kubernetes_upgrade_gets_it_when_it_is_back(skip) -> None:
+    life, newer = _started(SINGLE), replace(SINGLE, kubernetes=1)
+    server = life.world.server_named("demo-worker-1")
+    server.dead = True
+    del life.world.nodes[server.name]
+    assert life.up(replace(newer, skip=skip)).ok
+    life.world.boot(server)
+    life.world.sleep(200)
+
+    _reverts(life, newer)
+
+
 def test_a_worker_is_not_blamed_while_no_control_plane_answers() -> None:
     life = _started(SINGLE)
     life.world.server_named("demo-cp-1").dead = True

@@ -69,8 +69,9 @@ def is_beyond_reach(life: "Life") -> bool:
 
 def come_back(life: "Life", wish: Wish) -> bool:
     """Run `up` with good settings until the cluster is whole. False if only a restore helps."""
-    life.wish, followed, has_looked = wish, set[str](), False
+    followed, has_looked = set[str](), False
     for _ in range(_MOST_RUNS):
+        life.wish = wish
         life.world.sleep(200)
         must_succeed = not (life.killed or _needs_a_command(life))
         is_short = life.world.stock != Stock()
