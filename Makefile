@@ -86,6 +86,7 @@ test-lab: install-all ## Run only the lab tests, with real nodes if this machine
 
 test-go: install ## Vet and test the lab's Go code
 	@cd lab && $(GO) vet ./... && $(GO) test ./...
+	@cd lab/plugins/talos && $(GO) vet ./... && $(GO) test ./...
 
 acceptance: venv ## Test a small cluster at the real Hetzner (costs cents; needs HCLOUD_TOKEN of an empty project)
 	@$(PYTHON) -m tests.acceptance

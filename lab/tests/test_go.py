@@ -4,6 +4,8 @@ import json
 import os
 import re
 import subprocess
+from functools import cache
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -21,14 +23,19 @@ TESTS = [
 """Package directory and name of every test."""
 
 
-@pytest.fixture(scope="module")
-def go_test() -> subprocess.CompletedProcess[str]:
-    """One run of all packages. With the installation's flags, it reuses the compiled packages."""
-    packages = sorted({f"./{package}" for package, _ in TESTS})
+def _module_of(package: str) -> Path:
+    directory = MODULE / package
+    return next(one for one in (directory, *directory.parents) if (one / "go.mod").exists())
+
+
+@cache
+def _go_test(module: Path) -> subprocess.CompletedProcess[str]:
+    """One run of a module. With the installation's flags, it reuses the compiled packages."""
+    packages = {str(MODULE / package) for package, _ in TESTS if _module_of(package) == module}
     return subprocess.run(
         # Vet would analyze every dependency, which takes minutes. `make test-go` runs it.
-        ["go", "test", "-json", "-vet=off", *packages],
-        cwd=MODULE,
+        ["go", "test", "-json", "-vet=off", *sorted(packages)],
+        cwd=module,
         env={**os.environ, **GO_ENVIRONMENT},
         capture_output=True,
         text=True,
@@ -44,18 +51,22 @@ def _output(events: list[dict[str, Any]]) -> str:
     return "".join(event.get("Output", "") for event in events)
 
 
-def test_go_test_succeeds(go_test: subprocess.CompletedProcess[str]) -> None:
+@pytest.mark.parametrize(
+    "module", sorted({_module_of(package) for package, _ in TESTS}), ids=lambda one: one.name
+)
+def test_go_test_succeeds(module: Path) -> None:
     """Reports failures outside of any single test, such as a compile error."""
+    go_test = _go_test(module)
     outside_tests = [event for event in _events(go_test) if "Test" not in event]
 
     assert go_test.returncode == 0, _output(outside_tests) + go_test.stderr
 
 
 @pytest.mark.parametrize(("package", "name"), TESTS)
-def test_go(go_test: subprocess.CompletedProcess[str], package: str, name: str) -> None:
+def test_go(package: str, name: str) -> None:
     events = [
         event
-        for event in _events(go_test)
+        for event in _events(_go_test(_module_of(package)))
         if event.get("Package", "").endswith(f"/{package}")
         and event.get("Test", "").partition("/")[0] == name
     ]

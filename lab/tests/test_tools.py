@@ -139,6 +139,7 @@ def test_nothing_waits_for_the_build_of_a_tool_that_it_does_not_need(
     later = replace(tool, name="extra", executables=[extra], on_demand=True)
     monkeypatch.setattr(install, "makers_tools", lambda: [later])
     monkeypatch.setattr(install, "own_programs", lambda: replace(tool, executables=[]))
+    monkeypatch.setattr(install, "talos_plugin", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install.virtualenv, "install", lambda _: None)
     (paths.BIN / "pulumi").symlink_to("/usr/bin/true")
     # This compiler runs until the test closes the pipe.
@@ -181,6 +182,7 @@ def test_a_tool_for_later_is_built_when_it_is_first_used(
 ) -> None:
     monkeypatch.setattr(install, "makers_tools", lambda: [replace(tool, on_demand=True)])
     monkeypatch.setattr(install, "own_programs", lambda: replace(tool, executables=[]))
+    monkeypatch.setattr(install, "talos_plugin", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install.virtualenv, "install", lambda _: None)
     # An external Pulumi includes its language host.
     (paths.BIN / "pulumi").symlink_to("/usr/bin/true")

@@ -18,6 +18,9 @@ Version = tuple[int, int, int]
 
 _LAB = paths.ROOT / "lab"
 _REPLACED = _LAB / "replaced"
+_PLUGINS = _LAB / "plugins"
+_TALOS_PLUGIN = _PLUGINS / "talos"
+"""A Go module of its own, because it has an older Talos library than the rest of the lab."""
 _ETCD = _LAB / "tools" / "etcd"
 _NEWER = _LAB / "tools" / "newer-kubernetes"
 
@@ -108,7 +111,7 @@ def pinned(module: str, directory: Path = _LAB) -> str:
 
 def catalog() -> list[Tool]:
     """Returns everything to install, in the order of installation."""
-    return [*makers_tools(), own_programs()]
+    return [*makers_tools(), own_programs(), talos_plugin()]
 
 
 def makers_tools() -> list[Tool]:
@@ -196,12 +199,7 @@ def _kubernetes(
 
 
 def own_programs() -> Tool:
-    """Returns lab-node and the provider plugins, in the versions of the virtualenv's SDKs."""
-    asked: dict[str, provider_plugins.Plugin] = {}
-    # The lab's stand-in plugins work with every SDK version.
-    if os.environ.get("LAB_TOOLS") != "build":
-        with suppress(LabError):
-            asked = {one.name: one for one in provider_plugins.wanted()}
+    """Returns lab-node and the provider plugins for Hetzner and Kubernetes."""
     return Tool(
         name="lab-programs",
         executables=[
@@ -210,9 +208,19 @@ def own_programs() -> Tool:
                 file=paths.BIN / "lab-node",
                 release=releases.lab_node(node_source()),
             ),
-            *(_plugin(name, asked.get(name)) for name in ("hcloud", "kubernetes", "talos")),
+            *_plugins("./plugins/cmd", "hcloud", "kubernetes"),
         ],
-        sources=(_LAB / "node", _LAB / "plugins", _REPLACED),
+        sources=(_LAB / "node", _PLUGINS / "cmd", _PLUGINS / "internal", _REPLACED),
+    )
+
+
+def talos_plugin() -> Tool:
+    """Returns the provider plugin for Talos."""
+    return Tool(
+        name="talos-plugin",
+        module=_TALOS_PLUGIN,
+        executables=_plugins(".", "talos"),
+        sources=(_TALOS_PLUGIN, _PLUGINS / "internal"),
     )
 
 
@@ -234,10 +242,20 @@ def node_source() -> str:
     return stamps.digest([stamps.source_digest(_LAB / "node"), (_LAB / "go.mod").read_bytes()])
 
 
-def _plugin(name: str, asked: provider_plugins.Plugin | None) -> Executable:
+def _plugins(directory: str, *names: str) -> list[Executable]:
+    """Returns provider plugins, in the versions of the virtualenv's SDKs."""
+    asked: dict[str, provider_plugins.Plugin] = {}
+    # The lab's stand-in plugins work with every SDK version.
+    if os.environ.get("LAB_TOOLS") != "build":
+        with suppress(LabError):
+            asked = {one.name: one for one in provider_plugins.wanted()}
+    return [_plugin(directory, name, asked.get(name)) for name in names]
+
+
+def _plugin(directory: str, name: str, asked: provider_plugins.Plugin | None) -> Executable:
     file = f"pulumi-resource-{name}"
     return Executable(
-        package=f"./plugins/cmd/{file}",
+        package=f"{directory}/{file}",
         file=paths.PLUGINS / file,
         version=asked.version if asked else "",
         release=releases.plugin(name, asked.version, asked.server) if asked else None,

@@ -10,7 +10,14 @@ from concurrent.futures import ThreadPoolExecutor
 from lab import paths
 from lab.tools import launchers, locks, on_path, real_nodes, stamps, virtualenv
 from lab.tools.build import build, recipe
-from lab.tools.catalog import Executable, Tool, language_host, makers_tools, own_programs
+from lab.tools.catalog import (
+    Executable,
+    Tool,
+    language_host,
+    makers_tools,
+    own_programs,
+    talos_plugin,
+)
 from lab.tools.download import Downloads
 from lab.tools.errors import InstallError
 from lab.tools.progress import Progress
@@ -64,7 +71,7 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
         if only is None or "virtualenv" in only:
             _install_virtualenv(progress)
         # The virtualenv comes first, because its SDKs determine the plugin versions.
-        take([own_programs()])
+        take([own_programs(), talos_plugin()])
 
     # Run both parts concurrently: some steps wait for the network, others for the CPU.
     with locks.installation(), ThreadPoolExecutor(1) as beside:

@@ -30,14 +30,18 @@ func (s *Server) Invoke(ctx context.Context, req *pulumirpc.InvokeRequest) (*pul
 	checker := &schema.Checker{Lenient: function.Framework}
 	args := schema.PlainMap(checker.Check(function.Inputs, marked))
 	if len(checker.Failures) > 0 {
-		return nil, errors.New(strings.Join(checker.Failures, "\n"))
+		err := errors.New(strings.Join(checker.Failures, "\n"))
+		if function.Framework {
+			return nil, s.logged(ctx, err)
+		}
+		return nil, err
 	}
 	results, err := function.Call(ctx, schema.Values{Map: args})
 	if err != nil {
-		if !function.Framework {
-			err = fmt.Errorf("invoking %s: %w", req.GetTok(), listed(err))
+		if function.Framework {
+			return nil, s.logged(ctx, err)
 		}
-		return nil, err
+		return nil, fmt.Errorf("invoking %s: %w", req.GetTok(), listed(err))
 	}
 	outputs := maps.Clone(args)
 	maps.Copy(outputs, results)

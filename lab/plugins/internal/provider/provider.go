@@ -57,13 +57,22 @@ func (s *Server) attach(address string) error {
 
 // warn shows a warning next to the resource in the engine's output.
 func (s *Server) warn(ctx context.Context, urn, message string) {
+	s.log(ctx, pulumirpc.LogSeverity_WARNING, urn, message)
+}
+
+// logged sends an error to the engine's output and returns it. The bridge of the official plugins
+// does that with every error of the newer Terraform framework, so a program cannot hide its text.
+func (s *Server) logged(ctx context.Context, err error) error {
+	s.log(ctx, pulumirpc.LogSeverity_ERROR, "", "[ERROR] "+err.Error())
+	return err
+}
+
+func (s *Server) log(ctx context.Context, severity pulumirpc.LogSeverity, urn, message string) {
 	s.mu.Lock()
 	engine := s.engine
 	s.mu.Unlock()
 	if engine != nil {
-		_, _ = engine.Log(ctx, &pulumirpc.LogRequest{
-			Severity: pulumirpc.LogSeverity_WARNING, Urn: urn, Message: message,
-		})
+		_, _ = engine.Log(ctx, &pulumirpc.LogRequest{Severity: severity, Urn: urn, Message: message})
 	}
 }
 

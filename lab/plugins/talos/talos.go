@@ -12,8 +12,7 @@ import (
 	"oxide.lab/plugins/internal/schema"
 )
 
-// Version is that of the official plugin whose behaviour is followed. The other two are the defaults of the Talos library
-// in it; the library here is newer.
+// Version is that of the official plugin whose behaviour is followed. The other two are the defaults of its Talos library.
 const (
 	Version           = "0.8.1"
 	defaultTalos      = "v1.13.0"

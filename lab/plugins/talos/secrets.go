@@ -121,7 +121,11 @@ func createSecrets(_ context.Context, op *provider.Operation) (string, resource.
 		return "", nil, failed("failed to validate talos version", err)
 	}
 	// An RSA key would cost two processor seconds a cluster, and more with each token. Kubernetes takes both.
-	bundle, err := secrets.NewBundle(secrets.NewFixedClock(now()), contract, secrets.WithECDSAServiceAccountKey())
+	// In a bundle, the contract of Talos 1.6 differs from later ones only in its ECDSA key.
+	if contract.UseRSAServiceAccountKey() {
+		contract = config.TalosVersion1_6
+	}
+	bundle, err := secrets.NewBundle(secrets.NewFixedClock(now()), contract)
 	if err != nil {
 		return "", nil, failed("failed to generate secrets bundle", err)
 	}

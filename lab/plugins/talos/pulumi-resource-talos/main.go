@@ -3,7 +3,7 @@ package main
 
 import (
 	"oxide.lab/plugins/internal/provider"
-	"oxide.lab/plugins/internal/talos"
+	"oxide.lab/plugins/talos"
 )
 
 func main() { provider.Main(talos.Spec()) }
