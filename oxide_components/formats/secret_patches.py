@@ -36,8 +36,12 @@ may quote a secret patch. The empty regex is the fallback.
 """
 
 
-class SecretPatch(str):
-    """The YAML text of a machine config patch that is stored as a Pulumi secret."""
+class PatchWithSecrets(str):
+    """The YAML text of a machine config patch of which any part may be a Pulumi secret."""
+
+
+class SecretPatch(PatchWithSecrets):
+    """The YAML text of a machine config patch that is stored as one Pulumi secret."""
 
     entry: str
     """The setting that holds the patch, such as `talos.patches.all[0]`."""

@@ -24,6 +24,7 @@ from oxide_components.talos.config_validation import (
     with_validation_state,
 )
 from oxide_components.talos.machine_config import ClusterFacts, NodeFacts, with_own_patch
+from oxide_components.talos.secret_patch_gate import generate_after
 
 if TYPE_CHECKING:
     # Import only for typing: it loads provider SDKs, which would slow down the plugin's start.
@@ -114,4 +115,5 @@ def after_config_check(
     check = ConfigCheck(
         f"{name}-config-check", properties, pulumi.ResourceOptions(parent=component)
     )
+    generate_after(component, check)
     return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=[check]))

@@ -4,7 +4,7 @@ Validate machine configs with talosctl, before any server gets them.
 One complete machine config is validated for each `NodeProfile`, that is, for each worker pool and
 for the control planes. The config is generated from the real patches and dummy machine secrets, so
 that validation also works in the first preview, when the real secrets do not exist yet. Only new
-and changed profiles are validated, so a preview without changes does not start talosctl.
+and changed profiles are validated.
 """
 
 import json
@@ -20,7 +20,15 @@ from typing import Any, Final, TypeVar
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import Properties, Secret, is_known, load, record
-from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem, listed, without_values
+from oxide_components.errors import (
+    ONLY_NEW,
+    SECRET_TEXT,
+    WARNING,
+    Level,
+    Problem,
+    listed,
+    without_values,
+)
 from oxide_components.facts.document_kinds import CONFLICTING_KINDS, NEWER_KINDS, PROVIDER_KINDS
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.formats import go_yaml
@@ -28,6 +36,7 @@ from oxide_components.formats.secret_patches import fixed_reason, lines_of
 from oxide_components.settings.checks.combined_patches import documents_of
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
+from oxide_components.settings.checks.upgrade_steps import TALOSCTL_PAGE, talosctl_for
 
 from .talosctl import Talosctl, TalosError, client_problem
 from .throwaway_secrets import throwaway_secrets
@@ -86,7 +95,12 @@ def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
     """
     Serialize and compress `NodeProfile` objects, for the property `ValidatedProps.node_profiles`.
     """
-    return pack(json.dumps([asdict(profile) for profile in profiles]))
+
+    def fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        # Earlier releases did not write this field, and a changed text is validated again.
+        return dict(pair for pair in pairs if pair != ("has_secret_values", False))
+
+    return pack(json.dumps([asdict(profile, dict_factory=fields) for profile in profiles]))
 
 
 def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
@@ -126,12 +140,42 @@ def config_refusals(
     if news.awaits_talosctl:
         reason = client_problem(news.talos_version)
         log_warning(news.urn, f"the machine configs were not validated: {reason}")
+        refused += _unvalidated_secrets(olds, news)
     else:
         for problem in _talos_problems(olds, news):
             (warnings if problem.level == WARNING else refused).append(problem)
     for text in dict.fromkeys(problem.text(namespace) for problem in warnings):
         log_warning(news.urn, text)
     return list(dict.fromkeys(problem.text(namespace) for problem in refused))
+
+
+def _unvalidated_secrets(olds: ValidatedProps | None, news: ValidatedProps) -> Iterator[Problem]:
+    """Yield a problem for each secret patch that no earlier update has had."""
+    if olds and not olds.node_profiles:
+        # The release that wrote this state recorded no patches, so none is known to be new.
+        return
+    recorded = {patch.text for profile in _profiles(olds) for patch in profile.patches}
+    for patch in (one for profile in _profiles(news) for one in profile.patches):
+        if (patch.is_secret or patch.has_secret_values) and patch.text not in recorded:
+            yield Problem(
+                patch.setting,
+                SECRET_TEXT,
+                "is new or changed, and talosctl has to validate it first, because Pulumi's Talos "
+                "provider prints the values of an invalid patch",
+                f"install talosctl {talosctl_for(news.talos_version)} ({TALOSCTL_PAGE})",
+            )
+
+
+def decoding_error(machine_type: str, contract: str, patches: Sequence[str]) -> str | None:
+    """Return talosctl's error, which may quote secrets, if it cannot apply patches to a config."""
+    with Talosctl("") as talosctl:
+        try:
+            _Validator(talosctl, contract).generated(patches, is_worker=machine_type == "worker")
+        except TalosError as error:
+            if not error.output:
+                raise
+            return "\n".join(_parsed(error.output)) or "talosctl gives no reason"
+    return None
 
 
 def _is_due(olds: ValidatedProps | None, news: ValidatedProps) -> bool:
@@ -336,31 +380,35 @@ class _Validator:
 
         The messages may quote secrets.
         """
-        role = "worker" if profile.is_worker else "control-plane"
+        try:
+            texts = [patch.text for patch in profile.patches]
+            with self._talosctl.file(self.generated(texts, is_worker=profile.is_worker)) as config:
+                self._talosctl.offline("validate", "--mode=cloud", f"--config={config}")
+        except TalosError as error:
+            if not error.output:
+                raise
+            return _parsed(error.output) or ["talosctl gives no reason"]
+        return []
+
+    def generated(self, patches: Sequence[str], *, is_worker: bool) -> str:
+        role = "worker" if is_worker else "control-plane"
         with ExitStack() as files:
 
             def file(text: str) -> str:
                 return str(files.enter_context(self._talosctl.file(text)))
 
-            try:
-                config = self._talosctl.offline(
-                    *("gen", "config", "preview", "https://preview:6443", "--output=-"),
-                    f"--output-types={role.replace('-', '')}",
-                    f"--talos-version={self._contract}",
-                    # Any Kubernetes version works: it only sets image tags, which talosctl does not
-                    # validate.
-                    f"--kubernetes-version={DEFAULT_KUBERNETES_VERSION}",
-                    f"--with-secrets={file(self._secrets)}",
-                    "--with-docs=false",
-                    "--with-examples=false",
-                    *(f"--config-patch-{role}=@{file(patch.text)}" for patch in profile.patches),
-                )
-                self._talosctl.offline("validate", "--mode=cloud", f"--config={file(config)}")
-            except TalosError as error:
-                if not error.output:
-                    raise
-                return _parsed(error.output) or ["talosctl gives no reason"]
-        return []
+            return self._talosctl.offline(
+                *("gen", "config", "preview", "https://preview:6443", "--output=-"),
+                f"--output-types={role.replace('-', '')}",
+                f"--talos-version={self._contract}",
+                # Any Kubernetes version works: it only sets image tags, which talosctl does not
+                # validate.
+                f"--kubernetes-version={DEFAULT_KUBERNETES_VERSION}",
+                f"--with-secrets={file(self._secrets)}",
+                "--with-docs=false",
+                "--with-examples=false",
+                *(f"--config-patch-{role}=@{file(patch)}" for patch in patches),
+            )
 
 
 def _parsed(output: str) -> list[str]:

@@ -5,7 +5,7 @@ to the node.
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from oxide_components.engine.progress import stop_if_interrupted
 from oxide_components.errors import without_values
@@ -18,6 +18,8 @@ _PROBE_TIMEOUT = 8.0
 _NEEDS_REBOOT = re.compile(r"can't be applied in immediate mode|requires a reboot")
 _TAG = re.compile(r"Tag:\s+(\S+)")
 _REFUSED = re.compile(r"^error applying (new )?configuration: ")
+_PUBLIC_IMAGE = re.compile(r"(ghcr\.io/siderolabs|registry\.k8s\.io)/[\w/-]+:[\w.-]+$")
+_LIKE_A_VALUE = re.compile(r'"([^"]*)"|([^\s"]*[\d/=@_][^\s"]*)')
 _LOST = re.compile(
     r"Unavailable|DeadlineExceeded|Canceled|EOF|no answer within|connection (reset|closed)"
 )
@@ -29,20 +31,17 @@ class Service:
 
     state: str
     event: str
-    """The service's most recent event."""
+    """The service's most recent event. It may quote the machine config: see `TalosNode.service`."""
+    is_given_up: bool
+    """
+    Whether the service failed before it could start, for example because its image could not be
+    pulled for two minutes. Talos does not retry such a service.
+    """
 
     @property
     def is_running(self) -> bool:
         """Whether the service is running. It may still be unhealthy."""
         return self.state == "Running"
-
-    @property
-    def is_given_up(self) -> bool:
-        """
-        Whether the service failed before it could start, for example because its image could not be
-        pulled for two minutes. Talos does not retry such a service.
-        """
-        return self.state == "Failed" and "run pre stage" in self.event
 
     def __str__(self) -> str:
         return f"{self.state}: {self.event}" if self.event else self.state
@@ -59,7 +58,8 @@ def service_of(answer: str) -> Service:
         raise TalosError("talosctl service: the output has no state")
     # The newest event comes first: `[Failed]: Failed to run pre stage: ... (5s ago)`.
     event = values.get("EVENTS", "").partition("]: ")[2].rpartition(" (")[0]
-    return Service(state=values["STATE"], event=event)
+    is_given_up = values["STATE"] == "Failed" and "run pre stage" in event
+    return Service(state=values["STATE"], event=event, is_given_up=is_given_up)
 
 
 class TalosNode:
@@ -119,7 +119,16 @@ class TalosNode:
         return True
 
     def service(self, name: str) -> Service:
-        return service_of(self.ask("service", name))
+        """Return a service's state, with an event that is safe to show if it is not running."""
+        found = service_of(self.ask("service", name))
+        if found.is_running:
+            return replace(found, event="")
+        try:
+            values = go_yaml.values(self.config())
+        except TalosError:
+            values = [quoted or word for quoted, word in _LIKE_A_VALUE.findall(found.event)]
+        hidden = [one for one in values if not _PUBLIC_IMAGE.match(one)]
+        return replace(found, event=without_values(found.event, hidden))
 
     def boot_id(self) -> str:
         """

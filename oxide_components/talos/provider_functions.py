@@ -13,11 +13,19 @@ from typing import Any
 import pulumi
 from pulumiverse_talos import client, machine
 
-from oxide_components.engine.component import computed, with_explanation, without_skipped
+from oxide_components.engine.component import (
+    computed,
+    with_explanation,
+    with_run_error,
+    without_skipped,
+)
 from oxide_components.engine.dependencies import without_dependencies
+from oxide_components.errors import OxideError
 from oxide_components.formats.newer_documents import split_patches, with_documents
+from oxide_components.formats.secret_patches import talos_reason
 
 from .keyring import rotation_patches, without_rotation
+from .secret_patch_gate import check_of, secret_patch_error
 
 MachineSecrets = Mapping[str, Any]
 """The Talos machine secrets, in the format in which the `TalosSecrets` component outputs them."""
@@ -43,11 +51,22 @@ def machine_configuration(
     known: list[str] = []
     newer: list[str] = []
 
-    def for_provider(texts: Sequence[str], secrets: MachineSecrets) -> Sequence[str]:
+    what = f"Talos refuses the machine config of a {machine_type} node"
+    fix = "correct talos.patches or the pool's configPatches"
+
+    @with_run_error
+    def for_provider(
+        texts: Sequence[str], are_secret: bool, secrets: MachineSecrets, contract: str, _check: Any
+    ) -> Sequence[str]:
+        if error := secret_patch_error(machine_type, contract, texts, are_secret=are_secret):
+            raise OxideError(f"{what}: {talos_reason(error, texts)[:400]}; {fix}")
         known[:] = texts
         older, newer[:] = split_patches(texts)
         return [*older, *rotation_patches(secrets, is_worker=machine_type == "worker")]
 
+    are_secret: pulumi.Input[bool] = False
+    if isinstance(patches, pulumi.Output):
+        are_secret = pulumi.Output.from_input(patches.is_secret())
     generated = machine.get_configuration_output(
         cluster_name=cluster_name,
         cluster_endpoint=cluster_endpoint,
@@ -55,18 +74,15 @@ def machine_configuration(
         machine_secrets=computed(_for_functions, machine_secrets),
         talos_version=config_contract,
         kubernetes_version=kubernetes_version,
-        config_patches=computed(for_provider, patches, machine_secrets),
+        config_patches=computed(
+            for_provider, patches, are_secret, machine_secrets, config_contract, check_of(parent)
+        ),
         # Omit comments, because Hetzner limits user_data to 32 KiB.
         docs=False,
         examples=False,
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )
-    result = with_explanation(
-        generated,
-        f"Talos refuses the machine config of a {machine_type} node",
-        "correct talos.patches or the pool's configPatches",
-        known,
-    )
+    result = with_explanation(generated, what, fix, known)
     config = result.apply(lambda one: with_documents(one.machine_configuration, newer))
     return pulumi.Output.secret(config)
 

@@ -95,6 +95,33 @@ def test_a_kubelet_that_waits_gives_its_event(talos: Answers) -> None:
     assert obstacle == "kubelet is not running on demo-cp-1 (Waiting: Waiting for time sync)"
 
 
+IMAGE = "ghcr.io/siderolabs/kubelet:v1.36.8"
+QUOTING = {
+    "service kubelet": service_text(
+        f'Failed to run pre stage: failed to pull "{IMAGE}": Head "https://mirror.test/hunter-2/v2"'
+    ),
+    "get machineconfig v1alpha1 -o yaml": (
+        f'spec: \'{{image: "{IMAGE}", mirror: "https://mirror.test/hunter-2", label: stage}}\''
+    ),
+}
+
+
+def test_an_event_is_shown_without_the_values_of_the_config(talos: Answers) -> None:
+    talosctl = talos(QUOTING)
+    obstacle = _obstacle(talosctl, is_control_plane=False)
+
+    assert f'failed to pull "{IMAGE}"' in obstacle
+    assert "hunter" not in obstacle
+    assert TalosNode(talosctl, NODE.name, "10.0.0.11", [NODE]).service("kubelet").is_given_up
+
+
+def test_an_event_is_shown_without_quoted_text_if_the_config_cannot_be_read(talos: Answers) -> None:
+    talosctl = talos({"service kubelet": QUOTING["service kubelet"]})
+    obstacle = _obstacle(talosctl, is_control_plane=False)
+
+    assert obstacle.endswith(f'run pre stage: failed to pull "{IMAGE}": Head [secret])')
+
+
 def test_an_api_server_that_exits_gives_its_error_without_values(talos: Answers) -> None:
     assert _obstacle(talos(CRASHING)) == (
         'kube-apiserver exits on demo-cp-1: "command failed" '

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from oxide_components.facts.firewall_rules import Rule
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
-from oxide_components.formats.secret_patches import SecretPatch
+from oxide_components.formats.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.settings.cilium_values import merge
 
 from .cilium_conflicts import Agent
@@ -38,6 +38,8 @@ class Patch:
     Whether the patch is a secret that the user wrote as a string and not as a mapping. Messages
     cannot show such a patch, but they can cite its line numbers.
     """
+    has_secret_values: bool = False
+    """Whether the patch is a mapping with plain keys, in which some values may be secrets."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -85,6 +87,7 @@ def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -
             text=str(text),
             is_secret=secret or isinstance(text, SecretPatch),
             has_lines=isinstance(text, SecretPatch) and text.has_lines,
+            has_secret_values=type(text) is PatchWithSecrets,
         )
         for index, text in enumerate(texts)
     ]

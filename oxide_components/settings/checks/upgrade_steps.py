@@ -174,11 +174,16 @@ def talosctl_problem(client: str, wanted: str) -> str | None:
     needed = max(version_of(wanted, "v").series, MINIMUM_TALOSCTL)
     if Minor(int(match[1]), int(match[2])) >= needed:
         return None
-    known = TALOS_RELEASES.get(needed)
     return (
-        f"talosctl {client} is older than {needed}; install talosctl "
-        f"{f'v{known}' if known else wanted} ({TALOSCTL_PAGE}) and run `pulumi up` again"
+        f"talosctl {client} is older than {needed}; install talosctl {talosctl_for(wanted)} "
+        f"({TALOSCTL_PAGE}) and run `pulumi up` again"
     )
+
+
+def talosctl_for(talos_version: str) -> str:
+    """Return the talosctl version to install for a cluster with this Talos version."""
+    known = TALOS_RELEASES.get(max(version_of(talos_version, "v").series, MINIMUM_TALOSCTL))
+    return f"v{known}" if known else talos_version
 
 
 def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) -> bool:

@@ -17,7 +17,7 @@ from oxide_components.errors import (
     show,
 )
 from oxide_components.formats.go_yaml import MAX_KEYS
-from oxide_components.formats.secret_patches import SecretPatch
+from oxide_components.formats.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.formats.split_keys import split_key
 from oxide_components.settings.schema import declaration as note
@@ -170,6 +170,8 @@ class Reader(Report):
             entry = path if path.endswith("]") else f"{path}[0]"
             patch = SecretPatch.at(entry, patch, has_lines=isinstance(value, str))
             self.secret_patches.append(patch)
+        elif self.is_secret(path):
+            patch = PatchWithSecrets(patch)
         self.add_all(changed_numbers(path, value, self.file))
         return patch
 

@@ -1,0 +1,56 @@
+"""
+Keep invalid secret patches away from Pulumi's Talos provider.
+
+The provider logs its errors to Pulumi's output before Oxide can redact them, and they quote the
+patch. `config_validation` rejects such a patch, but a run with `--target` skips that check. Each
+run therefore also decodes the secret patches with talosctl, if it is installed.
+"""
+
+from collections.abc import Sequence
+from weakref import WeakKeyDictionary
+
+import pulumi
+
+from oxide_components.engine.dependencies import without_dependencies
+from oxide_components.facts.versions import PROVIDER_CONTRACT
+from oxide_components.formats.newer_documents import split_patches
+from oxide_components.formats.secret_patches import PatchWithSecrets
+
+from .config_validation import decoding_error
+from .talosctl import client_problem
+
+_checks: WeakKeyDictionary[pulumi.Resource, pulumi.Output[str]] = WeakKeyDictionary()
+_errors: dict[tuple[str, ...], str | None] = {}
+
+
+def generate_after(component: pulumi.Resource, check: pulumi.Resource) -> None:
+    """Generate the machine configs of a component only after Pulumi has checked a resource."""
+    # The URN is known in the first preview, so the configs are too.
+    _checks[component] = without_dependencies(check.urn)
+
+
+def check_of(component: pulumi.Resource) -> pulumi.Output[str] | None:
+    """Return the output that the machine configs of a component have to wait for, if any."""
+    return _checks.get(component)
+
+
+def secret_patch_error(
+    machine_type: str, contract: str, patches: Sequence[str], *, are_secret: bool
+) -> str | None:
+    """
+    Return the error that the provider would log about patches with secrets. It may quote them.
+
+    `are_secret` marks all patches as secret except the first, which is Oxide's own.
+    """
+    secret = [
+        patch
+        for index, patch in enumerate(patches)
+        if isinstance(patch, PatchWithSecrets) or (are_secret and index > 0)
+    ]
+    if not secret or client_problem(f"v{PROVIDER_CONTRACT}.0"):
+        return None
+    # Oxide's own patch differs from node to node, but one node of a pool is enough.
+    key = machine_type, *secret
+    if key not in _errors:
+        _errors[key] = decoding_error(machine_type, contract, split_patches(patches)[0])
+    return _errors[key]
