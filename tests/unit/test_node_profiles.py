@@ -54,6 +54,7 @@ def create(path: str) -> dict[str, Any]:
 
 
 BLOCK = document("NetworkDefaultActionConfig", ingress="block")
+BASELINE = {"name": "PodSecurity", "configuration": {"defaults": {"enforce": "baseline"}}}
 WEB = ("tcp 443", "tcp 53", "udp 53")
 TIME_SERVERS = {"machine": {"time": {"servers": ["ntp1.hetzner.de"]}}}
 MOUNT = {"cluster": {"apiServer": {"extraVolumes": [{"hostPath": "/var/a", "mountPath": "/a"}]}}}
@@ -183,6 +184,7 @@ def test_a_risky_setting_gets_one_warning(settings: dict[str, Any], text: str) -
         patches(
             {"cluster": {"apiServer": {"admissionControl": {"$patch": "delete"}}}},
             exempt(namespaces=["kube-system"]),
+            {"cluster": {"apiServer": {"admissionControl": [BASELINE]}}},
         ),
         patches(create("/var/etc/a"), create("/etc/cri/conf.d/20-customization.part")),
         patches(volume("LOG")),

@@ -7,7 +7,6 @@ them. The rules come from siderolabs/talos: pkg/machinery/config/merge, and the 
 services in internal/app/machined.
 """
 
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from posixpath import dirname
@@ -56,7 +55,7 @@ class Document:
 
 
 _DELETE: Final = {"$patch": "delete"}
-_ADMISSION: Final = "cluster.apiServer.admissionControl"
+ADMISSION: Final = "cluster.apiServer.admissionControl"
 _EXEMPT_BY_DEFAULT: Final = {"namespaces": ("kube-system",), "usernames": (), "runtimeClasses": ()}
 
 _UNIQUE: Final = {
@@ -111,15 +110,8 @@ The names of the Talos volumes that are directories on the EPHEMERAL partition b
 `VolumeConfig` document with `provisioning` turns such a volume into a partition of its own.
 """
 
-_HETZNER_VOLUME: Final = "/dev/disk/by-id/scsi-0HC_Volume_"
+HETZNER_VOLUME: Final = "/dev/disk/by-id/scsi-0HC_Volume_"
 _USER_VOLUME: Final = "use a UserVolumeConfig document (docs/talos.md)"
-
-_CLAIMS_DISKS: Final = ("LVMVolumeGroupConfig", "RAIDArrayConfig")
-"""
-The document kinds that add every disk which matches their selector to an LVM volume group or a RAID
-array, including disks that are attached later.
-"""
-_SAFE_SELECTOR: Final = re.compile(rf"{_HETZNER_VOLUME}[0-9]|partition_label")
 
 _SETTING_OF: Final = {
     "SecurityProfileConfig": "talos.workloadIsolation",
@@ -157,7 +149,6 @@ def startup_problems(
     for document in config:
         if document.kind == "VolumeConfig" and document.at("name") in DIRECTORY_VOLUMES:
             yield from _volume_problems(document, talos, is_worker=is_worker)
-        yield from _selector_problems(document)
         yield from _version_problems(document, talos)
 
 
@@ -174,15 +165,7 @@ def _version_problems(document: Document, talos: Minor | None) -> Iterator[Probl
         yield Problem(setting, "true", reason, "disable it", (setting, "false"))
 
 
-def _selector_problems(document: Document) -> Iterator[Problem]:
-    selector = document.at(path := "provisioning.volumeSelector.match")
-    if document.kind in _CLAIMS_DISKS and selector and not _SAFE_SELECTOR.search(str(selector)):
-        reason = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
-        fix = f"select each disk by its id: '{_HETZNER_VOLUME}ID' in disk.symlinks"
-        yield document.problem(f"{document.kind}.{path}", selector, reason, fix, WARNING)
-
-
-def _deletes(document: Document, path: str) -> bool:
+def deletes(document: Document, path: str) -> bool:
     """Whether a document deletes the value at a path, or a mapping above it."""
     parts = path.split(".")
     return any(document.at(".".join(parts[: end + 1])) == _DELETE for end in range(len(parts)))
@@ -195,7 +178,7 @@ def _duplicates(main: Sequence[Document], path: str) -> Iterator[Problem]:
         entries = [entry for entry in document.entries(path) if isinstance(entry, Mapping)]
         # After a deletion, forget all items seen so far. A patch may select the item to delete by a
         # key that is not in `keys`, so it is unknown which item is gone.
-        if _deletes(document, path) or any("$patch" in entry for entry in entries):
+        if deletes(document, path) or any("$patch" in entry for entry in entries):
             seen.clear()
         for entry in (entry for entry in entries if "$patch" not in entry):
             name = ":".join(str(entry.get(key)) for key in keys)
@@ -217,15 +200,15 @@ def _repeated_exemptions(main: Sequence[Document], key: str) -> Iterator[Problem
     for document in main:
         plugins = [
             Document(document.patch, plugin)
-            for plugin in document.entries(_ADMISSION)
+            for plugin in document.entries(ADMISSION)
             if value_at(plugin, "name") == "PodSecurity"
         ]
-        is_reset = any("$patch" in one.content or _deletes(one, inner) for one in plugins)
-        if is_reset or _deletes(document, _ADMISSION):
+        is_reset = any("$patch" in one.content or deletes(one, inner) for one in plugins)
+        if is_reset or deletes(document, ADMISSION):
             seen.clear()
         for name in (str(name) for plugin in plugins for name in plugin.entries(inner)):
             if name in seen:
-                path = f"{_ADMISSION}.{inner}"
+                path = f"{ADMISSION}.{inner}"
                 yield document.problem(path, name, reason, "remove it from the list")
             seen.add(name)
 
@@ -256,7 +239,7 @@ def _boot_problems(document: Document) -> Iterator[Problem]:
         device = value_at(disk, "device")
         if not isinstance(device, str) or "$patch" in disk:
             continue
-        if device.startswith(_HETZNER_VOLUME):
+        if device.startswith(HETZNER_VOLUME):
             reason = "stops the boot of every node that does not have this volume attached"
             yield document.problem("machine.disks", device, reason, _USER_VOLUME, WARNING)
         else:

@@ -1,0 +1,156 @@
+"""Warns about patches that Talos accepts, but that endanger data or remove a protection."""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from oxide_components.errors import WARNING, Problem
+from oxide_components.facts.versions import DEFAULT_TALOS_VERSION, Version
+from oxide_components.formats.paths import value_at
+
+from .combined_patches import ADMISSION, HETZNER_VOLUME, Document, deletes
+
+_ADDED_VOLUMES: Final = ("UserVolumeConfig", "RawVolumeConfig", "SwapVolumeConfig")
+_DISK: Final = "provisioning.diskSelector.match"
+_MEMBERS: Final = "provisioning.volumeSelector.match"
+_SELECTORS: Final = {
+    **dict.fromkeys((*_ADDED_VOLUMES, "VolumeConfig"), _DISK),
+    **dict.fromkeys(("LVMVolumeGroupConfig", "RAIDArrayConfig"), _MEMBERS),
+}
+"""The kinds that write to a disk which matches a selector, even one that is attached later."""
+
+_NEGATION: Final = re.compile(r"![\s(]*system_disk|system_disk\s*(==\s*false|!=\s*true)")
+_SYSTEM_DISK: Final = re.compile(r"""system_disk|==\s*['"]/dev/sda['"]""")
+_NAMED_DISK: Final = re.compile(rf"{HETZNER_VOLUME}[0-9]|partition_label|disk\.(serial|wwid)\s*==")
+
+_ISOLATION_FIXED: Final = Version(1, 14, 2)
+"""The first release after the fix of siderolabs/talos#14374. The source of 1.14.1 lacks the fix."""
+
+
+def patch_warnings(
+    config: Sequence[Document], talos: Version | None, *, is_worker: bool
+) -> Iterator[Problem]:
+    """Yield the warnings for the documents of all patches of a node, in order."""
+    objects = _by_object(config)
+    for documents in objects.values():
+        yield from _volume_warnings(documents, objects.get(("VolumeConfig", "EPHEMERAL"), []))
+    yield from _isolation_warning(objects.get(("SecurityProfileConfig", ""), []), talos)
+    if not is_worker:
+        main = [document for document in config if document.kind is None]
+        yield from _pod_security_warnings(main)
+        yield from _dns_warnings(main, objects.get(("KubeCoreDNSConfig", ""), []))
+
+
+def _by_object(config: Sequence[Document]) -> dict[tuple[str, str], list[Document]]:
+    """Group the documents that Talos merges, by kind and name. Deleted ones are left out."""
+    found: dict[tuple[str, str], list[Document]] = {}
+    for document in (one for one in config if one.kind is not None):
+        key = str(document.kind), str(document.at("name") or "")
+        if document.content.get("$patch") == "delete":
+            found.pop(key, None)
+        else:
+            found.setdefault(key, []).append(document)
+    return found
+
+
+def _last(documents: Sequence[Document], path: str) -> tuple[Document | None, Any]:
+    """Return the last document that sets or deletes a path, and the value that results."""
+    for document in reversed(documents):
+        if deletes(document, path):
+            return document, None
+        if (value := document.at(path)) is not None:
+            return document, value
+    return None, None
+
+
+def _volume_warnings(
+    volume: Sequence[Document], ephemeral: Sequence[Document]
+) -> Iterator[Problem]:
+    kind = str(volume[0].kind)
+    if kind not in _SELECTORS:
+        return
+    document, selector = _last(volume, _SELECTORS[kind])
+    if not (document and selector):
+        return
+    path = f"{kind}.{_SELECTORS[kind]}"
+    alternatives = _NEGATION.sub("", str(selector)).split("||")
+    if not all(_SYSTEM_DISK.search(one) or _NAMED_DISK.search(one) for one in alternatives):
+        reason = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
+        fix = f"select each disk by its id: '{HETZNER_VOLUME}ID' in disk.symlinks"
+        yield document.problem(path, selector, reason, fix, WARNING)
+    if kind not in _ADDED_VOLUMES:
+        return
+    if all(map(_SYSTEM_DISK.search, alternatives)) and _fills_system_disk(ephemeral):
+        reason = "selects the system disk, which EPHEMERAL fills, so the volume is never created"
+        fix = (
+            "set provisioning.maxSize in a VolumeConfig named EPHEMERAL, which only new servers "
+            "apply, or use a Hetzner volume (docs/talos.md)"
+        )
+        yield document.problem(path, selector, reason, fix, WARNING)
+    if _last(ephemeral, "encryption")[1] and not _last(volume, "encryption")[1]:
+        reason = "is not encrypted: the encryption of the system disk does not cover other volumes"
+        fix = "add `encryption: {provider: luks2, keys: [{slot: 0, nodeID: {}}]}` to a new volume"
+        yield document.problem(kind, document.at("name"), reason, fix, WARNING)
+
+
+def _fills_system_disk(ephemeral: Sequence[Document]) -> bool:
+    _, disk = _last(ephemeral, _DISK)
+    is_elsewhere = disk and not _SYSTEM_DISK.search(_NEGATION.sub("", str(disk)))
+    return not (is_elsewhere or _last(ephemeral, "provisioning.maxSize")[1])
+
+
+def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> Iterator[Problem]:
+    fixed = _ISOLATION_FIXED
+    is_affected = talos and talos.series == fixed.series and talos.numbers < fixed.numbers
+    if is_affected and _last(profile, "workloadIsolation")[1] is True:
+        reason = (
+            "restarts containerd for minutes at each boot with workload isolation, and the node "
+            "is NotReady meanwhile"
+        )
+        correction = "talosVersion", DEFAULT_TALOS_VERSION
+        yield Problem(
+            "talosVersion", f"v{talos}", reason, f"use v{fixed} or newer", correction, WARNING
+        )
+
+
+def _pod_security_warnings(main: Sequence[Document]) -> Iterator[Problem]:
+    reason = (
+        "disables Pod Security, so anyone who can create a pod can take over its node and read "
+        "the secrets in the machine config"
+    )
+    fix = (
+        "remove it, and label the namespaces that need it with "
+        "pod-security.kubernetes.io/enforce=privileged"
+    )
+    path = "cluster.apiServer.extraArgs.disable-admission-plugins"
+    document, plugins = _last(main, path)
+    if document and re.search(r"\bPodSecurity\b", str(plugins)):
+        yield document.problem(path, plugins, reason, fix, WARNING)
+    # Without its configuration, the plugin enforces the level `privileged`.
+    for document, level in list(_enforced_levels(main))[-1:]:
+        if level in (None, "privileged"):
+            yield document.problem(ADMISSION, level or "delete", reason, fix, WARNING)
+
+
+def _enforced_levels(main: Sequence[Document]) -> Iterator[tuple[Document, Any]]:
+    """Yield each document that sets Pod Security's default level, with None if it deletes it."""
+    for document in main:
+        if deletes(document, ADMISSION):
+            yield document, None
+        for plugin in document.entries(ADMISSION):
+            if value_at(plugin, "name") == "PodSecurity":
+                is_set, level = _last(
+                    [Document(document.patch, plugin)], "configuration.defaults.enforce"
+                )
+                if is_set or "$patch" in plugin:
+                    yield document, level
+
+
+def _dns_warnings(main: Sequence[Document], own: Sequence[Document]) -> Iterator[Problem]:
+    reason = "disables CoreDNS, and Oxide installs no other DNS server, so pods resolve no names"
+    fix = "remove it, unless you install a cluster DNS server yourself"
+    for documents, path, off in ((main, "cluster.coreDNS.disabled", True), (own, "enabled", False)):
+        document, value = _last(documents, path)
+        if document and value is off:
+            name = f"{document.kind}.{path}" if document.kind else path
+            yield document.problem(name, value, reason, fix, WARNING)
