@@ -35,24 +35,24 @@ def addon_problems(settings: Settings) -> Iterator[Problem]:
     for addon in settings_of(Addons):
         if isinstance(chart := settings.addons.given(addon.name), Chart):
             yield from _source_problems(f"addons.{addon.key}", chart)
-            yield from _value_problems(f"addons.{addon.key}.values", chart)
+            yield from _value_problems(f"addons.{addon.key}.values", chart, settings)
 
 
 @check
 def _cilium_problems(settings: Settings) -> Iterator[Problem]:
     cilium = settings.cilium
     yield from _source_problems("cilium", cilium)
-    yield from _value_problems("cilium.values", cilium)
+    yield from _value_problems("cilium.values", cilium, settings)
     yield from _manifest_problems(cilium.gateway_api_manifest or "")
     for found in contradictions(cilium.values, cilium):
         yield replace(found, setting=f"cilium.values.{found.setting}")
 
 
 @check
-def _value_problems(path: str, chart: Chart) -> Iterator[Problem]:
+def _value_problems(path: str, chart: Chart, settings: Settings) -> Iterator[Problem]:
     for found in split_keys(path, chart.values):
         yield replace(found, level=ONLY_NEW)
-    for found in user_weaknesses(type(chart).chart, chart.values):
+    for found in user_weaknesses(type(chart).chart, chart.values, settings):
         yield replace(found, setting=f"{path}.{found.setting}", level=ONLY_NEW)
 
 

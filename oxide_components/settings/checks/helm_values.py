@@ -14,9 +14,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from oxide_components.errors import ONLY_NEW, WARNING, Problem, show
 from oxide_components.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.facts.naming import LABEL_CLUSTER
+from oxide_components.facts.ports import KUBEPRISM_HOST
 from oxide_components.formats.paths import as_text, find, value_at
 from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.schema.charts import CiliumModes
+from oxide_components.settings.schema.invalid_values import known
 
 from .cilium_conflicts import agent_options, doubtful_values, startup_conflicts
 
@@ -36,8 +38,8 @@ def _is(*texts: object) -> Callable[[Any], bool]:
     return lambda value: as_text(value) in map(as_text, texts)
 
 
-def _is_not(text: object) -> Callable[[Any], bool]:
-    return lambda value: as_text(value) != as_text(text)
+def _is_not(*texts: object) -> Callable[[Any], bool]:
+    return lambda value: as_text(value) not in map(as_text, texts)
 
 
 _METADATA: Final = "reach Hetzner's metadata service and read the secrets in the machine configs"
@@ -161,20 +163,20 @@ Tests for Helm values that disable a safeguard or break a feature, by release na
 Each release has the name of its official chart.
 """
 
-_OWNED: Final = {
+_OWNED: Final[Mapping[str, tuple[str, str, Callable[["Settings"], object]]]] = {
     "hcloud-cloud-controller-manager": (
         "env.HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE",
         "is set by Oxide from network.workerSubnet, so that a destroy can find the load "
         "balancers in that subnet",
+        lambda settings: {"value": str(settings.network.worker_subnet)},
     ),
     "hcloud-csi": (
         f"controller.volumeExtraLabels.{LABEL_CLUSTER}",
         "is set by Oxide from clusterName, so that a destroy can find the volumes",
+        lambda settings: settings.cluster_name,
     ),
 }
-"""
-Maps the name of a Helm release to the path of a value that only Oxide may set, and to the reason.
-"""
+"""The path of a value that Oxide sets, the reason and Oxide's value, by Helm release."""
 
 
 def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Problem]:
@@ -251,7 +253,8 @@ def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
         value = value_at(own, path)
         # Where Oxide's value is false, reject only true. Helm also treats other values, such as 0,
         # as false.
-        differs = _is(True) if value is False else _is_not(value)
+        same = (value, "127.0.0.1") if value == KUBEPRISM_HOST else (value,)
+        differs = _is(True) if value is False else _is_not(*same)
         yield path, _Harm(differs, reason.format(value))
     for key, paths in _DECIDED.items():
         reason = f"contradicts cilium.{key}, which also configures the feature's prerequisites"
@@ -259,14 +262,18 @@ def _locked(modes: CiliumModes) -> Iterator[tuple[str, _Harm]]:
         yield from ((path, _Harm(_is_not(value_at(own, path)), reason, fix)) for path in paths)
 
 
-def user_weaknesses(release: str, values: Mapping[str, Any]) -> Iterator[Problem]:
+def user_weaknesses(
+    release: str, values: Mapping[str, Any], settings: "Settings"
+) -> Iterator[Problem]:
     """
     Yield problems for the user's values of a Helm release that disable a safeguard, such as network
-    policies, or that only Oxide may set.
+    policies, or that differ from a value that Oxide must set.
     """
-    path, reason = _OWNED.get(release, ("", ""))
-    if path and (found := find(values, path)) and found[0] == path:
-        yield Problem(path, show(found[1]), reason)
+    if release in _OWNED:
+        path, reason, own = _OWNED[release]
+        at, value = find(values, path) or ("", None)
+        if at == path and value != known(lambda: own(settings)):
+            yield Problem(path, show(value), reason)
     yield from _undone_protections(release, values)
 
 

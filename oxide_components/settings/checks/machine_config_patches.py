@@ -20,6 +20,7 @@ from typing import Any, Final
 from oxide_components.errors import ONLY_NEW, SECRET_TEXT, Problem, set_command, show
 from oxide_components.facts import kubernetes_labels as syntax
 from oxide_components.facts.naming import POOL_NODE_LABEL, api_hostname
+from oxide_components.facts.ports import KUBEPRISM_PORT
 from oxide_components.formats import go_yaml
 from oxide_components.formats.patch_text import doubts, flaw
 from oxide_components.formats.paths import as_text
@@ -83,6 +84,13 @@ OWNED_PATHS: Final = {
 The machine config paths that Oxide manages and that patches must not change, each with the reason
 and the fix for the error message.
 """
+
+_IN_EVERY_CLUSTER: Final = {
+    "cluster.network.cni": {"name": "none"},
+    "cluster.proxy": {"disabled": True},
+    "machine.features.kubePrism": {"enabled": True, "port": KUBEPRISM_PORT},
+}
+"""Oxide's values at some of the `OWNED_PATHS`. A patch may repeat them, as Talos' guides do."""
 
 SECRET_PATHS: Final = (
     "machine.token",
@@ -154,12 +162,18 @@ _NO_EQUIVALENT: Final = ("has no equivalent in the config format that Oxide gene
 
 
 def user_patch_problems(
-    path: str, patches: Sequence[str], cluster_name: str, *, worker: bool = True
+    path: str,
+    patches: Sequence[str],
+    cluster_name: str,
+    *,
+    worker: bool = True,
+    own: Mapping[str, Any] | None = None,
 ) -> Iterator[Problem]:
     """
     Yield the problems of the patches in the list setting at `path`.
 
-    `worker` is whether the patches are applied to workers.
+    `worker` is whether the patches are applied to workers. `own` has Oxide's values for these nodes
+    at further `OWNED_PATHS`, which a patch may repeat.
     """
     for index, patch in enumerate(patches):
         entry = f"{path}[{index}]"
@@ -170,7 +184,7 @@ def user_patch_problems(
             yield Problem(
                 entry, show(patch), "names a file, but Oxide does not read patches from files", fix
             )
-        elif rejected := patch_problems(patch, cluster_name, worker=worker):
+        elif rejected := patch_problems(patch, cluster_name, worker=worker, own=own):
             for problem in rejected:
                 yield replace(problem, setting=f"{entry} {problem.setting}".rstrip())
         else:
@@ -188,14 +202,17 @@ def documents(patch: str) -> list[Mapping[str, Any]]:
     return []
 
 
-def patch_problems(patch: str, cluster_name: str, *, worker: bool = True) -> list[Problem]:
+def patch_problems(
+    patch: str, cluster_name: str, *, worker: bool = True, own: Mapping[str, Any] | None = None
+) -> list[Problem]:
     """Return the problems of a patch that are errors in both new and existing clusters."""
     if syntax_error := flaw(patch):
         return [Problem("", *syntax_error)]
     parsed = [document for document in go_yaml.load_all(patch) if document is not None]
     if not parsed:
         return [Problem("", show(patch), "is empty")]
-    problems = [one for document in parsed for one in _document_problems(document, cluster_name)]
+    own = {**_IN_EVERY_CLUSTER, **(own or {})}
+    problems = [one for each in parsed for one in _document_problems(each, cluster_name, own)]
     mappings = [document for document in parsed if isinstance(document, dict)]
     return [*problems, *_conflict_problems(mappings, worker=worker)]
 
@@ -208,7 +225,9 @@ def max_pods(patch: str) -> Iterator[tuple[str, int]]:
                 yield path, int(value)
 
 
-def _document_problems(document: object, cluster_name: str) -> Iterator[Problem]:
+def _document_problems(
+    document: object, cluster_name: str, own: Mapping[str, Any]
+) -> Iterator[Problem]:
     part = "the part of the config to change, as a mapping"
     if isinstance(document, list):
         reason = "is a JSON patch, which Talos rejects for configs with several documents"
@@ -218,7 +237,7 @@ def _document_problems(document: object, cluster_name: str) -> Iterator[Problem]
     elif "kind" in document or "apiVersion" in document:
         yield from _kind_problems(document, cluster_name)
     else:
-        yield from _main_document_problems(document)
+        yield from _main_document_problems(document, own)
 
 
 def _kind_problems(document: Mapping[str, Any], cluster_name: str) -> Iterator[Problem]:
@@ -237,18 +256,27 @@ def _kind_problems(document: Mapping[str, Any], cluster_name: str) -> Iterator[P
         yield Problem(f"{kind} {name}", "delete", "would remove a link that every node needs")
 
 
-def _main_document_problems(document: Mapping[str, Any]) -> Iterator[Problem]:
+def _main_document_problems(
+    document: Mapping[str, Any], own: Mapping[str, Any]
+) -> Iterator[Problem]:
     for key in (key for key in document if key not in (*_SECTIONS, "$patch")):
         nearest = difflib.get_close_matches(str(key), _SECTIONS, n=1)
         fix = f"did you mean {nearest[0]}?" if nearest else "patch machine or cluster"
         yield Problem(str(key), "the key", "is not a section of a machine config", fix)
     for path, value in _touched(document, OWNED_PATHS):
-        yield Problem(path, show(value), *OWNED_PATHS[path])
+        if path not in own or not _repeats(value, own[path]):
+            yield Problem(path, show(value), *OWNED_PATHS[path])
     for path, _ in _touched(document, SECRET_PATHS):
         yield Problem(path, SECRET_TEXT, "is one of the cluster's secrets, which Oxide manages")
     for path, value in _touched(document, ["machine.features.hostDNS.forwardKubeDNSToHost"]):
         if value is not False:
             yield Problem(path, show(value), "breaks CoreDNS behind Cilium's masquerading")
+
+
+def _repeats(value: Any, own: Any) -> bool:
+    if isinstance(value, Mapping) and isinstance(own, Mapping):
+        return all(key in own and _repeats(one, own[key]) for key, one in value.items())
+    return as_text(value) == as_text(own)
 
 
 def _conflict_problems(patch: Sequence[Mapping[str, Any]], *, worker: bool) -> Iterator[Problem]:
@@ -298,7 +326,7 @@ def _translation_problems(
         return [Problem("", value, *_UNTRANSLATABLE.get(kind, _NO_EQUIVALENT))]
     if "kind" in part:
         return []
-    return [*_main_document_problems(part), *_ineffective_in_patch(part, worker=worker)]
+    return [*_main_document_problems(part, {}), *_ineffective_in_patch(part, worker=worker)]
 
 
 def ineffective_patch(patch: str, *, worker: bool) -> Iterator[Problem]:

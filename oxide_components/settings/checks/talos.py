@@ -9,9 +9,11 @@ from oxide_components.facts import hetzner_limits
 from oxide_components.facts.addressing import KUBELET_MAX_PODS
 from oxide_components.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.facts.image_factory import schematic_id, schematic_of
+from oxide_components.facts.naming import api_hostname
+from oxide_components.facts.ports import KUBERNETES_API_PORT
 from oxide_components.formats.newer_documents import newer_parts
 from oxide_components.formats.paths import value_at
-from oxide_components.settings.schema.invalid_values import INVALID, InvalidSettingError
+from oxide_components.settings.schema.invalid_values import INVALID, InvalidSettingError, known
 from oxide_components.settings.schema.settings import Settings
 
 from .machine_config_patches import documents, max_pods, user_patch_problems
@@ -77,7 +79,28 @@ def patch_problems(settings: Settings) -> Iterator[Problem]:
     cluster = str(settings.given("cluster_name"))
     for path, texts in _patches(settings).items():
         is_for_workers = path != "talos.patches.controlPlanes"
-        yield from user_patch_problems(path, texts, cluster, worker=is_for_workers)
+        own = known(lambda: _own_values(settings), {})
+        if path != "talos.patches.all":
+            own["machine.type"] = "worker" if is_for_workers else "controlplane"
+        yield from user_patch_problems(path, texts, cluster, worker=is_for_workers, own=own)
+
+
+def _own_values(settings: Settings) -> dict[str, Any]:
+    """
+    Return the values from the settings that a patch may repeat, by machine config path.
+
+    Images are left out because upgrades change them, and so are the lists to which Talos appends.
+    """
+    endpoint = f"https://{api_hostname(settings.cluster_name)}:{KUBERNETES_API_PORT}"
+    return {
+        "cluster.clusterName": settings.cluster_name,
+        "cluster.controlPlane": {"endpoint": endpoint},
+        "cluster.network.podSubnets": [str(settings.pod_cidr)],
+        "cluster.network.serviceSubnets": [str(settings.service_cidr)],
+        "cluster.controllerManager.extraArgs.node-cidr-mask-size-ipv4": (
+            settings.network.node_cidr_mask_size
+        ),
+    }
 
 
 def encryption_problems(settings: Settings) -> Iterator[Problem]:
