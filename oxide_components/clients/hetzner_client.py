@@ -30,6 +30,12 @@ The 4xx HTTP status codes that are retried. They apply to responses without a He
 such as those from a proxy.
 """
 
+ACTION_TIMEOUT: Final = 900
+"""Seconds to wait for a Hetzner action, such as creating or starting a server."""
+
+_AFTER_GIVING_UP: Final = 120
+"""Seconds after which the wait for an action ends if the user has pressed Ctrl-C."""
+
 _FIRST_PAUSE = 0.5
 _LONGEST_PAUSE = 10.0
 
@@ -84,7 +90,18 @@ def hetzner_client(
         in_all: If true, `timeout` starts now and covers all requests of the client together.
         given_up: A callback that returns true to stop the retries, for example after Ctrl-C.
     """
-    client = Client(token=token, **({"api_endpoint": endpoint} if endpoint else {}))
+
+    def pause_between_polls(retries: int) -> float:
+        if retries >= _AFTER_GIVING_UP and given_up():
+            raise APIException("timeout", "interrupted while waiting for an action", None)
+        return 1.0
+
+    client = Client(
+        token=token,
+        poll_interval=pause_between_polls,
+        poll_max_retries=ACTION_TIMEOUT,
+        **({"api_endpoint": endpoint} if endpoint else {}),
+    )
     # hcloud has no public way to set the retry policy or to wrap the requests of all its clients.
     require("hcloud", client, "_client")
     base = client._client

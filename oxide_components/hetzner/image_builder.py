@@ -6,11 +6,12 @@ its own disk. The snapshot is then taken of that disk.
 """
 
 import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, Final
 
 from hcloud import APIException, Client
+from hcloud.actions import ActionFailedException
 from hcloud.images import BoundImage
 from hcloud.servers import BoundServer
 from hcloud.ssh_keys import BoundSSHKey
@@ -21,6 +22,7 @@ from oxide_components.engine.progress import log_progress, log_warning
 from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
+from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.facts.image_factory import SCHEMATICS, disk_image, schematic_of
 
 from .api import HetznerError, cleaner, client, explained, look
@@ -33,9 +35,8 @@ _SNAPSHOT_TIMEOUT = 1200.0
 
 _OFFERS = 5
 """
-Limits the attempts to create the temporary server that builds a snapshot. Each attempt uses one
-combination of server type and location. Combinations that Hetzner lists as available are tried
-first, then those that it lists as sold out. The limit applies to each of the two groups.
+Limits the combinations of server type and location that are tried for the temporary server. It
+applies separately inside and outside the network zone, and to listed and sold-out offers.
 """
 
 _MIN_MEMORY = 2
@@ -281,30 +282,11 @@ def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
 def _small_server(
     hetzner: Client, source: TalosSource, location: str, key: BoundSSHKey
 ) -> BoundServer:
-    """
-    Create the temporary server that builds the snapshot, powered off, and return it.
+    """Create the temporary server that builds the snapshot, powered off, and return it."""
 
-    The available server type with the smallest disk is used, because a snapshot boots only on
-    servers whose disk is at least as large as the disk that it was taken from.
-    """
-    offers = [
-        (kind, offer)
-        for kind in hetzner.server_types.get_all()
-        if kind.architecture == source.architecture and kind.memory >= _MIN_MEMORY
-        for offer in kind.locations or ()
-        if not offer.deprecation
-    ]
-    listed, unlisted = (
-        sorted(
-            (kind.disk, one.location.name != location, kind.memory, kind.name, one.location.name)
-            for kind, one in offers
-            if (one.available is not False) == is_available
-        )[:_OFFERS]
-        for is_available in (True, False)
-    )
-    for *_, kind_name, location_name in (*listed, *unlisted):
+    def delivered(server_type: str, at: str) -> BoundServer | None:
         try:
-            created = order(hetzner, source.name, kind_name, location_name, source.labels, [key])
+            created = order(hetzner, source.name, server_type, at, source.labels, [key])
         except APIException as error:
             if error.code != LIMIT_EXCEEDED:
                 raise
@@ -313,12 +295,41 @@ def _small_server(
                 f"a few minutes, but the project is at a limit ({error}); request a higher limit "
                 "in Hetzner's console, or set talos.image to your own snapshot"
             ) from None
-        if created and is_delivered(created, source.urn):
-            return created.server
+        return created.server if created and is_delivered(created, source.urn) else None
+
+    for offer in _offers(hetzner, source.architecture, location):
+        try:
+            server = delivered(*offer)
+        except ActionFailedException:
+            # The type is not sold out, so order it once more.
+            server = delivered(*offer)
+        if server:
+            return server
     raise OxideError(
         f"no Talos image for {source.architecture}: Hetzner has no small server of that "
         "architecture right now; try again later, or set talos.image to your own snapshot"
     )
+
+
+def _offers(hetzner: Client, architecture: str, location: str) -> Iterator[tuple[str, str]]:
+    """
+    Yield the server types and locations to try for the builder: first in the network zone of
+    `location`, and there first those that Hetzner lists as available.
+
+    Smaller disks come first, because a snapshot boots only on servers whose disk is at least as
+    large as the disk that it was taken from.
+    """
+    groups: dict[tuple[bool, bool], list[tuple[int, bool, float, str, str]]] = {}
+    for kind in hetzner.server_types.get_all():
+        fits = kind.architecture == architecture and kind.memory >= _MIN_MEMORY
+        for offer in kind.locations or ():
+            if fits and not offer.deprecation:
+                at = offer.location.name
+                group = ZONES.get(at) != ZONES.get(location), offer.available is False
+                rank = kind.disk, at != location, kind.memory, kind.name, at
+                groups.setdefault(group, []).append(rank)
+    for group in sorted(groups):
+        yield from ((name, at) for *_, name, at in sorted(groups[group])[:_OFFERS])
 
 
 def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:

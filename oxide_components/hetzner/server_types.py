@@ -16,9 +16,11 @@ from typing import Final
 
 import pulumi
 from hcloud import APIException
+from hcloud.actions import ActionFailedException
 from hcloud.servers import BoundServer, CreateServerResponse
 from hcloud.ssh_keys import SSHKey
 
+from oxide_components.clients.hetzner_client import ACTION_TIMEOUT
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_progress, log_warning, stop_if_interrupted
 from oxide_components.engine.properties import Properties, record
@@ -30,7 +32,7 @@ from oxide_components.settings.catalogue import catalogue_of
 
 from .api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, cleaner, explained
 from .ownership import with_uid
-from .project import REMOVAL_TIMEOUT, Project
+from .project import Project
 from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
 
 _TRIAL: Final = "trial"
@@ -174,11 +176,7 @@ class _Trial:
                         raise
                     # Reaching a project limit does not show whether the type is in stock, so keep
                     # this type. The creation of the node's real server reports the limit.
-            waiting = [
-                node
-                for node, created in orders.items()
-                if not (created and is_delivered(created, props.urn))
-            ]
+            waiting = [node for node, one in orders.items() if self._is_sold_out(node, one)]
             for node in waiting:
                 left[node].pop(0)
         for node, (kind, *_) in left.items():
@@ -186,6 +184,17 @@ class _Trial:
                 reason = f"{props.server_type} is sold out in {node.location}"
                 log_warning(props.urn, f"{node.name} is ordered as {kind}, because {reason}")
         return {node.name: types[0] for node, types in left.items()}
+
+    def _is_sold_out(self, node: PlannedNode, created: CreateServerResponse | None) -> bool:
+        try:
+            return not (created and is_delivered(created, self._props.urn))
+        except ActionFailedException as error:
+            # Other failures do not show whether the type is in stock, and fallbacks cost more.
+            log_warning(
+                self._props.urn,
+                f"{node.name} gets no fallback type, although its trial server failed: {error}",
+            )
+            return False
 
     def _candidates(self, location: str) -> list[str]:
         props = self._props
@@ -209,6 +218,6 @@ def _delete_trial_servers(props: ServerTypesProps) -> None:
         f"{props.pool}; run the same command again"
     )
     with explained(subject):
-        hetzner = cleaner(props.run.account, REMOVAL_TIMEOUT)
+        hetzner = cleaner(props.run.account, ACTION_TIMEOUT)
         found = hetzner.servers.get_all(label_selector=f"{naming.LABEL_IMAGE}={_TRIAL}")
-        delete_all(filter(props.is_trial, found), REMOVAL_TIMEOUT)
+        delete_all(filter(props.is_trial, found), ACTION_TIMEOUT)

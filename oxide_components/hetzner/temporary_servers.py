@@ -16,15 +16,12 @@ from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, CreateServerResponse, ServerCreatePublicNetwork
 from hcloud.ssh_keys import BoundSSHKey
 
-from oxide_components.clients.hetzner_client import ERRORS, is_permanent
+from oxide_components.clients.hetzner_client import ACTION_TIMEOUT, ERRORS, is_permanent
 from oxide_components.engine.progress import is_interrupted, wait_until
 
 from .api import CLEANUP_GRACE
 
 LIMIT_EXCEEDED: Final = "resource_limit_exceeded"
-
-STEP_TIMEOUT = 120.0
-"""The timeout in seconds for Hetzner to create, start or stop a server."""
 
 _NO_STOCK: Final = ("resource_unavailable", "placement_error")
 
@@ -69,20 +66,22 @@ def order(
 
 def is_delivered(created: CreateServerResponse, urn: str | None) -> bool:
     """
-    Wait until Hetzner has finished creating a server, and return whether it succeeded.
+    Wait until Hetzner has finished creating a server. Return false if its type is sold out.
 
-    If the creation fails, delete the failed server.
+    If the creation fails, delete the server. Raise ActionFailedException unless it was sold out.
     """
     try:
         wait_for_action(created.action, f"the server {created.server.name}", urn)
-    except ActionFailedException:
-        delete_all([created.server], STEP_TIMEOUT)
+    except ActionFailedException as error:
+        delete_all([created.server], ACTION_TIMEOUT)
+        if (error.action.error or {}).get("code") not in _NO_STOCK:
+            raise
         return False
     return True
 
 
 def wait_for_action(
-    action: BoundAction, what: str, urn: str | None, timeout: float = STEP_TIMEOUT
+    action: BoundAction, what: str, urn: str | None, timeout: float = ACTION_TIMEOUT
 ) -> None:
     """
     Wait until a Hetzner action has succeeded, and raise if it fails or times out.

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -14,12 +15,14 @@ from typing import Any
 
 import pytest
 from hcloud import APIException, Client
+from hcloud._client import ClientBase
 from hcloud.images import Image, ImagesClient
 from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components.clients.account import Account
+from oxide_components.clients.hetzner_client import hetzner_client
 from oxide_components.engine import progress
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import image_builder, temporary_servers
@@ -36,6 +39,8 @@ SOURCE: dict[str, Any] = {
     "schematic_id": "a" * 64,
     "extensions": [],
 }
+
+EUROPE = "nbg1,fsn1,hel1"
 
 WANTED: dict[str, Any] = {**SOURCE, "location": "nbg1", "uid": "0123456789ab"}
 
@@ -150,6 +155,79 @@ def test_the_builder_tries_offers_until_hetzner_delivers_one(
     monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], server_type: str
 ) -> None:
     assert _build(monkeypatch, fault) == (server_type, [])
+
+
+def test_a_creation_that_keeps_failing_is_not_reported_as_sold_out(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    fault = {"kind": "action_fails", "path": "^/servers$", "count": 0, "message": "host is down"}
+    with pytest.raises(FailedError, match="host is down"):
+        _build(monkeypatch, fault)
+
+
+@pytest.mark.parametrize(
+    ("fault", "locations"),
+    [
+        ({"kind": "sold_out", "server_type": "cx*,cpx12", "location": EUROPE}, EUROPE),
+        ({"kind": "listed_unavailable", "location": EUROPE}, "nbg1"),
+        ({"kind": "sold_out", "location": EUROPE}, "ash,hil,sin"),
+    ],
+)
+def test_the_builder_leaves_the_network_zone_last(
+    monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], locations: str
+) -> None:
+    used: list[str] = []
+    monkeypatch.setattr(image_builder, "_write", lambda one, *_: used.append(one.location.name))
+    with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
+        this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
+        ask("POST", f"{url}/_lab/faults", fault)
+        Engine(TalosImage).up(WANTED)
+
+    assert used[0] in locations.split(",")
+
+
+def _action_of(seconds: float, clock: list[float]) -> dict[str, Any]:
+    return {"id": 1, "status": "running" if clock[0] < seconds else "success", "progress": 0}
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The seconds that have been slept, without waiting for them."""
+    now = [0.0]
+
+    def sleep(seconds: float) -> None:
+        now[0] += seconds
+
+    monkeypatch.setattr(time, "sleep", sleep)
+    monkeypatch.setattr(time, "monotonic", lambda: now[0])
+    monkeypatch.setattr(progress, "_interrupted", threading.Event())
+    return now
+
+
+@pytest.mark.parametrize("is_temporary", [True, False])
+def test_an_action_may_take_fourteen_minutes(
+    monkeypatch: pytest.MonkeyPatch, clock: list[float], is_temporary: bool
+) -> None:
+    monkeypatch.setattr(ClientBase, "request", lambda *_, **__: {"action": _action_of(840, clock)})
+    action = hetzner_client(TOKEN, None, timeout=1).actions.get_by_id(1)
+
+    if is_temporary:
+        temporary_servers.wait_for_action(action, "the server to start", None)
+    else:
+        action.wait_until_finished()
+
+    assert action.status == "success"
+
+
+def test_ctrl_c_ends_the_wait_for_any_action_within_two_minutes(
+    monkeypatch: pytest.MonkeyPatch, clock: list[float]
+) -> None:
+    monkeypatch.setattr(ClientBase, "request", lambda *_, **__: {"action": _action_of(840, clock)})
+    action = hetzner_client(TOKEN, None, timeout=1, given_up=lambda: True).actions.get_by_id(1)
+
+    with pytest.raises(APIException, match="interrupted"):
+        action.wait_until_finished()
+    assert clock[0] <= 120
 
 
 def test_a_full_project_is_named_with_its_fix(monkeypatch: pytest.MonkeyPatch) -> None:

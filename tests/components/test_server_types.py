@@ -100,6 +100,8 @@ CPX32 = {"server_type": "cpx32", "count": 0}
             ],
             ["cx33"] * 3,
         ),
+        # A creation that fails for a different reason says nothing about the stock.
+        ([{"kind": "action_fails", "path": "^/servers$", "count": 0}], ["cx33"] * 3),
         # A limit is no reason for a more expensive type.
         ([{"kind": "limit", "servers": 1, "primary_ips": 0}], ["cx33"] * 3),
     ],
