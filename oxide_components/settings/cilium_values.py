@@ -91,8 +91,11 @@ def cilium_values(
             # IPsec packets must pass through the kernel's network stack.
             **({"hostLegacyRouting": True} if modes.encryption == "ipsec" else {}),
         },
-        # Native acceleration fails where the network card lacks XDP.
-        "loadBalancer": {"acceleration": "best-effort"},
+        # Native acceleration fails where the network card lacks XDP. With XDP, a request that one
+        # node forwards to another bypasses the encryption.
+        "loadBalancer": {
+            "acceleration": "best-effort" if modes.encryption == "none" else "disabled"
+        },
         # Talos mounts cgroups itself. It also denies the capability SYS_MODULE, so the capabilities
         # below omit it.
         "cgroup": {"autoMount": {"enabled": False}, "hostRoot": "/sys/fs/cgroup"},

@@ -51,7 +51,10 @@ TUNNEL = {
     "ipv4-native-routing-cidr": "10.0.16.0/20",
 }
 
+NO_XDP = {"bpf-lb-acceleration": "disabled"}
+
 IPSEC = {
+    **NO_XDP,
     "enable-ipsec": "true",
     "ipsec-key-file": "/etc/ipsec/keys",
     "enable-ipsec-key-watcher": "true",
@@ -71,7 +74,7 @@ FLOWS = {"enable-hubble": "true", "hubble-metrics-server": ":9965"}
             CiliumModes(routing_mode="native"),
             {"routing-mode": "native", "ipv4-native-routing-cidr": "10.0.0.0/16"},
         ),
-        (CiliumModes(encryption="wireguard"), {**TUNNEL, "enable-wireguard": "true"}),
+        (CiliumModes(encryption="wireguard"), {**TUNNEL, **NO_XDP, "enable-wireguard": "true"}),
         (CiliumModes(encryption="ipsec"), {**TUNNEL, **IPSEC}),
         (CiliumModes(hubble="off"), {"enable-hubble": "false"}),
         (CiliumModes(hubble="relay"), FLOWS),

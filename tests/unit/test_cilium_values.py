@@ -9,7 +9,10 @@ from hypothesis import strategies as st
 from oxide_components.facts import ports
 from oxide_components.settings.checks.helm_values import contradictions, weaknesses
 from oxide_components.settings.cilium_values import cilium_values, merge
+from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import CiliumModes
+
+from .stack_values import raw
 
 
 def values(**keys: Any) -> dict[str, Any]:
@@ -42,6 +45,30 @@ def test_values_fit_talos_and_hetzner() -> None:
     assert made["nodeIPAM"]["enabled"] is False
     assert made["gatewayAPI"]["enabled"] is False
     assert made["rollOutCiliumPods"] is True
+
+
+@pytest.mark.parametrize("encryption", ["wireguard", "ipsec"])
+def test_encrypted_clusters_do_not_forward_with_xdp(encryption: Any) -> None:
+    made = values(modes=CiliumModes(encryption=encryption))
+    assert made["loadBalancer"]["acceleration"] == "disabled"
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"loadBalancer": {"acceleration": "native"}},
+        {"extraConfig": {"bpf-lb-acceleration": "best-effort"}},
+        {"loadBalancer": {"mode": "dsr"}},
+    ],
+)
+def test_a_value_that_bypasses_the_encryption_gets_a_warning(given: dict[str, Any]) -> None:
+    native = {"network.cidr": "10.0.0.0/16", "addons.cloudController": True}
+    plain = {**native, "cilium.routingMode": "native", "cilium.values": given}
+
+    (warning,) = ClusterConfig.parse(raw({**plain, "cilium.encryption": "wireguard"})).warnings
+
+    assert "unencrypted" in warning
+    assert ClusterConfig.parse(raw(plain)).warnings == ()
 
 
 @pytest.mark.parametrize(

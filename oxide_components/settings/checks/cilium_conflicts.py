@@ -18,6 +18,7 @@ _OPTIONS: Final = {
     "routing-mode": ("routingMode", "tunnel"),
     "tunnel-protocol": ("tunnelProtocol", "vxlan"),
     "tunnel-port": ("tunnelPort", ""),
+    "bpf-lb-acceleration": ("loadBalancer.acceleration", "disabled"),
     "bpf-lb-mode": ("loadBalancer.mode", "snat"),
     "bpf-lb-mode-annotation": ("bpf.lbModeAnnotation", "false"),
     "bpf-lb-dsr-dispatch": ("loadBalancer.dsrDispatch", "opt"),
@@ -180,6 +181,20 @@ def doubtful_values(values: Mapping[str, Any], own: Mapping[str, Any]) -> Iterat
             "only on the listed devices"
         )
         yield agent.problem("devices", reason, "remove it, and Cilium detects them")
+
+
+def encryption_gaps(values: Mapping[str, Any]) -> Iterator[Problem]:
+    """Yield problems for values with which forwarded requests bypass Cilium's encryption."""
+    if as_text(value_at(values, "encryption.enabled")) != "true":
+        return
+    agent = Agent(values)
+    reason = (
+        "sends requests unencrypted when a node forwards them to a Service's pod on another node"
+    )
+    if agent["bpf-lb-acceleration"] != "disabled":
+        yield agent.problem("bpf-lb-acceleration", reason)
+    if agent["bpf-lb-mode"] in ("dsr", "hybrid") and agent["bpf-lb-dsr-dispatch"] != "geneve":
+        yield agent.problem("bpf-lb-mode", reason)
 
 
 def _is_cidr(text: str) -> bool:

@@ -20,7 +20,7 @@ from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.schema.charts import CiliumModes
 from oxide_components.settings.schema.invalid_values import known
 
-from .cilium_conflicts import agent_options, doubtful_values, startup_conflicts
+from .cilium_conflicts import agent_options, doubtful_values, encryption_gaps, startup_conflicts
 
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Settings
@@ -234,7 +234,7 @@ def cilium_agent_problems(settings: "Settings") -> Iterator[Problem]:
     values = merge(own, cilium.values)
     for problem in startup_conflicts(values):
         yield replace(problem, setting=f"cilium.values.{problem.setting}", level=ONLY_NEW)
-    for problem in doubtful_values(values, own):
+    for problem in (*doubtful_values(values, own), *encryption_gaps(values)):
         yield replace(problem, setting=f"cilium.values.{problem.setting}", level=WARNING)
 
 
