@@ -471,3 +471,17 @@ def test_a_cluster_hears_of_newer_versions_that_are_tested_together() -> None:
     assert f"together: talosVersion {talos}, kubernetesVersion {kubernetes} (docs" in (text or "")
     # No more than the next minor, which is all that a run can reach.
     assert "kubernetesVersion 1.35" in (newer_versions("v1.13.13", cilium, "1.34.2") or "")
+
+
+def test_advice_moves_cilium_one_minor_version_at_a_time() -> None:
+    here = DEFAULT_TALOS_VERSION, "1.18.5", "1.33.10"
+    next_minor = CILIUM_RELEASES[Minor(1, 19)]
+    (problem,) = skew_problems(None, parse("1.34.10"), parse("1.18.5"))
+
+    assert not is_accepted(here, (here[0], "1.20.5", here[2]))
+    assert not is_accepted((here[0], "1.20.5", here[2]), here)
+    assert f"cilium.version {next_minor}" in (newer_versions(*here) or "")
+    assert f"cilium.version {next_minor}" in (
+        deadline(here[2], here[1], here[0], date(2027, 1, 1)) or ""
+    ).replace("'", "")
+    assert f"set cilium.version to {next_minor}" in problem.fix

@@ -124,6 +124,22 @@ def talos_step_problem(current: str, wanted: str, *, runs_etcd: bool = True) -> 
     )
 
 
+def cilium_step_problem(current: str, wanted: str) -> str | None:
+    """
+    Return an error message if Cilium cannot go from `current` to `wanted`, else None.
+
+    Cilium supports upgrades and rollbacks only between consecutive minor versions.
+    """
+    here, there = parse(current), parse(wanted)
+    if not (here and there) or (here.major == there.major and abs(here.minor - there.minor) <= 1):
+        return None
+    return (
+        f"Cilium {current} cannot go directly to {wanted}, only one minor version at a time; set "
+        f"cilium.version to each of {minor_path(here.series, there.series)}, and run `pulumi up` "
+        "after each"
+    )
+
+
 def order_problem(running: str, talos: str, cilium: str) -> str | None:
     """
     Return an error message if the new Talos or Cilium version does not support the running
@@ -192,6 +208,7 @@ def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) 
     wanted = versions.parse_talos(talos), parse(kubernetes), parse(cilium)
     return not (
         talos_step_problem(before[0], talos)
+        or cilium_step_problem(before[1], cilium)
         or kubernetes_step_problem(before[2], kubernetes)
         or order_problem(before[2], talos, cilium)
         or skew_problems(*wanted, untested=untested)

@@ -96,7 +96,7 @@ def _cilium_problems(
                 f"is tested with Kubernetes {versions.span_text(takes)} and not with "
                 f"{kubernetes.series}"
             )
-            fix = _cilium_fix(talos, kubernetes.series) + _OR_UNTESTED * is_next
+            fix = _cilium_fix(talos, kubernetes.series, cilium.series) + _OR_UNTESTED * is_next
             yield Problem(key, str(cilium), reason, fix)
 
 
@@ -119,13 +119,16 @@ def _listed(minors: Iterable[Minor]) -> str:
     return ", ".join(map(str, minors))
 
 
-def _cilium_fix(talos: Version | None, kubernetes: Minor) -> str:
+def _cilium_fix(talos: Version | None, kubernetes: Minor, cilium: Minor) -> str:
     fitting = [minor for minor, takes in CILIUM_KUBERNETES.items() if kubernetes in takes]
     if not fitting:
         tested = {minor for takes in CILIUM_KUBERNETES.values() for minor in takes}
         # Suggest only Kubernetes versions that Talos supports too.
         both = sorted(tested & {*TALOS_KUBERNETES.get(talos.series, tested)} if talos else tested)
         return _UPDATE * (kubernetes > max(tested)) + f"use Kubernetes {versions.span_text(both)}"
+    if cilium.successor in fitting:
+        # A running cluster cannot skip a minor version.
+        return f"set cilium.version to {versions.CILIUM_RELEASES[cilium.successor]}"
     if versions.version_of(versions.DEFAULT_CILIUM_VERSION).series in fitting:
         return f"set cilium.version to {versions.DEFAULT_CILIUM_VERSION}"
     return f"set cilium.version to a release of {_listed(fitting)}"

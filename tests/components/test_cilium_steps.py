@@ -1,0 +1,24 @@
+"""Cilium moves one minor version at a time, checked as the engine calls the cluster's identity."""
+
+import pytest
+
+from oxide_components.cluster import identity
+
+from .test_cluster_identity import BORN, provider
+
+
+def test_a_skipped_minor_version_is_rejected_with_steps_that_work(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(identity, "client_problem", lambda _talos_version: None)
+    born = {**BORN, "kubernetes_version": "1.33.10", "cilium_version": "1.18.5"}
+    recorded = provider.create(provider.check({}, born).inputs).outs
+
+    (failure,) = provider.check(recorded, {**born, "cilium_version": "1.20.5"}).failures
+    assert "Cilium 1.18.5 cannot go directly to 1.20.5" in failure.reason
+    assert "1.18 -> 1.19 -> 1.20" in failure.reason
+
+    for version in ("1.19.11", "1.20.5"):
+        checked = provider.check(recorded, {**born, "cilium_version": version})
+        assert checked.failures == []
+        recorded = provider.update("demo", recorded, checked.inputs).outs
