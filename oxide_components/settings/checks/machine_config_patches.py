@@ -274,7 +274,7 @@ def _main_document_problems(
 
 
 def _repeats(value: Any, own: Any) -> bool:
-    if isinstance(value, Mapping) and isinstance(own, Mapping):
+    if value and isinstance(value, Mapping) and isinstance(own, Mapping):
         return all(key in own and _repeats(one, own[key]) for key, one in value.items())
     return as_text(value) == as_text(own)
 

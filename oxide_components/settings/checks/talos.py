@@ -79,7 +79,7 @@ def patch_problems(settings: Settings) -> Iterator[Problem]:
     cluster = str(settings.given("cluster_name"))
     for path, texts in _patches(settings).items():
         is_for_workers = path != "talos.patches.controlPlanes"
-        own = known(lambda: _own_values(settings), {})
+        own: dict[str, Any] = known(lambda: _own_values(settings), {})
         if path != "talos.patches.all":
             own["machine.type"] = "worker" if is_for_workers else "controlplane"
         yield from user_patch_problems(path, texts, cluster, worker=is_for_workers, own=own)
