@@ -11,12 +11,10 @@ config:
     diskEncryption: true
     workloadIsolation: true
     filesystemTrim: true
-    signedKubeletCertificates: true
   production:cilium:
     encryption: wireguard
   production:addons:
     cloudController: true
-    metricsServer: true
     csi:
       encryptedStorageClass: true
       defaultStorageClass: hcloud-volumes-encrypted

@@ -7,6 +7,7 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.facts.versions import CERTIFICATE_APPROVER_IMAGE
 
+from .cloud_nodes import UNINITIALISED
 from .objects import CONFINED, READ, TOLERATIONS, UNPRIVILEGED, bound_role, may, named
 
 NAME: Final = "kubelet-serving-cert-approver"
@@ -64,6 +65,10 @@ def _pod() -> dict[str, Any]:
         "serviceAccountName": NAME,
         "priorityClassName": "system-cluster-critical",
         "securityContext": {**UNPRIVILEGED, "runAsGroup": 65534},
-        "tolerations": TOLERATIONS,
+        # `kubectl logs` needs the approver, also to show why the cloud controller is failing.
+        "tolerations": [
+            *TOLERATIONS,
+            {"key": UNINITIALISED, "operator": "Exists", "effect": "NoSchedule"},
+        ],
         "containers": [container],
     }

@@ -19,6 +19,12 @@ Seconds to wait for the cloud controller to initialize one node. The timeout is 
 controller's own pod may have to be rescheduled first.
 """
 
+# Not `kubectl logs`: it fails while a kubelet waits for a signed serving certificate.
+_READ_ITS_LOG = (
+    "; find the container hcloud-cloud-controller-manager with `talosctl containers -k`, and read "
+    "its log with `talosctl -n NODE logs -k ID`"
+)
+
 
 @record
 class CloudNodesProps(Properties):
@@ -68,11 +74,11 @@ class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
                 )
                 api.patch_node(name, {"metadata": version, "spec": spec})
             wait_until(
-                f"node {name} to be initialized by the cloud controller "
-                "(kubectl -n kube-system logs deployment/hcloud-cloud-controller-manager)",
+                f"node {name} to be initialized by the cloud controller",
                 props.urn,
                 TIMEOUT,
                 partial(_reason, api, name),
+                hint=lambda: _READ_ITS_LOG,
                 silence=(ApiUnavailableError,),
             )
         return props

@@ -111,6 +111,13 @@ def test_the_approver_lets_nobody_become_a_node() -> None:
     assert recorder.named("x-metrics-server", RELEASE).inputs["name"] == "metrics-server"
 
 
+def test_the_approver_runs_before_the_cloud_controller_has_initialized_a_node() -> None:
+    deployment = _made(metrics_server=True).named("x-certificate-approver-deployment")
+
+    tolerated = {one["key"] for one in deployment.inputs["spec"]["template"]["spec"]["tolerations"]}
+    assert "node.cloudprovider.kubernetes.io/uninitialized" in tolerated
+
+
 def _scaled(**settings: Any) -> Recorder:
     pool = {"name": "batch", "autoscale": {"min": 1, "max": 5}, "server_type": "cax21"}
     args = {

@@ -74,7 +74,7 @@ def test_a_controller_that_does_nothing_is_reported_with_the_place_to_look(
     cluster.add("new", "", MARK)
     cluster.controller_runs = False
 
-    with pytest.raises(OxideError, match=r"hcloud-cloud-controller-manager\).*has the taint"):
+    with pytest.raises(OxideError, match=r"has the taint.*`talosctl -n NODE logs -k ID`"):
         ensure("new")
 
     assert cluster.patched == []

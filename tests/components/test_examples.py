@@ -13,6 +13,8 @@ import yaml
 
 from oxide_components.cluster import admin_address
 from oxide_components.programs import program
+from oxide_components.settings.cluster_config import ClusterConfig
+from tests.unit.stack_values import raw
 
 from .recording import record
 
@@ -52,6 +54,15 @@ def _config(example: str) -> dict[str, str]:
         f"oxide:{key.removeprefix(f'{example}:')}": one if isinstance(one, str) else json.dumps(one)
         for key, one in values.items()
     }
+
+
+def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
+    """Without approved certificates, `kubectl logs` cannot show why a first update has failed."""
+    of_new_project = raw(runpy.run_path(str(ROOT / "bin" / "new"))["SECURE_SETTINGS"])
+    of_example = {key.removeprefix("oxide:"): one for key, one in _config("production").items()}
+
+    for settings in (of_new_project, of_example):
+        assert not ClusterConfig.parse(settings).signs_kubelet_certificates
 
 
 @pytest.mark.parametrize("example", SERVERS)

@@ -16,7 +16,6 @@ CHARTS = ROOT / "lab" / "charts"
 ADDONS = {
     "addons.cloudController.chart": CHARTS / "hcloud-cloud-controller-manager",
     "addons.csi.chart": CHARTS / "hcloud-csi",
-    "addons.metricsServer.chart": CHARTS / "metrics-server",
 }
 
 
@@ -45,9 +44,7 @@ def test_an_example_creates_its_cluster(
     script = [init]
     if example == "production":
         # A chart cannot be set below the value `true`.
-        script += [
-            f"pulumi config rm --path addons.{one}" for one in ("cloudController", "metricsServer")
-        ]
+        script += ["pulumi config rm --path addons.cloudController"]
     for_the_lab = shlex.join(f"--plaintext={key}={value}" for key, value in settings.items())
     script += [f"pulumi config set-all --path {for_the_lab}", *others]
     done = typed(lab, project, "\n".join(script), lab.token)

@@ -64,6 +64,7 @@ def _has_wireguard() -> bool:
 def real(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker. The nodes use this machine's kernel for WireGuard."""
     settings = dict(runpy.run_path(str(paths.ROOT / "bin" / "new"))["SECURE_SETTINGS"])
+    settings["talos.signedKubeletCertificates"] = "true"
     if not _has_wireguard():
         del settings["cilium.encryption"]
     template = yaml.safe_load((paths.ROOT / "template" / "Pulumi.yaml").read_text())

@@ -127,7 +127,7 @@ def test_outputs_name_every_node(life: Stack) -> None:
     assert [node["name"] for node in outputs["nodes"]] == NODES
     assert set(outputs["nodes"][0]) == {"name", "role", "pool", "privateAddress", "publicAddress"}
     assert outputs["endpoint"] == f"https://{outputs['nodes'][0]['publicAddress']}:6443"
-    assert outputs["versions"] == {"talos": "v1.14.8", "kubernetes": "1.36.8", "cilium": "1.20.5"}
+    assert outputs["versions"] == {"talos": "v1.14.9", "kubernetes": "1.36.8", "cilium": "1.20.5"}
 
 
 def test_a_refresh_finds_no_drift_and_a_second_up_changes_nothing(life: Stack) -> None:
@@ -205,6 +205,13 @@ def test_five_workers_add_exactly_three_servers_and_their_nodes(life: Stack) -> 
     steps = [(one["node"], one["effect"]) for one in json.loads(planned.stdout)["nodes"]]
     assert planned.returncode == 2
     assert steps == [(f"prod-worker-{i}", "created") for i in (3, 4, 5)]
+
+
+def test_a_log_is_read_through_talos_as_documented(life: Stack) -> None:
+    listed = life.talosctl("containers", "-k")
+    (node, container), *_ = re.findall(r"^(\S+) .*└─ (\S+:kube-apiserver\S*)", listed, re.MULTILINE)
+
+    assert "apiserver" in life.talosctl("-n", node, "logs", "-k", container)
 
 
 def test_a_kubeconfig_is_made_anew_without_anything_else(life: Stack) -> None:

@@ -16,7 +16,6 @@ from lab.instance import Lab
 
 from .addons import deploy_web
 from .stacks import Stack, ready_rows, typed
-from .talos_support import eventually
 
 ROOT = Path(__file__).parents[2]
 
@@ -121,10 +120,9 @@ def test_the_nodes_have_the_type_that_the_user_has_chosen(project: Stack) -> Non
 def test_it_has_the_secure_settings(project: Stack) -> None:
     config = project.talosctl("-n", "10.0.0.11", "get", "machineconfig", "v1alpha1", "-o", "yaml")
     cilium = project.kubectl("-n", "kube-system", "get", "configmap", "cilium-config", "-o", "yaml")
-    signed = re.compile(r"kubelet-serving .*Approved,Issued")
-    eventually("5 certificates", lambda: len(signed.findall(project.kubectl("get", "csr"))) >= 5)
 
     assert 'enable-wireguard: "true"' in cilium
+    assert "rotate-server-certificates" not in config
     assert "hcloud-volumes-encrypted (default)" in project.kubectl("get", "storageclasses")
     for text in ("luks2", "workloadIsolation: true", "FilesystemTrimConfig"):
         assert text in config

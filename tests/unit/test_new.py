@@ -96,7 +96,7 @@ def test_the_stack_gets_the_secure_settings_unless_the_user_sets_them(
     (call,) = new("--yes", *options)
 
     own = call[call.index("--config-path") + 1 : call.index("--yes")]
-    assert len(own) == 7 - len(left_out)
+    assert len(own) == 6 - len(left_out)
     assert not [one for one in own for key in left_out if key in one]
 
 
