@@ -60,7 +60,7 @@ def test_a_machine_is_described_as_the_server_was_ordered(
         "id": 1001,
         "name": "a",
         "user_data": "machine: {}",
-        "image": {"os": "talos", "talos_version": "v1.14.8"},
+        "image": {"os": "talos", "talos_version": "v1.14.9"},
         "architecture": "x86",
         "server_type": {"name": "cx33", "cores": 4, "memory_gb": 8, "disk_gb": 80},
         "location": "nbg1",

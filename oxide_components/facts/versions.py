@@ -6,20 +6,21 @@ from dataclasses import dataclass, replace
 from datetime import date
 from typing import Final, Self
 
-DEFAULT_TALOS_VERSION: Final = "v1.14.8"
+DEFAULT_TALOS_VERSION: Final = "v1.14.9"
 DEFAULT_KUBERNETES_VERSION: Final = "1.36.8"
 DEFAULT_CILIUM_VERSION: Final = "1.20.5"
 
-HCLOUD_CCM_CHART_VERSION: Final = "1.39.0"
+HCLOUD_CCM_CHART_VERSION: Final = "1.39.2"
 """
-The default version of the Helm chart hcloud-cloud-controller-manager. Source: releases of
-hetznercloud/hcloud-cloud-controller-manager, October 2026.
+The default version of the Helm chart hcloud-cloud-controller-manager. Source: the changelog of
+kubermatic/kubeone, and public installation scripts that name this chart, December 2026.
 """
 
-HCLOUD_CSI_CHART_VERSION: Final = "2.22.1"
+HCLOUD_CSI_CHART_VERSION: Final = "2.24.1"
 """
-The default version of the Helm chart hcloud-csi. Source: chart/Chart.yaml of
-hetznercloud/csi-driver, August 2026.
+The default version of the Helm chart hcloud-csi. Source: the changelog of kubermatic/kubeone, and
+public installation scripts that name this chart, December 2026. Oxide's values are checked against
+the chart in hetznercloud/csi-driver of August 2026, which is 2.22.1.
 """
 
 METRICS_SERVER_CHART_VERSION: Final = "3.13.1"
@@ -177,7 +178,7 @@ KUBERNETES_RELEASES: Final = {
 
 CILIUM_RELEASES: Final = {Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.5"}
 
-TALOS_RELEASES: Final = {Minor(1, 13): "1.13.13", Minor(1, 14): "1.14.8"}
+TALOS_RELEASES: Final = {Minor(1, 13): "1.13.14", Minor(1, 14): "1.14.9"}
 """
 The newest patch release of each Talos minor version as of December 2026. Messages suggest these
 versions to the user.

@@ -40,7 +40,7 @@ def _environment() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def prod(new_stack: Callable[..., Stack]) -> Stack:
-    stack = new_stack("shop", controlPlanes=3, workers=2, talosVersion="v1.14.8")
+    stack = new_stack("shop", controlPlanes=3, workers=2, talosVersion="v1.14.9")
     stack.up()
     return stack
 
@@ -140,22 +140,22 @@ def test_expired_credentials_are_renewed_as_advised(prod: Stack) -> None:
 
 def test_a_failed_upgrade_that_also_removes_a_worker(prod: Stack) -> None:
     plan_fault(prod.lab, {"kind": "image_not_found", "server": "shop-cp-2"})
-    prod.set_all({"talosVersion": "v1.14.9", "workers": 1})
+    prod.set_all({"talosVersion": "v1.14.10", "workers": 1})
     assert prod.run(*UP).code != 0
     text = _screen(prod, "failed-upgrade", 1)
 
-    assert "has Talos v1.14.8 instead of v1.14.9" in text
+    assert "has Talos v1.14.9 instead of v1.14.10" in text
     assert "shop-worker-2: was removed from the settings" in text
-    assert prod.outputs()["versions"]["talos"] == "v1.14.8"
+    assert prod.outputs()["versions"]["talos"] == "v1.14.9"
     clear_faults(prod.lab)
     prod.set("rollout.pause", True)
     prod.up()
-    assert prod.outputs()["versions"]["talos"] == "v1.14.8"
+    assert prod.outputs()["versions"]["talos"] == "v1.14.9"
     _screen(prod, "paused", 0)
 
     prod.unset("rollout.pause")
     prod.up()
-    assert prod.outputs()["versions"]["talos"] == "v1.14.9"
+    assert prod.outputs()["versions"]["talos"] == "v1.14.10"
     assert prod.up().changes == {}
     eventually("the cluster is healthy", lambda: prod.diagnose().returncode == 0)
 

@@ -22,7 +22,7 @@ from . import node_events
 from .stacks import TRACEBACK, Stack
 from .versions_seen import cordoned, recorded, running, unfinished
 
-VERSIONS = ("v1.14.8", "v1.13.13")
+VERSIONS = ("v1.14.9", "v1.13.13")
 POOLS = {
     pool: [f"cut-{pool}-{index + 1}" for index in range(size if SOAK else 1)]
     for pool, size in {"cp": 3, "worker": 2}.items()

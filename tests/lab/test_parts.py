@@ -64,7 +64,7 @@ def test_an_invalid_patch_is_rejected_and_a_removed_worker_leaves_no_node(stack:
 
 def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
     program = stack.project / "__main__.py"
-    new = {"talos_version": "v1.14.9", "kubernetes_version": KUBERNETES, "untested_versions": True}
+    new = {"talos_version": "v1.14.10", "kubernetes_version": KUBERNETES, "untested_versions": True}
     patch = '"config_patches": ["machine: {nodeLabels: {tier: control}}"]'
     text = program.read_text().replace('"identity", born', f'"identity", born | {new}')
     program.write_text(text.replace('"server_type": "cx33"', f'"server_type": "cx43", {patch}'))
@@ -72,7 +72,7 @@ def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
     stack.up()
 
     nodes = stack.nodes()
-    assert running(stack) == dict.fromkeys(NODES, "v1.14.9")
+    assert running(stack) == dict.fromkeys(NODES, "v1.14.10")
     assert {one["status"]["nodeInfo"]["kubeletVersion"] for one in nodes.values()} == {
         f"v{KUBERNETES}"
     }

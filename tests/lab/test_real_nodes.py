@@ -44,7 +44,7 @@ def test_all_nodes_run_the_real_talos(real: Stack) -> None:
     assert real.agreed() == ["real-cp-1", "real-worker-1"]
     for node in real.nodes().values():
         seen = node["status"]["nodeInfo"]
-        assert seen["osImage"] == "Talos (v1.14.8)"
+        assert seen["osImage"] == "Talos (v1.14.9)"
         assert seen["containerRuntimeVersion"].startswith("containerd://")
     assert "RUNNING" in real.talosctl("-n", "10.0.0.11", "containers", "-k")
 

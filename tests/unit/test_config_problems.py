@@ -831,8 +831,8 @@ BAD = [
         for text, right in (
             ("v1.13.09", "write v1.13.9"),
             ("v1.13.9-rc.01", "write v1.13.9"),
-            (f"v1.13.{'9' * 5000}", "write v1.13.13"),
-            ("v1.13.٩", "write v1.13.13"),
+            (f"v1.13.{'9' * 5000}", "write v1.13.14"),
+            ("v1.13.٩", "write v1.13.14"),
             ("latest", f"write one like {DEFAULT_TALOS_VERSION}"),
         )
     ),
@@ -848,7 +848,7 @@ BAD = [
         "talosVersion",
         "v1.13",
         "is not a full version",
-        "write v1.13.13: `pulumi config set",
+        "write v1.13.14: `pulumi config set",
     ),
     Bad(
         {"talosVersion": "v1.11.5"},
@@ -891,7 +891,7 @@ BAD = [
         "cilium.version",
         "1.18.1",
         "1.30 to 1.33",
-        f"to {DEFAULT_CILIUM_VERSION}",
+        "to 1.19.11",
     ),
     Bad(
         {"kubernetesVersion": "1.31.0", "cilium.version": "1.19.6"},
@@ -980,7 +980,7 @@ BAD = [
         "addons.csi.version",
         "2",
         "is not a full version",
-        "write one like 2.22.1",
+        "write one like 2.24.1",
     ),
     Bad(
         {"addons": {"csi": {"chart": " "}}}, "addons.csi.chart", '" "', "is empty", "remove the key"
@@ -2283,7 +2283,7 @@ def test_a_way_out_with_one_right_value_is_a_whole_command() -> None:
         "oxide:cilium.version: 1.2 is not a full version; write 1.20.5: `pulumi config set --path 'cilium.version' 1.20.5`"
     )
     (problem,) = _problems({"talosVersion": "v1.13"})
-    assert problem.endswith("; write v1.13.13: `pulumi config set talosVersion v1.13.13`")
+    assert problem.endswith("; write v1.13.14: `pulumi config set talosVersion v1.13.14`")
 
 
 def test_messages_use_the_namespace_of_the_project() -> None:

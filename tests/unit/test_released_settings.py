@@ -13,6 +13,7 @@ from tests.released_settings import meaning
 REFUSED = object()
 
 _SYSCTL = "machine:\n  sysctls:\n    a:"
+_OLDER_CSI = {"version": "2.22.1"}
 
 CORRECTED: list[tuple[str, str, Any, Any]] = [
     ("an empty value is none", "clusterName", "null", "demo"),
@@ -44,6 +45,10 @@ CORRECTED: list[tuple[str, str, Any, Any]] = [
         "talos.patches.all",
         ["machine: {env: {a: b}, env: {c: d}}"],
         REFUSED,
+    ),
+    *(
+        ("the default has moved on", "addons", {"csi": {"version": typed}}, {"csi": _OLDER_CSI})
+        for typed in ("2.22.1", "v2.22.1")
     ),
     ("a shell expands it", "backup.directory", "$HOME/x", "/home/me/x"),
     ("a shell takes them away", "backup.directory", "'x'", "x"),

@@ -12,6 +12,8 @@ subnets = {"control_subnet_cidr": "10.0.0.0/24", "worker_subnet_cidr": "10.0.1.0
 ranges = {"pod_cidr": "10.0.16.0/20", "service_cidr": "10.0.8.0/21", "node_cidr_mask_size": 25}
 
 born = {**owner, **subnets, **ranges, "network_cidr": "10.0.0.0/21"}
+# The version of the lab's snapshots. Release 0.3.0 leaves these nodes at the version that they boot.
+born["talos_version"] = "v1.14.9"
 identity = oxide.ClusterIdentity("identity", born)
 secrets = oxide.TalosSecrets("secrets", {"config_contract": identity.contract})
 network = oxide.Network("network", {**owner, **subnets, "cidr": "10.0.0.0/21"})
