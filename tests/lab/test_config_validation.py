@@ -224,6 +224,13 @@ def test_a_stack_of_an_earlier_release_is_warned_of_what_it_may_have(stack: Stac
     assert ["pool burst: etcd config" in text for text in stack.warnings] == [True]
 
 
+def test_talos_accepts_the_patch_of_its_cilium_guide(stack: Stack) -> None:
+    guide = {"cluster": {"network": {"cni": {"name": "none"}}, "proxy": {"disabled": True}}}
+
+    assert stack.up(patches(guide)).count("validate") == 2
+    assert stack.warnings == []
+
+
 def test_a_rejection_by_a_newer_talosctl_names_both_versions(stack: Stack) -> None:
     rejection = stack.rejection(patches(ETCD) | {"talosVersion": "v1.13.13"})
 

@@ -19,9 +19,9 @@ import pulumi
 from oxide_components import WorkerPool
 from oxide_components.talos.throwaway_secrets import throwaway_secrets
 
-join = {{**{join!r}, "machine_secrets": throwaway_secrets()}}
-patch = pulumi.Config("mine").require_secret("patch")
-WorkerPool("db", {{"join": join, "count": 1, "config_patches": [patch]}})
+patches = [pulumi.Config("mine").require_secret("patch")]
+join = {{**{join!r}, "machine_secrets": throwaway_secrets(), "config_patches": patches}}
+WorkerPool("db", {{"join": join, "count": 1}})
 """
 
 
@@ -58,8 +58,8 @@ def _assert_rejected(stack: Stack, said: str, *options: str) -> None:
 
     assert "hush" not in run.text
     assert run.code != 0
-    assert said in run.text
-    assert TRACEBACK not in run.text
+    assert said in run.text, run.text
+    assert TRACEBACK not in run.text, run.text
 
 
 def test_without_talosctl_only_a_changed_secret_patch_is_rejected(
@@ -102,4 +102,4 @@ def test_a_pool_with_join_shows_no_secret(
     if not has_talosctl:
         _hide_talosctl(stack, tmp_path, monkeypatch)
 
-    _assert_rejected(stack, "WorkerPool db:config_patches[0]: ")
+    _assert_rejected(stack, "WorkerPool db:join.config_patches[0]: ")
