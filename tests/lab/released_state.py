@@ -34,6 +34,9 @@ _ROOT = Path(__file__).parents[2]
 WITH_OLD_FLAG = ("0.1.0", "0.2.0")
 """Releases that set a flag that the controller manager rejects on Talos 1.14, their default."""
 
+_WITH_XDP = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
+"""Releases that enable XDP even if pod traffic is encrypted."""
+
 _OLDER_TALOS = "v1.13.13"
 """The Talos version for clusters of these releases."""
 
@@ -94,11 +97,14 @@ def use_checkout(project: Path) -> None:
 
 
 @contextmanager
-def untouched_nodes(stack: Stack, version: str = LAST) -> Iterator[None]:
+def untouched_nodes(
+    stack: Stack, version: str = LAST, *, is_encrypted: bool = False
+) -> Iterator[None]:
     """
     Fail if this block replaces a server, reboots a node, or removes a property from the state.
 
-    The only config change that is allowed is `_RENAMED`, for the releases that need it.
+    The only config change that is allowed is `_RENAMED`, for the releases that need it. If pod
+    traffic `is_encrypted`, Cilium's pods may restart for the releases that enabled XDP.
     """
     before = last_order(stack.lab)
     recorded = of_state(stack.state(plain=True))
@@ -111,7 +117,8 @@ def untouched_nodes(stack: Stack, version: str = LAST) -> Iterator[None]:
     # Ignore harmless events: an API server can miss a probe on a busy machine, and the autoscaler
     # restarts if its config has grown.
     new_flag = "|^kube-controller-manager |^no-reboot: Applied" if has_old_flag else ""
-    harmless = re.compile(f"ready$|/{CLUSTER_AUTOSCALER}-{new_flag}")
+    cilium = "|kube-system/cilium-" if is_encrypted and version in _WITH_XDP else ""
+    harmless = re.compile(f"ready$|/{CLUSTER_AUTOSCALER}-{new_flag}{cilium}")
     events = [one for one in of_stack(stack, after=before) if not harmless.search(one.detail)]
     assert events == []
     moved = {f"oxide:index:NodeConfig.inputs.{name}" for name in MOVED_TO_NODE}

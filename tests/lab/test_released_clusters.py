@@ -26,7 +26,7 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
 ) -> None:
     stack = released_stack(lab, tmp_path, version, f"of-{version.replace('.', '-')}")
     use_checkout(stack.project)
-    with untouched_nodes(stack, version):
+    with untouched_nodes(stack, version, is_encrypted=True):
         planned = stack.planned()
         stack.up()
 
