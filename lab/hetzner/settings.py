@@ -22,7 +22,7 @@ class Settings:
     """Base URL of the daemon that runs the machines. Default: servers have no machines."""
     public_prefix: str = "127.16"
     """First two octets of every public IPv4 address."""
-    talos_versions: tuple[str, ...] = ("v1.14.8",)
+    talos_versions: tuple[str, ...] = ("v1.14.9",)
     """Talos releases of which snapshots exist, the newest snapshot first."""
     action_seconds: float = 0.2
     """How long a server creation takes; other actions take a fixed share of it. 0: no waiting."""

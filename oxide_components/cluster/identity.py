@@ -35,7 +35,11 @@ from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.image_builder import remove_snapshots
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.ssh_key import remove_ssh_key
-from oxide_components.settings.checks.upgrade_steps import deadline, newer_versions
+from oxide_components.settings.checks.upgrade_steps import (
+    cilium_step_problem,
+    deadline,
+    newer_versions,
+)
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
 from oxide_components.talos.config_validation import (
     ValidatedProps,
@@ -202,6 +206,8 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             # Check compatibility only for a new cluster or when a version changes, so that an
             # existing cluster can always keep its versions.
             reasons += _skew(news, untested=news.untested_versions)
+            if olds and (step := cilium_step_problem(olds.cilium_version, news.cilium_version)):
+                reasons.append(f"oxide:cilium.version: {step}")
             # Check that a suitable talosctl is available before any billed server is created.
             if not any(reasons):
                 reasons.append(client_problem(news.talos_version))

@@ -14,7 +14,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.facts.versions import Minor, parse
 
-from .node_api import is_lost, service_of
+from .node_api import TalosNode, is_lost
 from .talosctl import NoAnswerError, Talosctl, TalosError, ask
 
 _DATA = "/var/lib/etcd"
@@ -156,7 +156,7 @@ def answer(talosctl: Talosctl, node: Endpoint, what: str) -> str:
         is_slow = isinstance(error, NoAnswerError)
         if not is_slow and is_lost(error):
             raise
-        found = service_of(ask(talosctl, node, "service", "etcd"))
+        found = TalosNode(talosctl, node.name, node.private_address, [node]).service("etcd")
         if not found.is_running:
             raise TalosError(f"etcd is not running on {node.name} ({found})") from None
         if not is_slow:
