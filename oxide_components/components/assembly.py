@@ -228,7 +228,7 @@ class Assembly:
             return []
         self.plane.provider_guard.enforce(self.plane.gate)
         pools = ends_of_pools(self.config.cluster_name)
-        return [rotation.finish(self.plane.provider_kubeconfig, last, pools)]
+        return [rotation.finish(self._rollout, [node["name"] for node in self.nodes], last, pools)]
 
     def _declare_destroy_guard(self, finished: Sequence[pulumi.Resource]) -> None:
         dns_names = [name for node in self.nodes for name in node.get("names", ())]

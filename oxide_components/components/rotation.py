@@ -15,9 +15,11 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.rotation import Stage
+from oxide_components.hetzner.ownership import stack_label
 from oxide_components.rotation.authorities import Authorities, AuthoritiesProps, first_keyring
 from oxide_components.rotation.rotation_pass import RotationPass, RotationPassProps
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.keyring import AUTHORITIES, Keyring
 from oxide_components.talos.provider_functions import ClientConfiguration, MachineSecrets
 
@@ -90,7 +92,8 @@ class Rotation:
 
     def finish(
         self,
-        kubeconfig: pulumi.Output[str],
+        cluster: ClusterAccess,
+        nodes: Sequence[pulumi.Input[str]],
         after: Sequence[pulumi.Resource],
         pools: pulumi.Output[Sequence[pulumi.Resource]],
     ) -> pulumi.Resource:
@@ -109,7 +112,11 @@ class Rotation:
             self._scope.name("rotation-pass"),
             RotationPassProps(
                 cluster_name=self._props.cluster_name,
-                kubeconfig=as_resolved(kubeconfig),
+                control_planes=cluster.control_planes,
+                kubeconfig=cluster.kubeconfig,
+                talosconfig=cluster.talosconfig,
+                nodes=[as_resolved(name) for name in nodes],
+                stack=stack_label(),
                 generation=self._props.generation,
                 first_generation=self._props.first_generation,
                 stage=as_resolved(pulumi.Output.unsecret(stage)),

@@ -10,12 +10,18 @@ The end of each pass is therefore recorded in a ConfigMap. If an etcd restore lo
 pass is repeated.
 """
 
+from collections.abc import Collection
 from typing import Final
 
 from oxide_components.errors import listed
+from oxide_components.facts import naming
 from oxide_components.facts.rotation import ANNOTATION, Stage
+from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
+from oxide_components.talos import etcd
+from oxide_components.talos.cluster_access import ClusterAccess
+from oxide_components.talos.talosctl import Talosctl
 
 CONFIG_MAPS: Final = "/api/v1/namespaces/kube-system/configmaps"
 _NAME: Final = "oxide-ca-rotation"
@@ -62,6 +68,44 @@ def lagging_reason(api: KubernetesApi, stage: Stage) -> str | None:
         )
     if stage.is_rotating and (down := [node.name for node in nodes if not node.is_ready]):
         return f"not all nodes are Ready: {listed(down)}. `oxide diagnose` names the problem"
+    return None
+
+
+def unregistered_reason(
+    api: KubernetesApi, cluster: ClusterAccess, declared: Collection[str], stack: str
+) -> str | None:
+    """
+    Return a message that names the nodes and etcd members without a Node object, or None.
+
+    Only the Node object shows a node's progress, so these may still have the old CAs. `declared`
+    names the nodes of the stack whose servers have the label `stack`.
+    """
+    removed = cluster.run.cluster(cluster.cluster_name).removed
+    servers = {
+        name
+        for name, server in Project.of(cluster.run, cluster.cluster_name).by_node().items()
+        # This stack's undeclared servers have left the cluster, and are deleted later in this run.
+        if server.labels.get(naming.LABEL_STACK) != stack
+        and name not in removed
+        and naming.LABEL_IMAGE not in server.labels
+        and server.status != "deleting"
+    }
+    registered = {node.name for node in api.list_nodes()}
+    if names := sorted(servers.union(declared) - registered):
+        return (
+            f"{listed(names)} may still have the old CAs, because there is no Node object. Start "
+            "each server and remove it from rollout.skipNodes. If a node does not come back, "
+            "replace it (`oxide replace NODE`) or remove it from the cluster"
+        )
+    with Talosctl(cluster.talosconfig) as talosctl:
+        members = etcd.members_of_any(talosctl, cluster.control_planes)
+    for member in members:
+        if member.name not in registered:
+            return (
+                f"the etcd member {member.name or member.address} is not a node of the cluster, "
+                "and may still have the old CAs. Remove it: `talosctl -n "
+                f"{cluster.control_planes[0].private_address} etcd remove-member {member.id}`"
+            )
     return None
 
 

@@ -5,19 +5,21 @@ A rotation has three steps, called passes, and each pass takes one `pulumi up`. 
 that the current pass is finished, and tells the user what to do next.
 """
 
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import comes_true, log_warning
-from oxide_components.engine.properties import Properties, Secret, record
+from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.rotation import PAGE, Pass, Stage
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.restarts import restart_advice
+from oxide_components.talos.cluster_access import ClusterAccess
 
-from .progress import CONFIG_MAPS, lagging_reason, note_finished
+from .progress import CONFIG_MAPS, lagging_reason, note_finished, unregistered_reason
 
 PATIENCE = 15.0
 """
@@ -39,14 +41,16 @@ an old copy of the state or of `join` can still forge tokens: keep them out of a
 
 
 @record
-class RotationPassProps(Properties):
+class RotationPassProps(ClusterAccess):
     """
     Properties of the `RotationPass` resource: the step of a CA rotation that this run has applied
     (`stage`), and the value of `credentials.generation` that the rotation leads to.
     """
 
-    cluster_name: str
-    kubeconfig: Secret = ""
+    nodes: Sequence[str] = ()
+    """The names of the nodes that the cluster's own program declares."""
+    stack: str = ""
+    """Value of the Hetzner label that identifies this stack on its servers."""
     generation: int
     """The desired value of `credentials.generation`."""
     first_generation: int = 1
@@ -92,10 +96,13 @@ def _finish(props: RotationPassProps, *, is_repeated: bool) -> RotationPassProps
     outputs to update their nodes. If the step is run again (`is_repeated`), it is an error.
     """
     api, stage = KubernetesApi(props.kubeconfig), Stage.parse(props.stage)
-    note_finished(api, stage)
     unfinished = f"The rotation of the CAs to generation {props.generation} is not finished"
-    if not comes_true(lambda: not lagging_reason(api, stage), PATIENCE, 1, (ApiUnavailableError,)):
-        text = f"{unfinished}: {lagging_reason(api, stage)}. Then run `pulumi up` here again"
+    # `Authorities` checks only Node objects, so a node without one must keep the pass unfinished.
+    if not (reason := _lasting(lambda: unregistered_reason(api, props, props.nodes, props.stack))):
+        note_finished(api, stage)
+        reason = _lasting(lambda: lagging_reason(api, stage))
+    if reason:
+        text = f"{unfinished}: {reason}. Then run `pulumi up` here again"
         if is_repeated:
             raise OxideError(text)
         log_warning(props.urn, text)
@@ -112,3 +119,8 @@ def _finish(props: RotationPassProps, *, is_repeated: bool) -> RotationPassProps
     api.call("DELETE", f"{CONFIG_MAPS}/extension-apiserver-authentication")
     log_warning(props.urn, _DONE.format(stage.generation))
     return replace(props, is_complete=True)
+
+
+def _lasting(reason: Callable[[], str | None]) -> str | None:
+    """Wait until `reason` returns None. After `PATIENCE`, return its result or raise its error."""
+    return None if comes_true(lambda: not reason(), PATIENCE, 1, (OxideError,)) else reason()

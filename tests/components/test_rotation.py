@@ -1,23 +1,39 @@
 """When a run starts the next pass of a rotation, and how it ends."""
 
 import json
+from collections.abc import Iterator
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
+from hcloud import Client
 
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.account import Account
+from oxide_components.facts import naming
 from oxide_components.facts.rotation import ANNOTATION
 from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.rotation import authorities, rotation_pass
+from oxide_components.rotation import authorities, progress, rotation_pass
 from oxide_components.rotation.authorities import Authorities
 from oxide_components.rotation.rotation_pass import RotationPass
+from oxide_components.talos import etcd
 from oxide_components.talos.keyring import AUTHORITIES, Keyring
 from oxide_components.talos.throwaway_secrets import throwaway_secrets
+from tests.by_text import this_run
 from tests.certificates import kubeconfig
+from tests.lab.hetzner_support import client, new_server
 
 from .engine import Engine, FailedError
 
 ORIGINAL = {name: throwaway_secrets()["certs"][name] for name in AUTHORITIES}
 KUBECONFIG = kubeconfig(300, "192.0.2.1")
+OWN = {
+    "kubeconfig": KUBECONFIG,
+    "control_planes": [{"name": "own", "private_address": "10.0.0.11", "public_address": ""}],
+    "nodes": ["own"],
+    "stack": "oxide.dev",
+}
 
 
 class Stack:
@@ -30,6 +46,9 @@ class Stack:
         self.down: set[str] = set()
         self.note: Any = None
         self.is_silent = False
+        self.members = [etcd.Member(id="a1", name="own", address="10.0.0.11")]
+        monkeypatch.setattr(etcd, "members", lambda *_: self.members)
+        monkeypatch.setattr(progress, "Talosctl", nullcontext)
         monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
         monkeypatch.setattr(authorities, "_api", lambda *_: KubernetesApi(KUBECONFIG))
         monkeypatch.setattr(rotation_pass, "PATIENCE", 0)
@@ -46,7 +65,7 @@ class Stack:
 
     def up(self, *reached: str) -> str:
         stage = self.start(*(reached or self.stages))
-        self.last.up({**self.settings, "stage": stage, "kubeconfig": KUBECONFIG})
+        self.last.up({**self.settings, **OWN, "stage": stage})
         return stage
 
     def _answer(self, _: str, method: str, path: str, body: Any, *__: object) -> tuple[int, bytes]:
@@ -63,6 +82,13 @@ class Stack:
         ready = {"type": "Ready", "status": str(name not in self.down)}
         metadata = {"name": name, "annotations": {ANNOTATION: self.stages[name]}}
         return {"metadata": metadata, "status": {"conditions": [ready]}}
+
+
+@pytest.fixture(autouse=True)
+def cloud() -> Iterator[Client]:
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
+        yield client(root)
 
 
 @pytest.fixture
@@ -94,6 +120,45 @@ def test_a_node_of_another_program_holds_every_pass(stack: Stack) -> None:
 
     stack.up("own")
     assert stack.last.outputs["is_complete"]
+
+
+@pytest.mark.parametrize("passes", [0, 1, 2])
+@pytest.mark.parametrize("name", ["own", "other"])
+def test_a_node_without_a_node_object_holds_every_pass(
+    stack: Stack, cloud: Client, name: str, passes: int
+) -> None:
+    """The stack declares `own`. Only its server shows that another program manages `other`."""
+    new_server(cloud, "other", labels={**naming.labels("demo"), naming.LABEL_STACK: "pool.dev"})
+    for _ in range(passes):
+        stack.up()
+    del stack.stages[name]
+    stage = stack.up()
+    with pytest.raises(FailedError, match=f"{name} may still have the old CAs"):
+        stack.up()
+
+    assert (str(stack.keyring.stage), stack.last.outputs["is_complete"]) == (stage, False)
+    stack.stages[name] = None
+    assert [stack.up() for _ in range(3 - passes)][-1] == "2"
+    assert stack.last.outputs["is_complete"]
+
+
+def test_an_etcd_member_that_is_no_node_holds_the_pass(stack: Stack) -> None:
+    stack.members.append(etcd.Member(id="b2", name="stray", address="10.0.0.12"))
+    stack.up()
+    with pytest.raises(FailedError, match=r"`talosctl -n 10\.0\.0\.11 etcd remove-member b2`"):
+        stack.up()
+
+    stack.members.pop()
+    assert [stack.up(), stack.up()] == ["2-accept", "2-issue"]
+
+
+def test_servers_that_are_no_nodes_hold_no_pass(stack: Stack, cloud: Client) -> None:
+    """Pulumi deletes the server of a removed node only after the pass."""
+    new_server(cloud, "removed", labels={**naming.labels("demo"), naming.LABEL_STACK: "oxide.dev"})
+    new_server(cloud, "builder", labels={**naming.labels("demo"), naming.LABEL_IMAGE: "x86"})
+    new_server(cloud, "foreign", labels=naming.labels("another"))
+
+    assert [stack.up(), stack.up(), stack.up()] == ["2-accept", "2-issue", "2"]
 
 
 def test_no_pass_starts_in_a_cluster_that_needs_repair(stack: Stack) -> None:

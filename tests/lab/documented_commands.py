@@ -44,6 +44,7 @@ NOT_RUN = {
     r"talosctl -n NODE logs -k ID": "test_life.py::test_a_log_is_read_through_talos_as_documented",
     r"kubectl .* logs ": "kwok's pods have no logs",
     r"kubectl .* hcloud-csi-encryption ": "the cluster has no add-ons",
+    r"kubectl .* delete configmap extension-": "test_rotation.py::test_three_runs_leave_only_the_new_credentials",
     r"kubectl delete node": "the node registers again with its next boot only",
     r"talosctl .* (config new|disarm|list /var/log)\b": "test_real_nodes.py::test_talosctl_does_what_the_manual_prints",
     r"talosctl .* health\b": "the lab's nodes have no discovery service",

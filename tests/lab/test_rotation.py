@@ -12,6 +12,9 @@ from .rotation import (
     stages,
 )
 from .stacks import Stack
+from .talos_support import eventually
+
+AGGREGATED_CAS = "extension-apiserver-authentication"
 
 
 def test_three_runs_leave_only_the_new_credentials(new_stack: Callable[..., Stack]) -> None:
@@ -31,4 +34,7 @@ def test_three_runs_leave_only_the_new_credentials(new_stack: Callable[..., Stac
     assert "are at generation 2" in run.text
     assert_rejected(stack, saved[1])
     assert not stack.planned()
+    # The manual advises this after the restore of an older snapshot.
+    stack.kubectl("-n", "kube-system", "delete", "configmap", AGGREGATED_CAS)
+    eventually("it is back", lambda: AGGREGATED_CAS in stack.kubectl("get", "configmaps", "-A"))
     stack.discard()
