@@ -7,6 +7,7 @@ import threading
 from dataclasses import dataclass, field
 
 from oxide_components.clients.account import Account
+from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import PlannedNode, WantedNode
 
 
@@ -90,6 +91,10 @@ class ClusterRun:
     """
     has_old_image: bool = False
     """Whether an image build has failed, so that new servers boot from the previous image."""
+    is_unseen: bool | None = None
+    """Whether this refresh found none of the cluster's Hetzner objects. None until queried."""
+    lookup: threading.Lock = field(default_factory=threading.Lock)
+    """Held while `is_unseen` is determined, so that a refresh queries Hetzner only once."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")
@@ -146,3 +151,15 @@ class Run:
     def cluster(self, name: str) -> ClusterRun:
         """Return this run's shared data for the cluster with this name."""
         return self._clusters.setdefault(name, ClusterRun())
+
+    def refuse_deletion(self, node: str, *, needs_roster: bool) -> None:
+        """
+        Raise OxideError if a node may still be part of its cluster, so that its server is kept.
+
+        `needs_roster` says that a `Roster` lists the node, so a run without one has skipped it.
+        """
+        if node in self.departing or (needs_roster and self.has_program and not self.has_roster):
+            raise OxideError(
+                f"{node} has not been removed from the cluster, so its server was not deleted. Run "
+                "`pulumi up` again, without --target or --exclude"
+            )

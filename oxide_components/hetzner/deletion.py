@@ -8,8 +8,9 @@ removes the object from the state, and the `Deletion` deletes it at Hetzner. If 
 the object, as with `--replace` or `--target`, the hcloud provider deletes it.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import Any
 
 from hcloud.servers import BoundServer
@@ -20,10 +21,10 @@ from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import Properties, is_known, record
 from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.facts import naming
 
-from .api import LOOKUP_TIMEOUT, Kind, explained, noun, unless_gone
+from .api import KINDS, LOOKUP_TIMEOUT, Kind, explained, noun, unless_gone
 from .ownership import belongs, is_unlabelled
 from .project import REMOVAL_TIMEOUT, Project, wait_for_deletion
 
@@ -32,6 +33,8 @@ SUFFIX = "-deletion"
 Appended to the Pulumi name of a server or placement group to form the name of its `Deletion`
 resource.
 """
+
+_AGAIN = ". Run the same command again"
 
 
 @record
@@ -63,6 +66,10 @@ class DeletionProps(Properties):
     Whether the server's `WorkerPool` was declared with the argument `control_plane` instead of
     `join`. It is stored so that a switch between the two arguments can be rejected.
     """
+    is_retained: bool = False
+    """Whether the server or placement group has the option `retain_on_delete`."""
+    is_gone: bool | None = None
+    """Output: whether the last refresh found none of the cluster's objects at Hetzner."""
 
     @property
     def id(self) -> str:
@@ -89,6 +96,20 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
         refusal = olds and olds.kind == "server" and _takeover_refusal(olds, news)
         return [refusal] if refusal else []
 
+    def read(self, props: DeletionProps) -> DeletionProps:
+        """Record whether the whole cluster is gone, which `delete` never assumes by itself."""
+        if props.kind != "server":
+            return props
+        cluster = props.run.cluster(props.cluster_name)
+        with cluster.lookup:
+            if cluster.is_unseen is None:
+                cluster.is_unseen = False
+                # A refresh must succeed even if Hetzner is unreachable.
+                with suppress(OxideError):
+                    project = Project.for_preview(props.run, props.cluster_name)
+                    cluster.is_unseen = _is_unseen(project, props)
+        return replace(props, is_gone=cluster.is_unseen or None)
+
     def delete(self, props: DeletionProps) -> None:
         """Delete the server or placement group. It is not an error if it is already gone."""
         cluster = props.run.cluster(props.cluster_name)
@@ -97,19 +118,71 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
             # renamed or replaced.
             return
         _note_group(props)
+        if props.is_retained:
+            log_info(props.urn, f"{props.kind} {props.name} is kept, because of retain_on_delete")
+            return
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
-        try:
-            if found := _find(project, props):
+        with _advised(props, _AGAIN):
+            found = _find(project, props)
+            is_unseen = not (found or props.is_gone) and _is_unseen(project, props)
+        with _advised(props):
+            if is_unseen:
+                raise OxideError(_unseen_refusal(props))
+            if found and props.kind == "server":
+                # Workers that join without credentials have no `Roster`.
+                role = props.labels.get(naming.LABEL_ROLE)
+                props.run.refuse_deletion(
+                    props.name, needs_roster=role == naming.ROLE_CONTROL_PLANE
+                )
+        with _advised(props, _AGAIN):
+            if found and not _is_in_use(project, props, found):
                 _delete(props, found)
-        except OxideError as error:
-            raise OxideError(
-                f"{error}. Run the same command again. To keep {props.name} instead, revert the "
-                "change that removed it and run `oxide recover`"
-            ) from None
 
 
 class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, keeps_dependencies=("uses",)):
     """Deletes the server or placement group whose `deleted_with` option refers to this resource."""
+
+
+@contextmanager
+def _advised(props: DeletionProps, fix: str = "") -> Iterator[None]:
+    """Add the way back to an error: Pulumi has already removed the object from the state."""
+    try:
+        yield
+    except OxideError as error:
+        raise OxideError(
+            f"{error}{fix}. To keep {props.name} instead, revert the change that removed it and "
+            "run `oxide recover`"
+        ) from None
+
+
+def _is_unseen(project: Project, props: DeletionProps) -> bool:
+    """Return whether the project has no object of a server's cluster, as with a foreign token."""
+    if props.kind != "server" or project.network(_network_id(props)):
+        return False
+    things = (one for kind in KINDS.values() for one in project.all(kind))
+    return not any(belongs(one.labels, props.cluster_name, _uid(props)) for one in things)
+
+
+def _unseen_refusal(props: DeletionProps) -> str:
+    return (
+        f"server {props.name} was not deleted: Hetzner lists no resources of the cluster "
+        f"{props.cluster_name}, so the token may belong to a different project. Check "
+        f"{props.run.account.token_setting}, and run the same command again. If the whole cluster "
+        f"was deleted by hand, first run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`"
+    )
+
+
+def _is_in_use(project: Project, props: DeletionProps, thing: Any) -> bool:
+    """Return whether a placement group still has servers, such as retained ones. If so, warn."""
+    if props.kind == "server" or not thing.servers:
+        return False
+    servers = (one for one in project.all("server") if one.status != "deleting")
+    if names := [one.name for one in servers if one.id in thing.servers]:
+        log_warning(
+            props.urn,
+            f"placement group {thing.name} is kept, because it still contains {listed(names)}",
+        )
+    return bool(names)
 
 
 def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
@@ -162,7 +235,7 @@ def _find(project: Project, props: DeletionProps) -> Any:
     if len(own) > 1:
         own = [one for one in own if one.name == props.name]
     if not candidates and recorded:
-        log_info(props.urn, f"{props.kind} {props.name} was already deleted")
+        log_info(props.urn, f"{props.kind} {props.name} was not found at Hetzner")
     for one in candidates:
         if one not in own:
             log_warning(
@@ -228,8 +301,11 @@ def _is_own(thing: Any, props: DeletionProps) -> bool:
 
 
 def _is_attached(server: BoundServer, props: DeletionProps) -> bool:
-    network_id = int(props.uses_subnet.partition("-")[0])
-    return any(link.network.id == network_id for link in server.private_net or ())
+    return any(link.network.id == _network_id(props) for link in server.private_net or ())
+
+
+def _network_id(props: DeletionProps) -> int:
+    return int(props.uses_subnet.partition("-")[0])
 
 
 def _uid(props: DeletionProps) -> str | None:

@@ -4,7 +4,7 @@ replacing a server when its inputs change.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
@@ -22,6 +22,7 @@ from oxide_components.facts.nodes import PlannedNode
 from .attachment import ServerDrift
 from .deletion import SUFFIX, Deletion, DeletionProps
 from .ownership import with_stack, with_uid
+from .retention import retention
 from .server_types import ServerTypes, ServerTypesProps
 from .user_data import user_data
 
@@ -184,18 +185,14 @@ class ServerPool:
             group.id,
             without_dependencies(self.spreads),
         )
-        deletion = Deletion(
-            self.resource_name(node) + SUFFIX,
-            DeletionProps(
-                cluster_name=as_resolved(self.cluster),
-                name=node.name,
-                labels=as_resolved(self._all_labels(node)),
-                uses_subnet=as_resolved(self.subnet_id),
-                uses_group=as_resolved(apply_all(_id_by_name, self._group_name(node), group.id)),
-                uses_others=[self._firewalls(), *([primary_ip.id] if primary_ip else [])],
-                is_composed=self.is_composed or None,
-            ),
-            child_options(self.parent, opts),
+        deletion = DeletionProps(
+            cluster_name=as_resolved(self.cluster),
+            name=node.name,
+            labels=as_resolved(self._all_labels(node)),
+            uses_subnet=as_resolved(self.subnet_id),
+            uses_group=as_resolved(apply_all(_id_by_name, self._group_name(node), group.id)),
+            uses_others=[self._firewalls(), *([primary_ip.id] if primary_ip else [])],
+            is_composed=self.is_composed or None,
         )
         address = node.private_address or None
         public_net = hcloud.ServerPublicNetArgs(
@@ -203,8 +200,8 @@ class ServerPool:
             ipv4=primary_ip.id.apply(int) if primary_ip else None,
             ipv6_enabled=computed(lambda public, ipv6: public and ipv6, self.public, self.ipv6),
         )
-        server = hcloud.Server(
-            self.resource_name(node),
+        declare = partial(
+            hcloud.Server,
             name=node.name,
             server_type=self._type_to_order(node),
             location=node.location,
@@ -225,15 +222,16 @@ class ServerPool:
             # later.
             keep_disk=True,
             labels=computed(with_stack, self._labels(node)),
-            opts=child_options(
-                self.parent,
-                opts,
-                ignore_changes=[*_AT_CREATION_ONLY, *_LEFT_ALONE],
-                # Names and static IP addresses are unique, so the old server must be deleted first.
-                delete_before_replace=True,
-                deleted_with=deletion,
-                additional_secret_outputs=["userData"],
-            ),
+        )
+        server: hcloud.Server = self._with_deletion(
+            self.resource_name(node),
+            declare,
+            deletion,
+            opts,
+            ignore_changes=[*_AT_CREATION_ONLY, *_LEFT_ALONE],
+            # Names and static IP addresses are unique, so the old server must be deleted first.
+            delete_before_replace=True,
+            additional_secret_outputs=["userData"],
         )
         apply_all(_tell_group, server, node.name, server.id, server.placement_group_id, group_id)
         return server
@@ -328,15 +326,25 @@ class ServerPool:
                 name=as_resolved(self._group_name(node)),
                 labels=as_resolved(computed(with_uid, labels, self.uid)),
             )
-            deletion = Deletion(name + SUFFIX, props, child_options(self.parent, self.opts))
-            self._groups[number] = hcloud.PlacementGroup(
-                name,
-                name=self._group_name(node),
-                type="spread",
-                labels=labels,
-                opts=child_options(self.parent, self.opts, deleted_with=deletion),
-            )
+            declare = partial(hcloud.PlacementGroup, name=props.name, type="spread", labels=labels)
+            self._groups[number] = self._with_deletion(name, declare, props, self.opts)
         return self._groups[number]
+
+    def _with_deletion(
+        self,
+        name: str,
+        declare: Callable[..., Any],
+        props: DeletionProps,
+        opts: pulumi.ResourceOptions | None,
+        **options: Any,
+    ) -> Any:
+        """Declare a `Deletion`, and then the server or placement group that it deletes."""
+        with retention() as (is_retained, watch):
+            props = replace(props, is_retained=as_resolved(is_retained))
+            deletion = Deletion(name + SUFFIX, props, child_options(self.parent, opts))
+            options |= {"deleted_with": deletion, "transformations": [watch]}
+            thing = declare(name, opts=child_options(self.parent, opts, **options))
+        return thing
 
     def _group_name(self, node: PlannedNode) -> pulumi.Input[str]:
         name = partial(naming.placement_group_name, generation=self.generation)

@@ -7,13 +7,13 @@ with `--continue-on-error`, Pulumi would still delete the servers of undrained n
 
 This module therefore tracks which nodes still have to be removed. Each node has a `Node` resource,
 which Pulumi deletes before the server. That deletion calls `refuse_deletion`, which raises if the
-node has not been removed yet. Pulumi then keeps the server.
+node has not been removed yet. Pulumi then keeps the server. The server's `Deletion` resource
+repeats the check, because a failed scale-up leaves servers that have no `Node` resource.
 """
 
 from collections.abc import Iterable
 
 from oxide_components.engine.run import Run
-from oxide_components.errors import OxideError
 
 
 def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
@@ -49,8 +49,4 @@ def refuse_deletion(run: Run, name: str) -> None:
     Raise OxideError if the node `name` may still be part of the cluster, so that Pulumi keeps its
     server.
     """
-    if name in run.departing or (run.has_program and not run.has_roster):
-        raise OxideError(
-            f"{name} has not been removed from the cluster, so its server was not deleted. Run "
-            "`pulumi up` again, without --target or --exclude"
-        )
+    run.refuse_deletion(name, needs_roster=True)
