@@ -4,6 +4,7 @@ The `ClusterIdentity` resource, which stores a cluster's immutable settings and 
 Every preview compares them with the current settings, and rejects invalid changes.
 """
 
+import json
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, fields, replace
@@ -15,12 +16,14 @@ import pulumi
 from oxide_components.addons.gateway_api import unavailable_reason
 from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import unknown_if_skipped, with_run_error
+from oxide_components.engine.compression import unpack
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import load, record
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import refuse
+from oxide_components.errors import listed, refuse
 from oxide_components.facts.addressing import Ranges
+from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
@@ -154,6 +157,8 @@ class IdentityProps(ValidatedProps):
     gateway_api: str | None = None
     admin_cidrs: Sequence[str] | None = None
     uid: str | None = None
+    pools_so_far: Sequence[str] | None = None
+    """The declared pools of a composed cluster, if its program is still running. Otherwise None."""
 
     @property
     def id(self) -> str:
@@ -200,6 +205,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         if olds and olds.uid:
             news.run.cluster(news.cluster_name).uid = olds.uid
         reasons = [_change_refusal(olds, news), _lower_generation(olds, news)] if olds else []
+        reasons.append(_undeclared_pools(olds, news))
         if too_old := _too_old(news):
             reasons.append(too_old)
         elif olds is None or olds.versions != news.versions:
@@ -312,7 +318,9 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     def __init__(
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(args, ClusterIdentityArgs))
+        # `pools_so_far` is for Oxide's internal use, so `ClusterIdentityArgs` does not list it.
+        public = {key: one for key, one in args.items() if key != "pools_so_far"}
+        with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(public, ClusterIdentityArgs))
         super().__init__(name, load(IdentityProps, args), opts)
         unknown_if_skipped(self, *ClusterIdentity.__annotations__)
 
@@ -370,6 +378,21 @@ def _change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
         "clusterName and move the workloads: docs/operations.md, 'Moving to a new cluster'."
     )
     return "\n  ".join([head, *changed, fix]) if changed else None
+
+
+def _undeclared_pools(olds: IdentityProps | None, news: IdentityProps) -> str | None:
+    """Return an error if a pool would be removed although the program may still declare it."""
+    if news.pools_so_far is None or not (olds and olds.node_profiles):
+        return None
+    before = {profile["pool"] for profile in json.loads(unpack(olds.node_profiles))}
+    if not (missing := sorted(before - {CONTROL_PLANE_POOL, *news.pools_so_far})):
+        return None
+    return (
+        f"The program has not declared the pool {listed(missing)}, but it is blocked in a call and "
+        "may still do so. Nothing was changed. To keep a pool, declare its WorkerPool before the "
+        "CiliumRelease. To remove it, declare it there with a count of 0 and without autoscale, "
+        "run `pulumi up`, and then delete the WorkerPool"
+    )
 
 
 def _lower_generation(olds: IdentityProps, news: IdentityProps) -> str | None:

@@ -46,7 +46,12 @@ class Parts(FoundationParts):
     pools: Sequence[tuple[WorkerPool, WorkerPoolConfig]]
 
 
-def declare_identity(config: ClusterConfig, scope: Scope, depends_on: Any) -> ClusterIdentity:
+def declare_identity(
+    config: ClusterConfig,
+    scope: Scope,
+    depends_on: Any = None,
+    pools_so_far: pulumi.Output[list[str] | None] | None = None,
+) -> ClusterIdentity:
     """
     Log the warnings about the settings and the cost estimate, and declare the `ClusterIdentity`.
 
@@ -59,7 +64,8 @@ def declare_identity(config: ClusterConfig, scope: Scope, depends_on: Any) -> Cl
     for text in filter(None, (config.cost, fact_text(prices=config.prices, cost=cost))):
         pulumi.log.info(text, scope.parent)
     options = scope.options(protect=config.deletion_protection, depends_on=depends_on)
-    return ClusterIdentity(scope.name("identity"), arguments.identity(config), options)
+    args: Any = {**arguments.identity(config), "pools_so_far": pools_so_far}
+    return ClusterIdentity(scope.name("identity"), args, options)
 
 
 class Assembly:

@@ -7,7 +7,6 @@ the cluster's resources are declared.
 """
 
 import re
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
@@ -19,8 +18,8 @@ from oxide_components.clients.account import Account, account_of
 from oxide_components.engine.argument_keys import unknown_arguments
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.program_end import (
-    at_program_end,
     exit_on_interrupt,
+    has_ended,
     owns_process,
     running_program,
 )
@@ -58,11 +57,13 @@ _EXPLICIT_KEYS: Final = "cluster_name, network_zone or config_contract"
 
 _PROGRAM_TIMEOUT: Final = 10.0
 """
-How long `_unless_misordered` waits for the user's program to finish, in seconds.
+How long one call may block the user's program before the update starts anyway, in seconds.
 
-Without a limit, the update would deadlock if the program makes a blocking call that waits for one
-of the cluster's resources.
+Without a limit, the update would deadlock if the call waits for one of the cluster's resources.
 """
+
+_LONGEST_PROGRAM: Final = 300.0
+"""The same limit for all calls together, because a program may poll for such a resource."""
 
 _names: WeakKeyDictionary[Any, dict[str, str]] = WeakKeyDictionary()
 """
@@ -86,7 +87,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     if owns_process():
         exit_on_interrupt()
     scope = Operations(plane, labelled(lambda: identity.uid)).scope
-    identity = declare_identity(config, scope, _unless_misordered(plane))
+    identity = declare_identity(config, scope, pools_so_far=_pools_so_far(plane, config))
     links: dict[str, Any] = {key: specs.links.get(key) for key in _LINKS}
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has
     # no component.
@@ -110,23 +111,21 @@ def _claim_name(name: str, plane: ControlPlane) -> None:
         )
 
 
-def _unless_misordered(plane: ControlPlane) -> pulumi.Output[list[pulumi.Resource]]:
+def _pools_so_far(plane: ControlPlane, config: ClusterConfig) -> pulumi.Output[list[str] | None]:
     """
-    Return a `depends_on` value that fails if the program declares a `WorkerPool` after the
-    `CiliumRelease`.
+    Return an output that is None once the program has ended, and so has declared all its pools.
 
-    Such a `WorkerPool` raises an error, but that error does not stop Pulumi from deploying the
-    resources that were declared earlier. Depending on this value does stop it. The value resolves
-    when the program has ended, or after `_PROGRAM_TIMEOUT`.
+    The output fails if the program fails, or declares a `WorkerPool` after the `CiliumRelease`.
+    Such an error would not stop Pulumi from deploying the earlier resources, among them a `Roster`
+    that removes the pool's nodes. If the program is blocked, the output names the declared pools.
     """
-    deadline = time.monotonic() + _PROGRAM_TIMEOUT
 
-    def check() -> list[pulumi.Resource]:
+    def pools(is_over: bool) -> list[str] | None:
         if plane.order_error:
             raise plane.order_error
-        return []
+        return None if is_over else [pool.name for pool in config.pools[1:]]
 
-    return at_program_end(check, or_when=lambda: time.monotonic() > deadline)
+    return has_ended(stuck_after=_PROGRAM_TIMEOUT, timeout=_LONGEST_PROGRAM).apply(pools)
 
 
 class _Specs:

@@ -7,8 +7,10 @@ import asyncio
 import os
 import signal
 import threading
+import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from types import FrameType
 from typing import Any, Final, TypeVar
 
 import pulumi
@@ -68,6 +70,30 @@ def at_program_end(
     return pulumi.Output.from_input(call())
 
 
+def has_ended(*, stuck_after: float, timeout: float) -> pulumi.Output[bool]:
+    """
+    Wait for the end of the program's own code, and fail with the program's error if it has one.
+
+    The result is false if one call has blocked the program for `stuck_after` seconds, because that
+    call may be waiting for this very output. It is also false after `timeout` seconds.
+    """
+    program, end = running_program(), time.monotonic() + timeout
+
+    async def wait() -> bool:
+        last, stuck_at = None, end
+        while (place := _place_of(program)) is not None:
+            if place != last:
+                last, stuck_at = place, time.monotonic() + stuck_after
+            if time.monotonic() > min(stuck_at, end):
+                return False
+            await asyncio.sleep(0.01)
+        if error := _error_of(program):
+            raise error
+        return True
+
+    return pulumi.Output.from_input(wait())
+
+
 def running_program() -> Any:
     """Return the coroutine that runs the program. None outside of an event loop."""
     try:
@@ -77,16 +103,37 @@ def running_program() -> Any:
     return task and task.get_coro()
 
 
-def _error_of(coroutine: Any) -> BaseException | None:
+def _place_of(program: Any) -> list[object] | None:
+    """Return a value that changes when the program makes progress, or None once it has ended."""
+    if getattr(program, "cr_running", False):
+        # A blocking call runs the event loop, so the call is on this task's stack.
+        stack = traceback.walk_stack(None)
+        return [frame for frame, _ in stack if frame.f_code.co_name == "_sync_await"]
+    frames = list(_awaiting(program))
+    # The SDK runs an asynchronous program in this coroutine.
+    if any(frame.f_code.co_qualname == "run_in_stack.<locals>.run" for frame in frames):
+        return [(frame, frame.f_lasti) for frame in frames]
+    return None
+
+
+def _error_of(program: Any) -> BaseException | None:
     """
     Return the exception with which the program has failed, or None.
 
     The Pulumi SDK delays raising that exception until its open requests have finished, so it is
     read from the local variables of the SDK's coroutines.
     """
-    while frame := getattr(coroutine, "cr_frame", None):
+    for frame in _awaiting(program):
         for value in frame.f_locals.values():
-            if isinstance(value, BaseException):
+            # Raising `sys.exit(0)` early would end the run as a success, and Pulumi would delete
+            # every resource that is not registered yet.
+            is_success = isinstance(value, SystemExit) and not value.code
+            if isinstance(value, BaseException) and not is_success:
                 return value
-        coroutine = coroutine.cr_await
     return None
+
+
+def _awaiting(coroutine: Any) -> Iterator[FrameType]:
+    while frame := getattr(coroutine, "cr_frame", None):
+        yield frame
+        coroutine = coroutine.cr_await
