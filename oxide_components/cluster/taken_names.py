@@ -6,6 +6,11 @@ from oxide_components.facts.naming import LABEL_CLUSTER, LABEL_UID
 from oxide_components.hetzner.api import HetznerObject
 from oxide_components.hetzner.project import Project
 
+_RENAMED = (
+    "If you gave the Cluster or ControlPlane a new name or parent, add its old URN from `pulumi "
+    "stack --show-urns` to the option `aliases`."
+)
+
 
 def _existing(run: Run, cluster_name: str) -> list[HetznerObject]:
     """
@@ -36,12 +41,12 @@ def taken_refusal(run: Run, cluster_name: str) -> str | None:
     if any(kind == "server" for kind, _ in found):
         return (
             f"{taken} that has servers. This Hetzner project contains its {_named(found)}. "
-            "If the cluster is yours and you lost its Pulumi state, delete nothing: "
+            f"{_RENAMED} If the cluster is yours and you lost its Pulumi state, delete nothing: "
             f"docs/backups.md, 'The state is lost', explains how to recover the cluster. {other}"
         )
     return (
         f"{taken} that has no servers, but this Hetzner project contains its {_named(found)}. "
-        f"{other} If you destroyed the cluster, delete the objects with the label "
+        f"{_RENAMED} {other} If you destroyed the cluster, delete the objects with the label "
         f"{LABEL_CLUSTER}={cluster_name}"
     )
 

@@ -16,6 +16,7 @@ from oxide_components.engine.component import (
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.facts.ports import KUBERNETES_API_PORT
+from oxide_components.hetzner.moved import refuse_if_moved
 
 
 class ApiLoadBalancerArgs(TypedDict):
@@ -81,6 +82,7 @@ class ApiLoadBalancer(pulumi.ComponentResource):
             # the replacement while the old load balancer has the same name.
             opts=child_options(self, opts, ignore_changes=["location", "delete_protection"]),
         )
+        refuse_if_moved(self, balancer, self.load_balancer_name)
         attached = hcloud.LoadBalancerNetwork(
             f"{name}-network",
             load_balancer_id=balancer.id.apply(int),

@@ -10,6 +10,7 @@ from typing import Any, NotRequired, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
+from oxide_components.cluster.new_secrets import refuse_in_preview
 from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
@@ -173,6 +174,7 @@ class ControlPlane(Part):
         """
         cluster, first = args["cluster"], _planned(args)[0]
         node = NodeFacts(name=first.name, pool=first.pool, public=bool(args.get("public", True)))
+        refuse_in_preview(self, cluster, is_restored=bool(args.get("restore_from")))
         patches = args.get("config_patches", ())
         self._options = after_config_check(self, self.options, cluster, node, patches)
         scope, system = Operations(self).scope, standalone.wanted_system(cluster)

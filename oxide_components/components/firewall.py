@@ -17,6 +17,7 @@ from oxide_components.facts.firewall_rules import (
     with_current,
 )
 from oxide_components.formats.spellings import MAX_PORT
+from oxide_components.hetzner.moved import refuse_if_moved
 from oxide_components.settings.checks.cilium_conflicts import VXLAN_PORT
 from oxide_components.settings.checks.firewall import (
     admin_cidr_problems,
@@ -116,6 +117,7 @@ class Firewall(Part):
             rules=pulumi.Output.from_input(args["admin_cidrs"]).apply(with_run_error(rules)),
             opts=self._child(),
         )
+        refuse_if_moved(self, firewall, f"{cluster}-{label}")
         return firewall.id.apply(int)
 
 

@@ -10,6 +10,7 @@ import pulumi
 
 from oxide_components.cluster.admin_address import current_cidr
 from oxide_components.cluster.identity import ClusterIdentity
+from oxide_components.cluster.new_secrets import unless_running
 from oxide_components.engine.component import child_options, unknown_if_skipped, with_run_error
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
@@ -183,7 +184,9 @@ class Foundation:
         args = TalosSecretsArgs(
             config_contract=self.identity.contract, secrets_file=self.config.backup.secrets_file
         )
-        self.secrets.declare(args, protect=self.config.deletion_protection)
+        is_restored = bool(self.config.backup.restore_from)
+        hooks = unless_running(self.secrets, self.config.cluster_name, is_restored=is_restored)
+        self.secrets.declare(args, protect=self.config.deletion_protection, hooks=hooks)
         if self.config.credentials.generation == 1:
             return None
         rotation = Rotation(self.config, self.identity, self.secrets, self.scope)

@@ -9,6 +9,7 @@ from oxide_components.engine.argument_keys import key_problems, require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
+from oxide_components.hetzner.moved import refuse_if_moved
 
 from .part import Part
 from .spec_types import NetworkSpec
@@ -122,10 +123,12 @@ class Network(Part):
         # Users may enable these options directly at Hetzner. After a refresh, the provider would
         # otherwise disable them again.
         ignored = ["delete_protection", "expose_routes_to_vswitch"]
-        return hcloud.Network(
+        network = hcloud.Network(
             self.pulumi_resource_name,
             name=args["cluster_name"],
             ip_range=args["cidr"],
             labels=naming.labels(args["cluster_name"]),
             opts=self._child(protect=protect, ignore_changes=ignored),
         )
+        refuse_if_moved(self, network, args["cluster_name"])
+        return network

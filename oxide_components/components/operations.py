@@ -1,10 +1,13 @@
 """The parent of the cluster-wide resources in a cluster that is composed of separate components."""
 
-from typing import Final
+from copy import copy
+from typing import Any, Final
 
 import pulumi
 
+from oxide_components.engine.component import computed
 from oxide_components.engine.scope import Scope
+from oxide_components.facts.naming import TYPE_CONTROL_PLANE
 
 from .part import Part
 
@@ -23,13 +26,21 @@ class Operations(pulumi.ComponentResource):
 
     def __init__(self, plane: Part, opts: pulumi.ResourceOptions | None = None) -> None:
         name, given = plane.pulumi_resource_name, plane.options or pulumi.ResourceOptions()
-        # Inherit the control plane's aliases, except for full URNs: a URN contains the type
-        # `ControlPlane`, so it cannot refer to this component.
-        aliases = [one for one in given.aliases or () if isinstance(one, pulumi.Alias)]
+        aliases = [computed(_own_alias, one) for one in given.aliases or ()]
         own = pulumi.ResourceOptions(parent=given.parent, aliases=aliases)
         super().__init__(_TYPE, name, {}, providers_of(plane).merge(own).merge(opts))
         self.scope = Scope(self, f"{name}-")
         self.register_outputs({})
+
+
+def _own_alias(of_plane: Any) -> Any:
+    """Convert an alias of the `ControlPlane`, an `Alias` or a URN, to one of its `Operations`."""
+    if isinstance(of_plane, str):
+        return of_plane.replace(f"{TYPE_CONTROL_PLANE}::", f"{_TYPE}::", 1)
+    alias = copy(of_plane)
+    if getattr(alias, "type_", None) == TYPE_CONTROL_PLANE:
+        alias.type_ = _TYPE
+    return alias
 
 
 def providers_of(plane: pulumi.Resource) -> pulumi.ResourceOptions:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, get_origin
 import pulumi
 
 from oxide_components.cluster.identity import ClusterIdentity
-from oxide_components.engine.component import child_options
+from oxide_components.engine.component import child_options, title_of
 from oxide_components.engine.program_end import at_program_end
 from oxide_components.hetzner.ownership import labelled
 
@@ -72,7 +72,7 @@ class Part(pulumi.ComponentResource):
         The component's type and name, such as `Network main`. Messages about the component begin
         with it.
         """
-        return f"{self.pulumi_resource_type.rpartition(':')[2]} {self.pulumi_resource_name}"
+        return title_of(self)
 
     def attach(self, identity: ClusterIdentity) -> None:
         """

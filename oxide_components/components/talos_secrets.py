@@ -72,7 +72,13 @@ class TalosSecrets(Part):
         super().__init__(naming.TYPE_TALOS_SECRETS, name, opts)
         self.declare(cast(TalosSecretsArgs, args))
 
-    def declare(self, args: TalosSecretsArgs, *, protect: bool = False) -> None:
+    def declare(
+        self,
+        args: TalosSecretsArgs,
+        *,
+        protect: bool = False,
+        hooks: pulumi.ResourceHookBinding | None = None,
+    ) -> None:
         """Declare the secrets. For Oxide's internal use."""
         secrets = talos.machine.Secrets(
             self.pulumi_resource_name,
@@ -80,6 +86,7 @@ class TalosSecrets(Part):
             opts=self._child(
                 protect=protect or self._is_protected,
                 import_=args.get("secrets_file"),
+                hooks=hooks,
                 # If `talos_version` were lowered, the Talos provider would replace every CA.
                 ignore_changes=["talos_version"],
                 additional_secret_outputs=["machineSecrets", "clientConfiguration"],

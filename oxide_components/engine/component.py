@@ -30,6 +30,11 @@ def child_options(
     return pulumi.ResourceOptions.merge(inherited, own)
 
 
+def title_of(component: pulumi.Resource) -> str:
+    """Return a component's type and name, such as `Network main`."""
+    return f"{component.pulumi_resource_type.rpartition(':')[2]} {component.pulumi_resource_name}"
+
+
 def computed(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | _R":
     """
     Call `function` with the values of `inputs`, which can be plain values or Outputs.

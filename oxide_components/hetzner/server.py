@@ -21,6 +21,7 @@ from oxide_components.facts.nodes import PlannedNode
 
 from .attachment import ServerDrift
 from .deletion import SUFFIX, Deletion, DeletionProps
+from .moved import refuse_if_moved
 from .ownership import with_stack, with_uid
 from .retention import retention
 from .server_types import ServerTypes, ServerTypesProps
@@ -163,6 +164,7 @@ class ServerPool:
                 depends_on=[self._image_built(), *waits_for(self._addresses[-1:])],
             ),
         )
+        refuse_if_moved(self.parent, address, f"{node.name}-ipv4")
         self._addresses.append(address)
         return address
 
@@ -344,6 +346,7 @@ class ServerPool:
             deletion = Deletion(name + SUFFIX, props, child_options(self.parent, opts))
             options |= {"deleted_with": deletion, "transformations": [watch]}
             thing = declare(name, opts=child_options(self.parent, opts, **options))
+        refuse_if_moved(self.parent, thing, props.name)
         return thing
 
     def _group_name(self, node: PlannedNode) -> pulumi.Input[str]:

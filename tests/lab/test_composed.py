@@ -5,6 +5,7 @@ The tests build on each other. A soak has three control planes.
 """
 
 import json
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -16,13 +17,18 @@ from tests.soak import SOAK
 from . import node_events
 from .examples import example_stack, virtualenv_with
 from .packages import ROOT, wheel_of_checkout
-from .stacks import HEALTHY, SERVER, TRACEBACK, Stack, ready_rows, typed
+from .stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, ready_rows, typed
 from .versions_seen import running, touched
 
 CONTROL_PLANES = [f"composed-cp-{index}" for index in range(1, 4 if SOAK else 2)]
 WORKERS = [f"composed-worker-{index}" for index in (1, 2, 3)]
 NODES = [*CONTROL_PLANES, *WORKERS]
 PATCH = {"machine": {"nodeLabels": {"example.com/patched": "true"}}}
+MOVED = """\
+import pulumi
+parent = pulumi.ComponentResource("own:index:Platform", "platform")
+moved = lambda name: pulumi.ResourceOptions(parent=parent, aliases={}.get(name))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -47,6 +53,8 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
 
 def test_the_workers_scale_from_two_to_three(stack: Stack) -> None:
     assert stack.agreed() == NODES[:-1]
+    # Only a suspected rename makes the program read the state through this provider.
+    assert "pulumi:providers:pulumi" not in {one["type"] for one in stack.resources()}
 
     stack.set("workers", 3)
     stack.up()
@@ -151,6 +159,64 @@ def test_the_preview_rejects_a_new_cidr_and_a_conversion_to_cluster(stack: Stack
     assert "10.0.16.0/20 cannot become 10.8.0.0/16" in changed.text
     assert TRACEBACK not in changed.text
     assert "composed is the name of a cluster that has servers" in converted.text
+
+
+def test_new_secrets_are_rejected_even_without_a_preview(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    text = program.read_text()
+    program.write_text(text.replace('TalosSecrets("secrets"', 'TalosSecrets("keys"'))
+    run = stack.run("up", "--yes", "--skip-preview")
+    program.write_text(text)
+    secrets = [one["urn"] for one in stack.resources() if one["type"].endswith(":Secrets")]
+
+    assert run.code != 0
+    assert "TalosSecrets keys: this would create new CAs" in run.text
+    assert TRACEBACK not in run.text
+    assert [urn.rpartition("::")[2] for urn in secrets] == ["secrets"]
+
+
+def test_one_pool_can_replace_another(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    text = program.read_text()
+    program.write_text(text.replace('WorkerPool("worker"', 'WorkerPool("other"'))
+    planned = stack.planned()
+    program.write_text(text)
+
+    assert planned["create", SERVER] == planned["delete", SERVER] == len(WORKERS)
+
+
+def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    (plane,) = (one["urn"] for one in stack.resources() if one["type"].endswith(":ControlPlane"))
+    text = program.read_text()
+    for old, new in {
+        'TalosSecrets("secrets", {})': 'TalosSecrets("keys", {}, moved("keys"))',
+        '"network", {"cidr": "10.0.0.0/21"}': '"net", {"cidr": "10.0.0.0/21"}, moved("net")',
+        '"worker", {': '"web", {"name": "worker", ',
+        '"server_type": size}': '"server_type": size}, moved("web")',
+        '    "cp",\n': '    "plane",\n',
+        "    },\n)": '    },\n    moved("plane"),\n)',
+    }.items():
+        assert old in text
+        text = text.replace(old, new)
+    aliases = {"plane": [plane]}
+
+    def preview() -> Run:
+        program.write_text(MOVED.format(aliases) + text)
+        return stack.run("preview")
+
+    while (run := preview()).code:
+        found = re.search(r'\w+ (\w+):? (?:this )?would create .*aliases=\["(.+?)"\]', run.text)
+        assert found, run.text
+        assert found[1] not in aliases, run.text
+        aliases[found[1]] = [found[2]]
+    servers, start = _server_ids(stack), node_events.last_order(stack.lab)
+    stack.up()
+
+    assert aliases.keys() == {"plane", "keys", "net", "web"}
+    assert (_server_ids(stack), touched(stack, start)) == (servers, set())
+    assert stack.agreed() == NODES
+    assert TRACEBACK not in stack.log
 
 
 def test_destroy_leaves_nothing(stack: Stack) -> None:

@@ -159,6 +159,20 @@ def test_oxide_config_masks_the_secrets_of_a_yaml_program(in_yaml: Stack, clone:
     assert PLANTED not in config
 
 
+def test_the_preview_names_the_alias_of_a_renamed_pool(in_yaml: Stack) -> None:
+    file = in_yaml.project / "Pulumi.yaml"
+    text = file.read_text()
+    project = json.loads(text)
+    pool = project["resources"]["jobs"] = project["resources"].pop("batch")
+    pool["properties"]["name"] = "batch"
+    file.write_text(json.dumps(project))
+    run = in_yaml.run("preview")
+    file.write_text(text)
+
+    assert run.code != 0
+    assert "::oxide:index:WorkerPool::batch" in run.text, run.text
+
+
 def test_the_yaml_example_scales_one_cluster_and_is_destroyed(in_yaml: Stack) -> None:
     def west() -> list[str]:
         return [one.name for one in in_yaml.cloud.servers.get_all(label_selector="cluster=west")]

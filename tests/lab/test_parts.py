@@ -62,6 +62,24 @@ def test_an_invalid_patch_is_rejected_and_a_removed_worker_leaves_no_node(stack:
     assert sorted(stack.nodes()) == NODES
 
 
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [('TalosSecrets("secrets"', 'TalosSecrets("keys"'), ('Firewall("firewall"', 'Firewall("wall"')],
+)
+def test_the_preview_names_the_alias_of_a_renamed_component(
+    stack: Stack, old: str, new: str
+) -> None:
+    program = stack.project / "__main__.py"
+    text = program.read_text()
+    program.write_text(text.replace(old, new))
+    run = stack.run("preview")
+    program.write_text(text)
+    kind, name, _ = old.replace("(", "").split('"')
+
+    assert run.code != 0
+    assert f'::oxide:index:{kind}::{name}"]' in run.text
+
+
 def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
     program = stack.project / "__main__.py"
     new = {"talos_version": "v1.14.10", "kubernetes_version": KUBERNETES, "untested_versions": True}

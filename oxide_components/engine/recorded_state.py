@@ -1,0 +1,53 @@
+"""Reads the stack's own state from within the program, to find the old URN of a component."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import pulumi
+from pulumi.runtime.settings import get_monitor
+
+State = Mapping[str, Mapping[str, Any]]
+"""The `type` and `outputs` of each resource, by URN. The outputs include decrypted secrets."""
+
+_states: WeakKeyDictionary[Any, asyncio.Future[State]] = WeakKeyDictionary()
+
+
+async def recorded_state() -> State:
+    """
+    Return the stack's state. It is read once per run, and is empty if that fails.
+
+    Call this only if a problem is likely: an update then adds the built-in provider to the state.
+    """
+    if (run := get_monitor()) not in _states:
+        _states[run] = asyncio.ensure_future(_read())
+    return await _states[run]
+
+
+async def _read() -> State:
+    stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
+    # A self-managed backend with the legacy layout knows only the short name.
+    for name in (stack, pulumi.get_stack()):
+        try:
+            found = await pulumi.runtime.invoke_async(
+                "pulumi:pulumi:readStackResourceOutputs", {"stackName": name}
+            )
+        except Exception as error:
+            reason = str(error)
+        else:
+            return (found or {}).get("outputs") or {}
+    pulumi.log.warn(f"could not check whether a component was renamed: {reason}")
+    return {}
+
+
+def alias_advice(state: State, old_child: str) -> str:
+    """Return the advice to alias the component under which the state has the URN `old_child`."""
+    path, _, name = old_child.rpartition("::")
+    # The name of a child starts with the name of its component.
+    named = f"{path.rpartition('$')[0]}::{name}-"
+    old = max((urn for urn in state if named.startswith(f"{urn}-")), key=len, default="<old URN>")
+    return (
+        "If you gave the component a new name or parent, revert that, or add this to its resource "
+        f'options: aliases=["{old}"]'
+    )
