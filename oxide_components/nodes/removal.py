@@ -138,6 +138,12 @@ def _ready_to_leave(
             f"{why_silent}. Nothing was touched. Check that your IP address is in adminCidrs and "
             f"that the control planes are running, then run `pulumi up` again. {NEVER_UP}"
         )
+    if not project.with_server({node.name for node in reachable}):
+        raise ProtectedError(
+            f"{', '.join(names)} cannot be removed: {reachable[0].name} answers, but Hetzner lists "
+            "no server for it, so the token belongs to another project. Nothing was touched. Use "
+            f"the token of the cluster's project ({cluster.run.account.token_setting})"
+        )
     api = working_api(talosctl, reachable, cluster.cluster_name, names)
     if control_planes := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]:
         # Include the unreachable control planes in the health check: an etcd member can only be
