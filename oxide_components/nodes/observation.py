@@ -60,8 +60,6 @@ class Observed:
     """Whether the node has a Node object. None if that is unknown."""
     node: KubeNode | None = None
     """The Node object, with its Ready condition, cordon, versions and Oxide's annotations."""
-    lease: str | None = None
-    """When the kubelet last renewed its lease."""
 
     silent: Mapping[str, str] = field(default_factory=dict)
     """The error message of each API that could not be reached, keyed by "Talos" or "Kubernetes"."""
@@ -104,9 +102,6 @@ class Observed:
     def with_kubernetes(self, api: KubernetesApi) -> Self:
         """Fetch the Node object, and return a copy that includes it."""
         return self._asked("Kubernetes", lambda: self.with_node(api.node(self.name)))
-
-    def with_lease(self, api: KubernetesApi) -> Self:
-        return self._asked("Kubernetes", lambda: replace(self, lease=api.last_report(self.name)))
 
     def with_control_plane(self, health: Health) -> Self:
         """Return a copy with the health of a control plane's API server and etcd member."""
