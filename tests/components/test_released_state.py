@@ -36,8 +36,10 @@ NO_LONGER = frozenset(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE
 State properties that are no longer read, as `oxide:index:Node.name`, each with its replacement.
 """
 
-ASKS_HETZNER = frozenset({"oxide:index:AutoscaledPool"})
-"""Types whose preview depends on existing Hetzner objects. The lab tests cover them."""
+SENDS_REQUESTS = frozenset(
+    f"oxide:index:{name}" for name in ("AutoscaledPool", "RunningKubernetes", "RunningVersions")
+)
+"""Types whose preview queries Hetzner or the cluster. The lab tests cover them."""
 
 CHANGES_NODES = frozenset(
     f"oxide:index:{name}"
@@ -57,8 +59,15 @@ TYPES = {one.type_token: one for one in RESOURCES}
 ALONE = frozenset({"oxide:index:ClusterIdentity"})
 """Types whose life cycle chooses values, and needs nothing but its inputs for that."""
 
-NEVER_GIVEN = frozenset({"oxide:index:Bootstrap.kubeconfig", "oxide:index:Roster.kubeconfig"})
-"""Properties that no program sets, which the plugin records as empty strings."""
+NEVER_GIVEN = frozenset(
+    f"oxide:index:{name}"
+    for name in (
+        *(f"{kind}.kubeconfig" for kind in ("Bootstrap", "Repairs", "Roster", "RunningKubernetes")),
+        "Node.machine_configuration",
+        "RunningVersions.running",
+    )
+)
+"""Inputs that no program sets, and that the plugin fills in. The lab tests check that they stay."""
 
 _VALUES: Mapping[str, Any] = {"boolean": False, "string": "planted", "number": 0, "null": None}
 
@@ -122,7 +131,7 @@ def test_every_recorded_input_is_still_given_and_as_secret_as_it_was(
 
 
 @pytest.mark.parametrize(
-    ("version", "kind"), [row for row in RECORDED if row[1] not in ASKS_HETZNER]
+    ("version", "kind"), [row for row in RECORDED if row[1] not in SENDS_REQUESTS]
 )
 def test_a_preview_refuses_nothing_that_a_release_has_made_and_touches_no_node(
     today: tuple[Recorder, Cluster], version: str, kind: str, monkeypatch: pytest.MonkeyPatch
