@@ -124,7 +124,7 @@ class TalosNode:
         if found.is_running:
             return replace(found, event="")
         try:
-            values = go_yaml.values(self.config())
+            values = go_yaml.values(self.config(_PROBE_TIMEOUT))
         except TalosError:
             values = [quoted or word for quoted, word in _LIKE_A_VALUE.findall(found.event)]
         hidden = [one for one in values if not _PUBLIC_IMAGE.match(one)]

@@ -654,7 +654,7 @@ def test_nodes_leave_a_cluster_that_never_started_because_a_control_plane_got_no
     assert "delete the server of demo-worker-3" in cluster.done
 
 
-def _address(cluster: LeavingCluster, index: int, uid: str = "own", **fields: Any) -> Any:
+def _primary_ip(cluster: LeavingCluster, index: int, uid: str = "own", **fields: Any) -> Any:
     labels = {**naming.labels("demo", pool="cp", index=index), naming.LABEL_UID: uid}
     defaults = {"name": f"demo-cp-{index}-ipv4", "assignee_id": None, "protection": {}}
     made = SimpleNamespace(**{**defaults, **fields}, labels=labels)
@@ -666,13 +666,13 @@ def test_unused_primary_ips_of_a_run_without_a_roster_make_room(cluster: Leaving
     this_run().cluster("demo").uid = "own"
     cluster.addresses.clear()
     kept = [
-        _address(cluster, 1),
-        _address(cluster, 3, assignee_id=7),
-        _address(cluster, 4, protection={"delete": True}),
-        _address(cluster, 5, uid="of-a-namesake"),
-        _address(cluster, 2, name="demo-cp-2-ipv4-4711"),
+        _primary_ip(cluster, 1),
+        _primary_ip(cluster, 3, assignee_id=7),
+        _primary_ip(cluster, 4, protection={"delete": True}),
+        _primary_ip(cluster, 5, uid="of-a-namesake"),
+        _primary_ip(cluster, 2, name="demo-cp-2-ipv4-4711"),
     ]
-    cluster.others = {"primary_ips": [*kept, _address(cluster, 2)]}
+    cluster.others = {"primary_ips": [*kept, _primary_ip(cluster, 2)]}
 
     ByText(RosterLifeCycle()).create(roster_props(1, 1))
 
@@ -683,7 +683,7 @@ def test_removed_nodes_make_room_in_the_run_after_a_new_node_got_no_server(
     cluster: LeavingCluster,
 ) -> None:
     this_run().has_program = True
-    cluster.others = {"primary_ips": [_address(cluster, 2)]}
+    cluster.others = {"primary_ips": [_primary_ip(cluster, 2)]}
     wanted = roster_props(1, 4)
     outs = update_roster(roster_props(3, 3), wanted)
     assert "delete demo-cp-2-ipv4" not in cluster.done

@@ -213,7 +213,11 @@ def test_every_kind_of_object_that_oxide_makes_at_hetzner_is_known() -> None:
     golden = "".join(file.read_text() for file in root.glob("tests/golden/urns-*.txt"))
     declared = set(re.findall(r"hcloud:index/\w+:\w+", golden))
     sources = "".join(file.read_text() for file in root.glob("oxide_components/**/*.py"))
-    made = {kind for kind in re.findall(r"\bhcloud\.([A-Z]\w+)\(", sources) if kind[-4:] != "Args"}
+    made = {
+        kind
+        for kind in re.findall(r"\bhcloud\.([A-Z]\w+)(?:\(|,\s+(?:name|\*\*|\w+=))", sources)
+        if kind[-4:] != "Args"
+    }
 
     # The golden files' stacks contain every type.
     assert {kind.split(":")[-1] for kind in declared} == made

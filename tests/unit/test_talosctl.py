@@ -110,7 +110,7 @@ def test_where_etcd_does_not_run_its_service_tells_instead_of_a_long_silence(
 ) -> None:
     monkeypatch.setattr(etcd, "_USUAL_TIME", 0.3)
     service = "NODE     10.0.0.11\nID       etcd\nSTATE    Finished\nHEALTH   ?\nEVENTS   [Finished]: Service finished successfully (5s ago)\n"
-    ended = run(f'print({service!r}) if "service" in words else time.sleep(60)')
+    ended = run(f'time.sleep(60) if "members" in words else print({service!r})')
     begin = time.monotonic()
 
     with pytest.raises(
