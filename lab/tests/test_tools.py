@@ -181,8 +181,10 @@ def test_a_tool_for_later_is_built_when_it_is_first_used(
     tool: Tool, builds: Path, script: Script, lab_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(install, "makers_tools", lambda: [replace(tool, on_demand=True)])
-    monkeypatch.setattr(install, "own_programs", lambda: replace(tool, executables=[]))
-    monkeypatch.setattr(install, "talos_plugin", lambda: replace(tool, executables=[]))
+    # With the tool's name, these would take its lock, and it would get no launcher.
+    other = replace(tool, name="other", executables=[])
+    monkeypatch.setattr(install, "own_programs", lambda: other)
+    monkeypatch.setattr(install, "talos_plugin", lambda: other)
     monkeypatch.setattr(install.virtualenv, "install", lambda _: None)
     # An external Pulumi includes its language host.
     (paths.BIN / "pulumi").symlink_to("/usr/bin/true")
