@@ -43,7 +43,7 @@ from .changing_node import ChangingNode
 from .foresight import foresee_repairs
 from .inputs import ChangeInputs, NodeInputs, inputs_of_server
 from .node_config import is_whole
-from .steps import Step
+from .steps import Step, config_changes
 from .turn import Turn
 
 
@@ -309,6 +309,15 @@ def _lock(cluster: ChangeInputs, name: str) -> threading.Lock:
     return cluster.run.cluster(cluster.cluster_name).turns.setdefault(name, threading.Lock())
 
 
+def _has_restarted(node: ChangingNode, component: str) -> bool:
+    """Readiness would not do: a component can be Ready for many seconds before each crash."""
+    with suppress(ApiUnavailableError):
+        pod = node.api.pod("kube-system", f"{component}-{node.name}") or {}
+        containers = pod.get("status", {}).get("containerStatuses") or ()
+        return any(one.get("restartCount") for one in containers)
+    return False
+
+
 def _repair_steps(turn: Turn) -> list[Step]:
     """Observe a node that is down, and return the steps of its repair."""
     observed = turn.observe()
@@ -436,6 +445,8 @@ class _Repair:
         """
         node, observed = turn.node, turn.observed
         if not observed.is_down:
+            if self._is_first and node.is_control_plane:
+                self._repair_controller_manager(turn)
             if observed.node and observed.node.is_cordoned_by_oxide:
                 # A failed run left the node cordoned, which would block the other nodes' updates.
                 node.put_back()
@@ -453,6 +464,19 @@ class _Repair:
         self._run.wanted[node.name] = replace(turn.planned, is_unfinished=True)
         turn.take()
         return True
+
+    def _repair_controller_manager(self, turn: Turn) -> None:
+        """Apply a crashing controller manager's new config now, because Helm releases need it."""
+        node = turn.node
+        if not _has_restarted(node, "kube-controller-manager"):
+            return
+        keys = config_changes(turn.observe(), turn.wanted)
+        has_fix = any(key.startswith("cluster.controllerManager") for key in keys)
+        if has_fix and turn.steps() == [Step.APPLY]:
+            self._run.wanted[node.name] = replace(turn.planned, is_unfinished=True)
+            turn.history = replace(turn.history, expects_restart=False)
+            turn.take()
+            node.wait_until_back()
 
     def _is_urgent(self, node: ChangingNode, observed: Observed) -> bool:
         """Return whether to repair a node that is down at the start of the run."""

@@ -4,6 +4,7 @@ Clusters that releases created, with a resource of every type, keep working with
 
 import json
 import os
+import re
 import signal
 import time
 from pathlib import Path
@@ -57,11 +58,14 @@ def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
     os.killpg(process.pid, signal.SIGINT)
     text, _ = process.communicate(timeout=60)
     assert "kube-controller-manager is not ready" in text
+    pod = ("-n", "kube-system", "get", "pod", "kube-controller-manager-half-way-cp-1")
+    restarts = "-o=jsonpath={.status.containerStatuses[0].restartCount}"
+    eventually("a crash", lambda: stack.kubectl(*pod, restarts).strip() not in ("", "0"))
 
     use_checkout(stack.project)
     file.write_text(json.dumps({**arguments, "rollout": {"pause": True}}))
     before = last_order(lab)
-    assert "extraArgs.node-cidr-mask-size-ipv4 (changed in service)" in stack.up().text
+    assert re.search(r"node-cidr-mask-size-ipv4.* \(changed in service\)", stack.up().text)
     assert of_stack(stack, "upgrade-begin", "reboot-begin", after=before) == []
 
     file.write_text(json.dumps(arguments))
