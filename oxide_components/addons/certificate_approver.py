@@ -5,12 +5,13 @@ from typing import Any, Final
 import pulumi
 import pulumi_kubernetes as kubernetes
 
+from oxide_components.facts.naming import CERTIFICATE_APPROVER
 from oxide_components.facts.versions import CERTIFICATE_APPROVER_IMAGE
 
 from .cloud_nodes import UNINITIALISED
 from .objects import CONFINED, READ, TOLERATIONS, UNPRIVILEGED, bound_role, may, named
 
-NAME: Final = "kubelet-serving-cert-approver"
+NAME: Final = CERTIFICATE_APPROVER
 """The name that all Kubernetes objects of kubelet-serving-cert-approver share."""
 
 _LABELS: Final = {"app.kubernetes.io/name": NAME}

@@ -19,7 +19,7 @@ from oxide_components.facts.certificates import (
     has_expired,
     renewal_advice,
 )
-from oxide_components.facts.naming import ETCD_BACKUP
+from oxide_components.facts.naming import CERTIFICATE_APPROVER, ETCD_BACKUP
 from oxide_components.facts.rotation import PAGE as ROTATION_PAGE
 from oxide_components.settings.checks.upgrade_steps import deadline
 
@@ -39,8 +39,6 @@ from .recorded_cluster import RecordedCluster
 from .stack import for_stack
 from .survey import Survey, Topic
 from .survey_workloads import RELEASE, Component, releases_of
-
-_APPROVER: Final = "kubelet-serving-cert-approver"
 
 _OPERATOR_LABELS: Final = {("cnpg.io/cluster", None), ("application", "spilo")}
 """
@@ -184,7 +182,7 @@ def _certificates(survey: Survey) -> Iterator[Finding]:
             f"the requests of {listed(names)} are pending or denied. Without a certificate, "
             "`kubectl logs`, `kubectl exec` and metrics fail for a node",
             "look at `kubectl get csr` and `kubectl -n kube-system describe pods -l "
-            f"app.kubernetes.io/name={_APPROVER}`. If the approver is missing, run `pulumi up "
+            f"app.kubernetes.io/name={CERTIFICATE_APPROVER}`. If the approver is missing, run `pulumi up "
             "--refresh`. Meanwhile, read logs with `talosctl logs -k`",
         )
 

@@ -81,6 +81,8 @@ _DNS_LABEL = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?")
 
 POOL_NODE_LABEL = "oxide/pool"
 
+CERTIFICATE_APPROVER: Final = "kubelet-serving-cert-approver"
+
 ETCD_BACKUP: Final = "etcd-backup"
 """The name of the etcd backup CronJob and of its related objects in kube-system."""
 
