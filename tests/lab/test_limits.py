@@ -91,10 +91,13 @@ def test_a_full_etcd_gets_a_larger_quota(tight: Stack) -> None:
     assert subject == "etcd database"
     assert found["problem"].startswith("etcd is full")
 
-    # Depending on the database's layout, a defragmentation may be enough at first.
-    if "defrag &&" in found["next_step"]:
+    # Large values leave free pages, so a defragmentation can be enough several times. Each round
+    # adds data, until too little space can be freed.
+    for number in range(30):
+        if "defrag &&" not in found["next_step"]:
+            break
         _talosctl(tight, found["next_step"])
-        tight.kubectl("create", "configmap", "defragmented")
+        tight.kubectl("create", "configmap", f"defragmented-{number}")
         with pytest.raises(AssertionError, match="database space exceeded"):
             _fill(tight)
         found = _findings(tight)[subject]
