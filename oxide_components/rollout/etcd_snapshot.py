@@ -6,16 +6,18 @@ import os
 import time
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Annotated
 
 from oxide_components.engine.private_files import SCRATCH_PREFIX, scratch_directory
 from oxide_components.engine.progress import log_info, log_progress
+from oxide_components.engine.properties import SECRET, record
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.settings.etcd_snapshots import Bucket, snapshot_problem
+from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 from . import object_storage
-from .inputs import ChangeInputs
 
 SNAPSHOT_TIMEOUT = 600.0
 """Timeout in seconds for taking an etcd snapshot, whose size is at most a few gigabytes."""
@@ -27,7 +29,15 @@ before upgrades, snapshots downloaded for a restore, and temporary directories.
 """
 
 
-def take_once(talosctl: Talosctl, props: ChangeInputs) -> None:
+@record
+class SnapshotInputs(ClusterAccess):
+    """Where to save the etcd snapshot that is taken before an upgrade."""
+
+    etcd_snapshot_directory: str | None = None
+    etcd_snapshot_bucket: Annotated[Bucket | None, SECRET] = None
+
+
+def take_once(talosctl: Talosctl, props: SnapshotInputs) -> None:
     """Save an etcd snapshot as `<cluster>-<UTC time>.db`, at most once per run.
 
     It goes to the configured directory (with mode 0600), the configured bucket, or both.

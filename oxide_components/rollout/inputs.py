@@ -2,12 +2,11 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
-from typing import Annotated
 
 from hcloud.servers import BoundServer
 
 from oxide_components.engine.progress import is_interrupted
-from oxide_components.engine.properties import SECRET, as_resolved, record
+from oxide_components.engine.properties import as_resolved, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import WantedNode
@@ -15,7 +14,8 @@ from oxide_components.hetzner.project import public_address
 from oxide_components.kubernetes.drain import DrainTimeoutError
 from oxide_components.nodes.cluster_node import DrainInputs
 from oxide_components.nodes.node_info import NodeInfo
-from oxide_components.settings.etcd_snapshots import Bucket
+
+from .etcd_snapshot import SnapshotInputs
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,7 +52,7 @@ class WantedSystem:
 
 
 @record
-class ChangeInputs(DrainInputs):
+class ChangeInputs(DrainInputs, SnapshotInputs):
     """
     The cluster-wide settings of a rolling update. The credentials and drain settings are inherited
     from `DrainInputs`.
@@ -66,13 +66,6 @@ class ChangeInputs(DrainInputs):
     """
     skip_nodes: Sequence[str] = ()
     """Names of the nodes that rolling updates skip."""
-    etcd_snapshot_directory: str | None = None
-    """
-    Directory for the etcd snapshot that is taken before an upgrade. If it is empty or None, the
-    snapshot is not saved locally.
-    """
-    etcd_snapshot_bucket: Annotated[Bucket | None, SECRET] = None
-    """Bucket for the etcd snapshot that is taken before an upgrade."""
 
 
 @record
