@@ -67,11 +67,11 @@ if TYPE_CHECKING:
     from .components.talos_secrets import TalosSecrets, TalosSecretsArgs
     from .components.worker_pool import WorkerPool, WorkerPoolSpec
     from .errors import ConfigError, OxideError
-    from .nodes.cluster_args import ClusterArgs
-    from .nodes.join import JoinArgs
-    from .nodes.node_info import NodeInfo, RosterNode
-    from .nodes.workers import TaintArgs, WorkerPoolArgs
     from .programs.program import load_config
+    from .servers.cluster_args import ClusterArgs
+    from .servers.join import JoinArgs
+    from .servers.node_info import NodeInfo, RosterNode
+    from .servers.workers import TaintArgs, WorkerPoolArgs
     from .settings.cilium_values import cilium_values
     from .settings.cluster_config import ClusterConfig
     from .settings.schema.charts import CiliumModes

@@ -3,13 +3,22 @@
 from typing import Any, Final
 
 from .addons import cloud_nodes, gateway_api, random_secrets, release_drift
+from .autoscaling import autoscaled_pool
+from .bootstrap import api_gate, bootstrap
 from .cluster import identity, running_versions
 from .engine.life_cycle import LifeCycles
 from .engine.resource import Resource
 from .hetzner import deletion, server_types, ssh_key, talos_image
-from .nodes import api_gate, bootstrap, config_check, replaced_workers, roster, running_kubernetes
-from .rollout import autoscaled_pool, kubernetes_version, node, node_config, repairs
+from .nodes.resources import (
+    kubernetes_version,
+    node,
+    node_config,
+    repairs,
+    replaced_workers,
+    roster,
+)
 from .rotation import authorities, rotation_pass
+from .servers import config_check, running_kubernetes
 from .teardown import cloud_cleanup, destroy_guard
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (

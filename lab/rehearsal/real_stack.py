@@ -14,8 +14,8 @@ import yaml
 from lab.errors import LabError
 from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.commands.stack import PulumiCli, exported, resources_of
-from oxide_components.rollout.kubernetes_version import KubernetesVersion
-from oxide_components.rollout.node import Node
+from oxide_components.nodes.resources.kubernetes_version import KubernetesVersion
+from oxide_components.nodes.resources.node import Node
 
 Settings = dict[str, Any]
 

@@ -5,6 +5,7 @@ from typing import Any, Final
 import pulumi
 import pulumiverse_talos as talos
 
+from oxide_components.bootstrap.bootstrap import Bootstrap
 from oxide_components.engine.component import title_of
 from oxide_components.engine.recorded_state import State, alias_advice, recorded_state
 from oxide_components.facts.naming import LABEL_CLUSTER
@@ -12,8 +13,7 @@ from oxide_components.facts.rotation import PAGE
 from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.moved import existing
 from oxide_components.hetzner.ownership import belongs
-from oxide_components.nodes.bootstrap import Bootstrap
-from oxide_components.nodes.cluster_args import ClusterArgs
+from oxide_components.servers.cluster_args import ClusterArgs
 
 _SECRETS: Final = "talos:machine/secrets:Secrets"
 

@@ -32,7 +32,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.versions import parse
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.helm_history import HelmHistory
-from oxide_components.nodes.node_info import NodeInfo
+from oxide_components.servers.node_info import NodeInfo
 
 from .identity import ClusterIdentity
 

@@ -13,8 +13,8 @@ from oxide_components.engine.compression import unpack
 from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import SECRET_TEXT, OxideError, listed
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
+from oxide_components.nodes.resources.kubernetes_version import KubernetesVersion
 from oxide_components.own_command import spelled
-from oxide_components.rollout.kubernetes_version import KubernetesVersion
 from oxide_components.talos.config_masks import Masks, plain_diff
 from oxide_components.talos.dry_run import DesiredConfig, receiving
 from oxide_components.talos.talosctl import write_private

@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
+from oxide_components.backups.etcd_snapshot import take
 from oxide_components.engine.private_files import scratch_directory
 from oxide_components.errors import ConfigError, OxideError
 from oxide_components.facts.kubernetes_labels import CONTROL_PLANE
@@ -25,7 +26,6 @@ from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.own_command import spelled
-from oxide_components.rollout.etcd_snapshot import take
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask, write_private

@@ -6,17 +6,20 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Final
 
+from oxide_components.autoscaling.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
 from oxide_components.engine.properties import is_known
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
-from oxide_components.nodes.removal import leaving_order
-from oxide_components.nodes.replaced_workers import ReplacedWorkers
-from oxide_components.nodes.roster import Roster, RosterProps, nodes_to_remove
-from oxide_components.rollout.announcement import Effect
-from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
-from oxide_components.rollout.inputs import NodeInputs
-from oxide_components.rollout.kubernetes_version import KubernetesVersion, KubernetesVersionProps
-from oxide_components.rollout.node import Node
-from oxide_components.rollout.node_props import NodeProps
+from oxide_components.nodes.actions.removal import leaving_order
+from oxide_components.nodes.inputs import NodeInputs
+from oxide_components.nodes.preview.announcement import Effect
+from oxide_components.nodes.resources.kubernetes_version import (
+    KubernetesVersion,
+    KubernetesVersionProps,
+)
+from oxide_components.nodes.resources.node import Node
+from oxide_components.nodes.resources.node_props import NodeProps
+from oxide_components.nodes.resources.replaced_workers import ReplacedWorkers
+from oxide_components.nodes.resources.roster import Roster, RosterProps, nodes_to_remove
 
 from .preview import Preview, Step
 

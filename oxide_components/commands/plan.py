@@ -8,6 +8,8 @@ from functools import cache
 from itertools import groupby
 from typing import Any, Final
 
+from oxide_components.bootstrap.api_gate import ApiGate
+from oxide_components.bootstrap.bootstrap import Bootstrap
 from oxide_components.cluster.identity import ClusterIdentity, IdentityProps
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.versions import KUBERNETES_ENDS, parse
@@ -17,14 +19,12 @@ from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.drain import pods_to_move
 from oxide_components.kubernetes.places import placement
-from oxide_components.nodes.api_gate import ApiGate
-from oxide_components.nodes.bootstrap import Bootstrap
+from oxide_components.nodes.preview.announcement import Effect
+from oxide_components.nodes.resources.node import Node
+from oxide_components.nodes.resources.node_config import NodeConfig
+from oxide_components.nodes.resources.node_props import NodeProps
+from oxide_components.nodes.resources.repairs import Repairs
 from oxide_components.own_command import spelled
-from oxide_components.rollout.announcement import Effect
-from oxide_components.rollout.node import Node
-from oxide_components.rollout.node_config import NodeConfig
-from oxide_components.rollout.node_props import NodeProps
-from oxide_components.rollout.repairs import Repairs
 from oxide_components.settings.cost import Span
 
 from .markdown import code_block, inline, table

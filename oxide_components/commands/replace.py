@@ -10,7 +10,7 @@ from oxide_components.errors import OxideError, listed
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import sold_out_reason
 from oxide_components.kubernetes.places import maybe_local_warning
-from oxide_components.rollout.replacement import Loss, Replacement, Target
+from oxide_components.nodes.replacement import Loss, Replacement, Target
 
 from .replace_targets import targets_of
 from .stack import PulumiCli, for_stack

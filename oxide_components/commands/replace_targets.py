@@ -13,12 +13,12 @@ from oxide_components.facts.certificates import has_expired
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.project import Project
+from oxide_components.nodes.inputs import inputs_of_server
 from oxide_components.nodes.reaching import DESTROY, RESTORE
-from oxide_components.rollout.inputs import inputs_of_server
-from oxide_components.rollout.node_config import NodeConfigProps
-from oxide_components.rollout.node_props import NodeProps
-from oxide_components.rollout.repairs import RepairsProps, fetched_kubeconfig
-from oxide_components.rollout.replacement import Target
+from oxide_components.nodes.replacement import Target
+from oxide_components.nodes.resources.node_config import NodeConfigProps
+from oxide_components.nodes.resources.node_props import NodeProps
+from oxide_components.nodes.resources.repairs import RepairsProps, fetched_kubeconfig
 
 from .accounts import Accounts
 from .recorded_cluster import unwrapped

@@ -11,7 +11,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.observation import Observed, Power
-from oxide_components.rollout.steps import Step, config_changes, needs_system, needs_type, steps
+from oxide_components.nodes.steps import Step, config_changes, needs_system, needs_type, steps
 from oxide_components.talos import etcd
 from oxide_components.talos.config_diff import summary
 from oxide_components.talos.many_nodes import TalosNodes

@@ -10,6 +10,8 @@ from urllib.parse import urlsplit
 import pulumi
 import pulumiverse_talos as talos
 
+from oxide_components.bootstrap.api_gate import ApiGate, ApiGateProps
+from oxide_components.bootstrap.bootstrap import Bootstrap
 from oxide_components.engine.component import (
     apply_all,
     computed,
@@ -23,9 +25,7 @@ from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.kubeconfig import external_kubeconfig, server_url
-from oxide_components.nodes.api_gate import ApiGate, ApiGateProps
-from oxide_components.nodes.bootstrap import Bootstrap
-from oxide_components.nodes.node_info import NodeInfo
+from oxide_components.servers.node_info import NodeInfo
 from oxide_components.talos.keyring import rotated_kubeconfig, without_rotation
 
 from .api_load_balancer import LoadBalancerAccess

@@ -7,17 +7,17 @@ import pulumi
 
 from oxide_components.addons.gateway_api import download_source
 from oxide_components.addons.wiring import guarded_addons
+from oxide_components.backups.stored_snapshot import snapshot_file
 from oxide_components.cluster.identity import ClusterIdentity, ClusterIdentityArgs
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.properties import as_resolved, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner.images import image_for
 from oxide_components.kubernetes.helm_history import NAMESPACE
-from oxide_components.nodes.cluster_args import ClusterArgs
-from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.workers import PlannedPool, planned_workers, worker_facts
-from oxide_components.rollout.inputs import ChangeInputs, WantedSystem
-from oxide_components.rollout.stored_snapshot import snapshot_file
+from oxide_components.nodes.inputs import ChangeInputs, WantedSystem
+from oxide_components.servers.cluster_args import ClusterArgs
+from oxide_components.servers.join import JoinArgs
+from oxide_components.servers.workers import PlannedPool, planned_workers, worker_facts
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, node_profiles
 from oxide_components.settings.cluster_config import ClusterConfig

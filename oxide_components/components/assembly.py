@@ -22,9 +22,13 @@ from oxide_components.cluster.running_versions import RunningVersions
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.progress import fact_text
 from oxide_components.engine.scope import Scope
-from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.node_info import NodeInfo, node_table
-from oxide_components.rollout.order import broken_nodes_first, deferred_repairs, nodes_as_wanted
+from oxide_components.nodes.resources.order import (
+    broken_nodes_first,
+    deferred_repairs,
+    nodes_as_wanted,
+)
+from oxide_components.servers.join import JoinArgs
+from oxide_components.servers.node_info import NodeInfo, node_table
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.patch_preview import preview_patches

@@ -11,6 +11,7 @@ from oxide_components.addons.autoscaler import NodeGroup, autoscaler
 from oxide_components.addons.credentials import Credentials, fingerprint
 from oxide_components.addons.expected_node import ExpectedNode, expected_node
 from oxide_components.addons.objects import options_after
+from oxide_components.autoscaling.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
@@ -18,10 +19,9 @@ from oxide_components.facts import naming
 from oxide_components.hetzner.image_builder import owned_by
 from oxide_components.hetzner.images import image_for
 from oxide_components.hetzner.user_data import user_data
-from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.workers import worker_configuration
-from oxide_components.rollout.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
-from oxide_components.rollout.inputs import ChangeInputs
+from oxide_components.nodes.inputs import ChangeInputs
+from oxide_components.servers.join import JoinArgs
+from oxide_components.servers.workers import worker_configuration
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
 from .arguments import held

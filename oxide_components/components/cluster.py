@@ -15,8 +15,8 @@ from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.hetzner.ownership import labelled
-from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.node_info import NodeInfo
+from oxide_components.servers.join import JoinArgs
+from oxide_components.servers.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
 
 from .assembly import Assembly, Parts, declare_identity

@@ -10,6 +10,9 @@ from typing import Any, NotRequired, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
+from oxide_components.bootstrap.api_gate import ApiGate
+from oxide_components.bootstrap.bootstrap import Bootstrap
+from oxide_components.bootstrap.bootstrap_refusals import BootstrapNode, BootstrapProps, Way
 from oxide_components.cluster.new_secrets import refuse_in_preview
 from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import apply_all, with_run_error
@@ -21,17 +24,14 @@ from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.server import ServerPool
-from oxide_components.nodes.api_gate import ApiGate
-from oxide_components.nodes.bootstrap import Bootstrap
-from oxide_components.nodes.bootstrap_refusals import BootstrapNode, BootstrapProps, Way
-from oxide_components.nodes.cluster_args import ClusterArgs, declare_node, machine_configuration
-from oxide_components.nodes.cluster_node import DRAIN_TIMEOUT
-from oxide_components.nodes.config_check import after_config_check
-from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.node_info import NodeInfo
-from oxide_components.nodes.roster import Roster, RosterProps
-from oxide_components.nodes.running_kubernetes import RunningKubernetes, RunningKubernetesProps
-from oxide_components.rollout.order import broken_nodes_first, deferred_repairs
+from oxide_components.nodes.actions.cluster_node import DRAIN_TIMEOUT
+from oxide_components.nodes.resources.order import broken_nodes_first, deferred_repairs
+from oxide_components.nodes.resources.roster import Roster, RosterProps
+from oxide_components.servers.cluster_args import ClusterArgs, declare_node, machine_configuration
+from oxide_components.servers.config_check import after_config_check
+from oxide_components.servers.join import JoinArgs
+from oxide_components.servers.node_info import NodeInfo
+from oxide_components.servers.running_kubernetes import RunningKubernetes, RunningKubernetesProps
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 from oxide_components.talos.machine_config import NodeFacts, api_certificate_patch
 from oxide_components.talos.provider_functions import talosconfig

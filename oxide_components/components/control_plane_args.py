@@ -8,8 +8,8 @@ import pulumi
 from oxide_components.engine.argument_keys import key_problems, missing_arguments
 from oxide_components.errors import Problem
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.nodes.cluster_args import ClusterArgs
-from oxide_components.nodes.node_info import RosterNode
+from oxide_components.servers.cluster_args import ClusterArgs
+from oxide_components.servers.node_info import RosterNode
 from oxide_components.settings.checks.rules import parity_problems
 from oxide_components.talos.provider_functions import ClientConfiguration
 

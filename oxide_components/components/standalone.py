@@ -23,20 +23,20 @@ from oxide_components.engine.resource import in_this_stack
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.nodes.cluster_args import ClusterArgs
-from oxide_components.nodes.cluster_node import DRAIN_TIMEOUT
-from oxide_components.nodes.join import JoinArgs
-from oxide_components.nodes.node_info import NodeInfo
-from oxide_components.nodes.roster import Roster, RosterProps
-from oxide_components.nodes.running_kubernetes import RunningKubernetes, RunningKubernetesProps
-from oxide_components.nodes.workers import PlannedPool, declare_workers
-from oxide_components.rollout.inputs import ChangeInputs, WantedSystem
-from oxide_components.rollout.order import (
+from oxide_components.nodes.actions.cluster_node import DRAIN_TIMEOUT
+from oxide_components.nodes.inputs import ChangeInputs, WantedSystem
+from oxide_components.nodes.resources.order import (
     broken_nodes_first,
     deferred_repairs,
     kubernetes_upgrade,
     nodes_as_wanted,
 )
+from oxide_components.nodes.resources.roster import Roster, RosterProps
+from oxide_components.servers.cluster_args import ClusterArgs
+from oxide_components.servers.join import JoinArgs
+from oxide_components.servers.node_info import NodeInfo
+from oxide_components.servers.running_kubernetes import RunningKubernetes, RunningKubernetesProps
+from oxide_components.servers.workers import PlannedPool, declare_workers
 from oxide_components.settings.schema.settings import BackupSettings
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 

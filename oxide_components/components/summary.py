@@ -11,8 +11,8 @@ import pulumi
 from pulumi.runtime import get_root_resource
 
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
-from oxide_components.nodes.node_info import NodeInfo
 from oxide_components.own_command import command
+from oxide_components.servers.node_info import NodeInfo
 
 
 def print_summary(

@@ -1,1 +1,1 @@
-"""Add and remove nodes: control planes, workers, the etcd bootstrap and safe scale-down."""
+"""The life of a node: its updates, repairs, replacement and removal."""

@@ -10,7 +10,7 @@ from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.conditions import ConditionCheck, NoMatchError, unmet_conditions
 
-from .cluster_node import DrainInputs
+from .actions.cluster_node import DrainInputs
 
 NO_MATCH_TIMEOUT = 120.0
 """

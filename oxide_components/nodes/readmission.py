@@ -12,13 +12,14 @@ from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
-from . import journal, removal
-from .cluster_node import ClusterNode, DrainInputs
-from .etcd_membership import Membership
+from . import journal
+from .actions import removal
+from .actions.cluster_node import ClusterNode, DrainInputs
+from .actions.etcd_membership import Membership
+from .actions.rebuild import rebuild
 from .health import Health
 from .mark import Mark, digest, set_mark
 from .reaching import answering, working_api
-from .rebuild import rebuild
 from .waiting import wait_for
 
 RETURN_TIMEOUT = 900.0

@@ -17,7 +17,7 @@ from oxide_components.components.cluster import Cluster
 from oxide_components.components.worker_pool import WorkerPool
 from oxide_components.engine.servicer import ComponentInputs
 from oxide_components.facts import naming
-from oxide_components.nodes.workers import WorkerPoolArgs
+from oxide_components.servers.workers import WorkerPoolArgs
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,

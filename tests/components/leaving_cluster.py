@@ -13,16 +13,12 @@ from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import (
-    etcd_membership,
-    foresight,
-    reaching,
-    readmission,
-    removal,
-    roster,
-)
-from oxide_components.nodes.cluster_node import ClusterNode
-from oxide_components.nodes.roster import RosterLifeCycle
+from oxide_components.nodes import reaching, readmission
+from oxide_components.nodes.actions import etcd_membership, removal
+from oxide_components.nodes.actions.cluster_node import ClusterNode
+from oxide_components.nodes.preview import removals as foresight
+from oxide_components.nodes.resources import roster
+from oxide_components.nodes.resources.roster import RosterLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
 

@@ -11,8 +11,11 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, dump, load
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.rollout import config_change, foresight, node, node_update, watched_node
-from oxide_components.rollout.node_config import NodeConfigLifeCycle
+from oxide_components.nodes import config_change
+from oxide_components.nodes.actions import watched_node
+from oxide_components.nodes.preview import restarts as foresight
+from oxide_components.nodes.resources import node, node_update
+from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
 

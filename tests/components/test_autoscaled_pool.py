@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 from requests import ConnectTimeout
 
+from oxide_components.autoscaling import autoscaled_pool, pending_pods
+from oxide_components.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.rollout import autoscaled_pool, pending_pods
-from oxide_components.rollout.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
 

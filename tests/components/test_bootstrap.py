@@ -12,14 +12,15 @@ import pytest
 from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
+from oxide_components.bootstrap import bootstrap, bootstrap_refusals
+from oxide_components.bootstrap.bootstrap import BootstrapLifeCycle
+from oxide_components.bootstrap.bootstrap_refusals import BootstrapProps
 from oxide_components.engine import progress
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.project import Project
-from oxide_components.nodes import bootstrap, bootstrap_refusals, waiting
-from oxide_components.nodes.bootstrap import BootstrapLifeCycle
-from oxide_components.nodes.bootstrap_refusals import BootstrapProps
+from oxide_components.nodes import waiting
 from tests.by_text import ByText, this_run
 
 from .fake_cluster import service_text
@@ -196,7 +197,7 @@ def test_a_node_whose_etcd_directory_does_not_exist_yet_holds_no_data(talos: Fak
 def test_a_node_that_has_not_mounted_its_disk_is_not_taken_for_an_empty_one(
     talos: FakeTalos, monkeypatch: pytest.MonkeyPatch, disk: str
 ) -> None:
-    monkeypatch.setattr("oxide_components.nodes.bootstrap.BOOT_TIMEOUT", 0)
+    monkeypatch.setattr("oxide_components.bootstrap.bootstrap.BOOT_TIMEOUT", 0)
     missing = (
         "error: rpc error: code = Unknown desc = lstat /var/lib/etcd: no such file or directory"
     )

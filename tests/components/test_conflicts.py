@@ -10,7 +10,7 @@ from oxide_components.cluster import identity
 from oxide_components.cluster.identity import ClusterIdentityLifeCycle
 from oxide_components.facts import naming
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes.roster import RosterLifeCycle
+from oxide_components.nodes.resources.roster import RosterLifeCycle
 from tests.by_text import ByText
 
 from .leaving_cluster import roster_props

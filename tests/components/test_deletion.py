@@ -18,8 +18,7 @@ from oxide_components.facts import naming
 from oxide_components.hetzner import deletion
 from oxide_components.hetzner.api import PLACEMENT_GROUP, SERVER
 from oxide_components.hetzner.deletion import DeletionLifeCycle
-from oxide_components.nodes import departures
-from oxide_components.rollout import node
+from oxide_components.nodes.resources import departures, node
 from tests.by_text import ByText, new_run, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 

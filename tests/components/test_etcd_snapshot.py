@@ -9,10 +9,10 @@ from typing import Any
 import pyrage
 import pytest
 
+from oxide_components.backups import etcd_snapshot
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.rollout import etcd_snapshot
-from oxide_components.rollout.inputs import ChangeInputs
+from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import this_run
 from tests.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage

@@ -13,12 +13,12 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.nodes.roster import RosterLifeCycle
-from oxide_components.rollout import repairs
-from oxide_components.rollout.changing_node import ChangingNode
-from oxide_components.rollout.gates import GATE_TIMEOUT, Gate
-from oxide_components.rollout.inputs import ChangeInputs, NodeInputs
-from oxide_components.rollout.node_config import NodeConfigLifeCycle
+from oxide_components.nodes.changing_node import ChangingNode
+from oxide_components.nodes.gates import GATE_TIMEOUT, Gate
+from oxide_components.nodes.inputs import ChangeInputs, NodeInputs
+from oxide_components.nodes.resources import repairs
+from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
+from oxide_components.nodes.resources.roster import RosterLifeCycle
 from tests.by_text import ByText
 
 from .leaving_cluster import roster_props

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.rollout import kubernetes_version
-from oxide_components.rollout.kubernetes_version import KubernetesVersionLifeCycle
+from oxide_components.nodes.resources import kubernetes_version
+from oxide_components.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
 from oxide_components.talos import cluster_access
 from tests.by_text import ByText
 

@@ -97,7 +97,7 @@ def test_a_node_is_asked_only_about_what_it_may_have_noticed(
     is_asked: bool,
 ) -> None:
     monkeypatch.setattr(
-        "oxide_components.rollout.node_update.restore_missing", lambda *_: "10.0.1.1"
+        "oxide_components.nodes.resources.node_update.restore_missing", lambda *_: "10.0.1.1"
     )
     olds = living.props("demo-worker-1")
     Owner().update("demo-worker-1", olds, {**olds, "lacks": lacks})

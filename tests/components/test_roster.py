@@ -12,8 +12,9 @@ from oxide_components.engine import progress
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts import naming
 from oxide_components.hetzner.project import Project
-from oxide_components.nodes import cluster_node, etcd_membership, removal, roster
-from oxide_components.nodes.roster import RosterLifeCycle
+from oxide_components.nodes.actions import cluster_node, etcd_membership, removal
+from oxide_components.nodes.resources import roster
+from oxide_components.nodes.resources.roster import RosterLifeCycle
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText, this_run
 

@@ -11,8 +11,10 @@ from oxide_components.errors import OxideError
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes import places
 from oxide_components.kubernetes.places import LeftBehindError
-from oxide_components.nodes import foresight, journal, roster
-from oxide_components.nodes.roster import RosterLifeCycle
+from oxide_components.nodes import journal
+from oxide_components.nodes.preview import removals as foresight
+from oxide_components.nodes.resources import roster
+from oxide_components.nodes.resources.roster import RosterLifeCycle
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText
 

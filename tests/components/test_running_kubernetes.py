@@ -7,8 +7,11 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
-from oxide_components.nodes import running_kubernetes
-from oxide_components.nodes.running_kubernetes import RunningKubernetes, RunningKubernetesLifeCycle
+from oxide_components.servers import running_kubernetes
+from oxide_components.servers.running_kubernetes import (
+    RunningKubernetes,
+    RunningKubernetesLifeCycle,
+)
 from tests.by_text import ByText
 
 from . import recording

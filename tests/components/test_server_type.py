@@ -10,7 +10,7 @@ from hcloud.actions import Action, ActionTimeoutException
 
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.rollout import server_type
+from oxide_components.nodes.actions import server_type
 
 from .fake_hetzner import FakeServer, failed, refused
 from .living import Living, Owner

@@ -7,8 +7,9 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
 from oxide_components.hetzner import api as hetzner_api
+from oxide_components.nodes import changing_node
+from oxide_components.nodes.actions import talos_upgrade
 from oxide_components.nodes.waiting import is_api_down
-from oxide_components.rollout import changing_node, talos_upgrade
 from oxide_components.talos.talosctl import TalosError
 
 from .fake_hetzner import FakeServer

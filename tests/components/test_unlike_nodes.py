@@ -7,8 +7,8 @@ import pytest
 
 from oxide_components.errors import OxideError
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes.roster import RosterLifeCycle
-from oxide_components.rollout.node import NodeLifeCycle
+from oxide_components.nodes.resources.node import NodeLifeCycle
+from oxide_components.nodes.resources.roster import RosterLifeCycle
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText
 

@@ -7,8 +7,8 @@ import pytest
 
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.kubernetes.api import KubernetesApi
+from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.nodes.reaching import issued_kubeconfig
-from oxide_components.rollout.inputs import ChangeInputs
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 

@@ -21,7 +21,7 @@ from pulumi.runtime import mocks
 from oxide_components.components.cluster import Cluster
 from oxide_components.engine.compression import PACKED, pack, unpack
 from oxide_components.hetzner import server
-from oxide_components.nodes import workers
+from oxide_components.servers import workers
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.components import recording
 from tests.unit.stack_values import raw

@@ -8,12 +8,13 @@ import pytest
 from oxide_components.commands.recovery import recover
 from oxide_components.hetzner import deletions, server
 from oxide_components.kubernetes import places
-from oxide_components.nodes import etcd_membership, removal, roster
-from oxide_components.nodes.cluster_node import ClusterNode
-from oxide_components.rollout import gates, node, node_update, order, turn
-from oxide_components.rollout import steps as steps_of_turn
-from oxide_components.rollout.announcement import Effect
-from oxide_components.rollout.changing_node import ChangingNode
+from oxide_components.nodes import gates, turn
+from oxide_components.nodes import steps as steps_of_turn
+from oxide_components.nodes.actions import etcd_membership, removal
+from oxide_components.nodes.actions.cluster_node import ClusterNode
+from oxide_components.nodes.changing_node import ChangingNode
+from oxide_components.nodes.preview.announcement import Effect
+from oxide_components.nodes.resources import node, node_update, order, roster
 
 from . import program, world
 from .cloud import Cloud

@@ -7,8 +7,8 @@ import pytest
 from oxide_components.engine.properties import load
 from oxide_components.errors import UntouchedError
 from oxide_components.kubernetes.api import KubernetesApi
-from oxide_components.nodes.cluster_node import ClusterNode, DrainInputs
-from oxide_components.nodes.rebuild import rebuild
+from oxide_components.nodes.actions.cluster_node import ClusterNode, DrainInputs
+from oxide_components.nodes.actions.rebuild import rebuild
 
 from .fake_talosctl import FakeTalosctl
 from .life import Life

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.rollout.changing_node import ChangingNode
+from oxide_components.nodes.changing_node import ChangingNode
 
 from .advice import advice_in
 from .cloud import GROUP

@@ -10,8 +10,8 @@ from oxide_components.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import CORDONED, KubeNode
 from oxide_components.kubernetes.places import Answer, Placement, Verdict
-from oxide_components.nodes import cluster_node
-from oxide_components.nodes.cluster_node import ClusterNode, DrainInputs, back_on_failure
+from oxide_components.nodes.actions import cluster_node
+from oxide_components.nodes.actions.cluster_node import ClusterNode, DrainInputs, back_on_failure
 
 
 class _Api(KubernetesApi):

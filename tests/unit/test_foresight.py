@@ -6,8 +6,8 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.objects import CORDONED
 from oxide_components.kubernetes.scheduling import CORDON
-from oxide_components.rollout import foresight
-from oxide_components.rollout.inputs import NodeInputs
+from oxide_components.nodes.inputs import NodeInputs
+from oxide_components.nodes.preview import restarts as foresight
 
 from .test_places import OLD, Api, _node, _pod
 

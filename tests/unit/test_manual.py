@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from oxide_components.facts import firewall_rules, hetzner_limits
-from oxide_components.nodes.join import JoinArgs
+from oxide_components.servers.join import JoinArgs
 from oxide_components.settings.cluster_config import ClusterConfig
 
 ROOT = Path(__file__).parents[2]

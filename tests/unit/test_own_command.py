@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from oxide_components import own_command
+from oxide_components.bootstrap.api_gate import ApiGate, ApiGateLifeCycle
 from oxide_components.commands.stack import for_stack
 from oxide_components.engine.progress import log_warning, on_terminal
 from oxide_components.errors import OxideError, Problem, show
-from oxide_components.nodes.api_gate import ApiGate, ApiGateLifeCycle
 from oxide_components.own_command import command, spelled
 from tests.certificates import kubeconfig, talosconfig
 from tests.components.engine import Engine, FailedError

@@ -2,7 +2,7 @@
 
 import json
 
-from oxide_components.nodes.workers import WorkerPoolArgs
+from oxide_components.servers.workers import WorkerPoolArgs
 from oxide_components.settings.schema.declaration import key_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from scripts.package_schema import GOLDEN, SCHEMA, without_texts

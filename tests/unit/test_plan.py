@@ -10,7 +10,7 @@ from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan import Plan, as_text, plan_of
 from oxide_components.commands.preview import read
 from oxide_components.commands.stack import PulumiCli, PulumiError
-from oxide_components.rollout.announcement import Effect
+from oxide_components.nodes.preview.announcement import Effect
 from tests.previews import FOLDER, SETTINGS
 
 CONTROL_PLANES = ["lab-cp-1", "lab-cp-2", "lab-cp-3"]

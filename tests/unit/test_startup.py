@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from oxide_components.bootstrap import api_gate
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.nodes import api_gate
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.startup import startup_obstacle

@@ -8,7 +8,7 @@ import pytest
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.observation import Observed, Power
-from oxide_components.rollout.steps import Step, steps
+from oxide_components.nodes.steps import Step, steps
 
 CONFIG = "version: v1alpha1\nmachine:\n  kubelet: {image: 'kubelet:v1.35.4'}\n"
 LABEL = {"config": f"{CONFIG}  nodeLabels: {{a: b}}\n"}

@@ -10,7 +10,7 @@ from oxide_components.engine import progress
 from oxide_components.errors import OxideError
 from oxide_components.kubernetes.api import ApiUnavailableError
 from oxide_components.kubernetes.objects import KubeNode
-from oxide_components.rollout import taints
+from oxide_components.nodes import taints
 from tests.components.clock import Clock
 
 FOREIGN = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}

@@ -1,0 +1,1 @@
+"""Replace the outdated nodes of autoscaled pools."""

@@ -1,0 +1,1 @@
+"""Take, store and fetch etcd snapshots."""

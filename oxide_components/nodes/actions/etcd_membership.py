@@ -1,0 +1,84 @@
+"""Remove a control plane from etcd before its server is deleted or rebuilt."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from oxide_components.engine.progress import stop_if_interrupted
+from oxide_components.facts.nodes import Endpoint, PlannedNode
+from oxide_components.hetzner.project import Project
+from oxide_components.nodes.waiting import wait_for
+from oxide_components.talos import etcd
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl
+
+ETCD_TIMEOUT = 120.0
+"""
+Seconds to keep trying to remove an etcd member. etcd rejects the removal while another member is
+unhealthy.
+"""
+
+
+@dataclass(frozen=True)
+class Membership:
+    """
+    Queries and removes the etcd member of one control plane.
+
+    All requests go through the control planes that remain in the cluster (`staying`).
+    """
+
+    talosctl: Talosctl
+    node: Endpoint | PlannedNode
+    staying: Sequence[Endpoint]
+    urn: str | None
+
+    def member(self) -> etcd.Member | None:
+        """Return the node's etcd member, or None if it has none."""
+        return etcd.member_of(etcd.members_of_any(self.talosctl, self.staying), self.node)
+
+    def is_healthy(self) -> bool:
+        """Return whether the node's etcd member is running and voting."""
+        name, address = self.node.name, self.node.private_address
+        via = self.staying[0].public_address
+        me = Endpoint(name=name, private_address=address, public_address=via)
+        return not etcd.unhealthy_reasons(self.talosctl, [me])
+
+    def end(self, *, by_itself: bool) -> None:
+        """
+        Remove the node's etcd member, if it has one.
+
+        If `by_itself` is true, first try `talosctl etcd leave` on the node itself, which lets the
+        member hand over etcd's leadership. Otherwise, or if that fails, remove the member through
+        one of the remaining control planes.
+        """
+        name = self.node.name
+
+        def reason() -> str | None:
+            nonlocal by_itself
+            if (member := self.member()) is None:
+                return None
+            if reasons := etcd.unhealthy_reasons(self.talosctl, self.staying):
+                return "; ".join(reasons)
+            if by_itself:
+                by_itself = False
+                machine = TalosNode(self.talosctl, name, self.node.private_address, self.staying)
+                machine.run_once("etcd", "leave", timeout=60)
+            else:
+                etcd.remove_member(self.talosctl, self.staying[0], member)
+            return f"{name} is still a member" if self.member() else None
+
+        wait_for(f"etcd to remove {name}", self.urn, ETCD_TIMEOUT, reason)
+
+
+def power_off(project: Project, name: str, membership: Membership | None) -> None:
+    """
+    Power off a node's server, and remove its etcd member if `membership` is given.
+
+    The power-off is needed because a node that keeps running could rejoin the cluster.
+    """
+    if membership:
+        # Remove the member before the power-off: if it has rejoined, etcd may need its vote.
+        membership.end(by_itself=False)
+    stop_if_interrupted("powering it off")
+    if project.power(name, on=False) and membership:
+        # Check again: it may have rejoined as a learner before the power-off.
+        membership.end(by_itself=False)

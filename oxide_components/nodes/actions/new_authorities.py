@@ -1,0 +1,89 @@
+"""The extra steps of a node update during a CA rotation."""
+
+import base64
+import time
+from functools import partial
+
+from oxide_components.engine.progress import log_warning
+from oxide_components.facts.rotation import Pass, Stage
+from oxide_components.formats import go_yaml
+from oxide_components.formats.paths import value_at
+from oxide_components.kubernetes import restarts
+from oxide_components.nodes.changing_node import ChangingNode
+from oxide_components.nodes.waiting import wait_for
+from oxide_components.talos.config_diff import documents_by_name, load_documents
+from oxide_components.talos.secret_drift import stage_of
+
+SETTLE = 1.5
+"""Seconds to wait for Talos to notice a changed config."""
+
+
+def follow_up(node: ChangingNode, config: str, *, is_resumed: bool) -> None:
+    """
+    If a CA rotation has changed the node's machine config, run the steps that must follow.
+
+    A new worker, or one whose update is being resumed, requests a new Talos certificate. Once the
+    last control plane issues certificates with the new CAs, the kube-system workloads are
+    restarted.
+
+    The steps are safe to repeat. Call this before the node's `oxide/change` annotation is removed,
+    so that the next run repeats them if this run is interrupted.
+    """
+    if (stage := stage_of(config)) == Stage():
+        return
+    if not node.is_control_plane:
+        if node.is_new or is_resumed:
+            _request_certificate(node)
+    elif stage.last_pass == Pass.ISSUE and _is_last_control_plane(node):
+        _restart_system_pods(node, config)
+
+
+def _is_last_control_plane(node: ChangingNode) -> bool:
+    names = [one.name for one in node.props.control_planes]
+    return node.name == [name for name in names if name not in node.props.skip_nodes][-1]
+
+
+def _request_certificate(node: ChangingNode) -> None:
+    """
+    Make a worker request a new Talos certificate and list of trusted CAs from the control planes.
+
+    During a CA rotation, a new or repaired worker is updated before the control planes. It
+    therefore gets a certificate and CA list from the rotation's previous step, and caches them for
+    12 hours. Without a new request, the control planes could not connect to it after the next step.
+
+    Talos sends a new request only after a config change, so this function adds a dummy certificate
+    SAN and removes it again.
+    """
+    node.say("renews its Talos certificate")
+    live, extra = node.machine.config(), "renewal.invalid"
+    documents = load_documents(live)
+    machine = next(one for one in documents if one and "kind" not in one)["machine"]
+    names = [name for name in machine.get("certSANs") or () if name != extra]
+    for value in ([*names, extra], names):
+        machine["certSANs"] = value
+        node.machine.apply(go_yaml.dump_all(documents))
+        time.sleep(SETTLE)
+
+
+def _restart_system_pods(node: ChangingNode, config: str) -> None:
+    """
+    Wait until the API server of this node, the last control plane to be updated, uses the new CA.
+    Then restart the workloads in kube-system.
+
+    The restart cannot be left until the end of the run: the workers are updated next, and they need
+    a working Cilium and CSR approver.
+    """
+    api, timeout = node.api, node.props.node_timeout
+    authority = value_at(documents_by_name(config)[""], "cluster.ca.crt")
+    pem = base64.b64decode(str(authority)).decode()
+
+    def switching_reason() -> str | None:
+        return node.health.outdated_reason(node.name) or restarts.unpublished_reason(api, pem)
+
+    wait_for("the new CA", node.urn, timeout, switching_reason)
+    for name in restarts.workloads(api):
+        wait_for(
+            f"{name} in kube-system", node.urn, timeout, partial(restarts.restart, api, name, pem)
+        )
+    if advice := restarts.restart_advice(api):
+        log_warning(node.urn, f"The API servers have switched to the new CA. {advice}")

@@ -1,0 +1,140 @@
+"""Inputs shared by all resources that change a node: cluster-wide settings and the node itself."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, fields, replace
+
+from hcloud.servers import BoundServer
+
+from oxide_components.backups.etcd_snapshot import SnapshotInputs
+from oxide_components.engine.progress import is_interrupted
+from oxide_components.engine.properties import as_resolved, record
+from oxide_components.errors import OxideError
+from oxide_components.facts import naming
+from oxide_components.facts.nodes import WantedNode
+from oxide_components.hetzner.project import public_address
+from oxide_components.kubernetes.drain import DrainTimeoutError
+from oxide_components.servers.node_info import NodeInfo
+
+from .actions.cluster_node import DrainInputs
+
+
+@dataclass(frozen=True, kw_only=True)
+class WantedSystem:
+    """The desired Talos and Kubernetes versions of a group of nodes."""
+
+    talos_version: str
+    """Talos version, such as v1.13.9."""
+    schematic_id: str
+    kubernetes_version: str | None = None
+    """
+    Kubernetes version without the `v` prefix. None if the Pulumi component that declares these
+    nodes does not upgrade Kubernetes.
+    """
+    cilium_version: str = ""
+    """Cilium version. Required if `kubernetes_version` is set."""
+    talos_is_chosen: bool
+    """
+    Whether the user set the Talos version explicitly.
+
+    If not, `talos_version` is taken from the Pulumi state, and it never causes a node to be
+    upgraded.
+    """
+    kubernetes_is_chosen: bool = False
+    """Whether the user set the Kubernetes version."""
+    held: Callable[[NodeInfo | None], str]
+    """
+    A function that tells whether an upgrade is paused.
+
+    Pass a node to ask about its Talos upgrade, or None to ask about the cluster's Kubernetes
+    upgrade. The function returns the name of the setting that pauses the upgrade, such as
+    `rollout.pause`, or an empty string if the upgrade is not paused.
+    """
+
+
+@record
+class ChangeInputs(DrainInputs, SnapshotInputs):
+    """
+    The cluster-wide settings of a rolling update. The credentials and drain settings are inherited
+    from `DrainInputs`.
+    """
+
+    max_unavailable: int = 1
+    """Maximum number of workers in a pool that can be unavailable at the same time."""
+    node_timeout: float = 900
+    """Seconds to wait for a node to become healthy after it is created, changed or restarted. The
+    default allows for slow image pulls at Hetzner.
+    """
+    skip_nodes: Sequence[str] = ()
+    """Names of the nodes that rolling updates skip."""
+
+
+@record
+class NodeInputs(ChangeInputs):
+    """
+    The name, role and addresses of one node to update, plus the cluster-wide settings of the
+    rolling update.
+    """
+
+    node_name: str
+    role: str
+    pool: str
+    server_id: str = ""
+    private_address: str = ""
+    public_address: str = ""
+    """
+    The IP address at which Oxide reaches the node. Despite the name, it is the private IP if the
+    node has no public IP.
+    """
+
+    @property
+    def id(self) -> str:
+        return self.node_name
+
+    @property
+    def is_control_plane(self) -> bool:
+        return self.role == naming.ROLE_CONTROL_PLANE
+
+    @property
+    def is_skipped(self) -> bool:
+        return self.node_name in self.skip_nodes
+
+
+def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
+    """Build the inputs for one node. Only control planes get the etcd snapshot settings."""
+    if node["role"] != naming.ROLE_CONTROL_PLANE:
+        rollout = replace(rollout, etcd_snapshot_directory=None, etcd_snapshot_bucket=None)
+    return NodeInputs(
+        **vars(rollout),
+        node_name=as_resolved(node["name"]),
+        role=node["role"],
+        pool=node["pool"],
+        server_id=as_resolved(node["server"].id),
+        private_address=as_resolved(node["private_address"]),
+        public_address=as_resolved(node["address"]),
+    )
+
+
+def inputs_of_server(cluster: ChangeInputs, wanted: WantedNode, server: BoundServer) -> NodeInputs:
+    """Build the inputs for one node from its server, without its `Node` resource."""
+    private = private_address(cluster, wanted.name, server)
+    return NodeInputs(
+        **{one.name: getattr(cluster, one.name) for one in fields(ChangeInputs)},
+        node_name=wanted.name,
+        role=wanted.role,
+        pool=wanted.pool,
+        server_id=str(server.id),
+        private_address=private,
+        public_address=public_address(server) or private,
+    )
+
+
+def private_address(cluster: ChangeInputs, name: str, server: BoundServer) -> str:
+    fixed = {one.name: one.private_address for one in cluster.control_planes}
+    return fixed.get(name) or next((str(one.ip) for one in server.private_net), "")
+
+
+def failure(error: OxideError) -> str:
+    """Return the message for a failed node update: the error, and how to resume."""
+    is_healthy = is_interrupted() or isinstance(error, DrainTimeoutError)
+    fix = "Run" if is_healthy else "Correct the setting or repair the node, then run"
+    return f"{error}. The remaining nodes were not changed. {fix} `pulumi up` again to resume"

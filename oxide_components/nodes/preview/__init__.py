@@ -1,0 +1,1 @@
+"""What a preview checks and says about the changes of nodes."""

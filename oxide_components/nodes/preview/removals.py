@@ -1,0 +1,109 @@
+"""
+Report in a preview how the removal of nodes would affect their pods.
+
+The update repeats these checks before it removes each node.
+"""
+
+import time
+from collections.abc import Collection, Iterable
+
+from oxide_components.engine.progress import log_info, log_warning
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError, listed
+from oxide_components.facts import naming
+from oxide_components.facts.nodes import PlannedNode
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.places import (
+    Change,
+    LeftBehindError,
+    Placement,
+    maybe_local_warning,
+    placement,
+)
+from oxide_components.kubernetes.scheduling import Place
+from oxide_components.nodes.actions.cluster_node import DrainInputs
+from oxide_components.nodes.conditions import warn_of_conditions
+from oxide_components.nodes.reaching import fresh_kubeconfig
+from oxide_components.talos.cluster_access import ClusterAccess
+from oxide_components.talos.talosctl import Talosctl
+
+
+def foresee(
+    recorded: ClusterAccess,
+    leaving: Collection[str],
+    wanted: DrainInputs,
+    *,
+    coming: Iterable[PlannedNode] = (),
+    staying: Iterable[PlannedNode] = (),
+    ended_pools: Iterable[str] = (),
+    after_repairs: bool = False,
+) -> None:
+    """
+    In a preview, warn about the pods that are affected by removing the `leaving` nodes. Raise
+    LeftBehindError if pods cannot be rescheduled or would lose their data.
+
+    Args:
+        recorded: The cluster's endpoints and credentials from the state.
+        wanted: This run's drain settings. Unmet `rollout.waitFor` conditions cause a warning.
+        coming: Nodes that are created or restarted before the removal.
+        staying: Existing nodes that remain.
+        ended_pools: Names of the autoscaled pools that this run removes.
+        after_repairs: Whether the update repairs the other nodes before the removal. If so, pods
+            that cannot be rescheduled yet only cause a warning.
+    """
+    urn, cluster = recorded.urn, recorded.cluster_name
+    change = Change(
+        coming=[
+            Place.planned(one.location if is_known(one.location) else "", one.pool)
+            for one in coming
+            # Count only workers: control planes are tainted.
+            if one.role == naming.ROLE_WORKER
+        ],
+        staying=[*staying],
+        ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
+    )
+    end = time.monotonic() + LOOKUP_TIMEOUT
+    reason = "the state has no control planes"
+    for node in recorded.control_planes:
+        if time.monotonic() >= end:
+            break
+        try:
+            with Talosctl(recorded.talosconfig) as talosctl:
+                kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, LOOK_UP_TIMEOUT)
+            api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
+            found = placement(api, leaving, change)
+        except OxideError as error:
+            reason = str(error)
+        else:
+            _tell(urn, found, after_repairs=after_repairs)
+            warn_of_conditions(api, wanted)
+            return
+    log_info(
+        urn,
+        f"could not check whether the pods can be rescheduled ({reason}). The update repeats this "
+        "check before it removes a node",
+    )
+
+
+def _tell(urn: str | None, found: Placement, *, after_repairs: bool) -> None:
+    if reason := found.never_reason() or found.not_now_reason():
+        # Only warn if the replacement workers may not exist yet. Data loss is always an error.
+        if found.erased or not after_repairs:
+            raise LeftBehindError(reason)
+        log_warning(urn, reason)
+    elif found.staying:
+        log_warning(
+            urn,
+            f"No other node accepts {listed(found.staying)} yet. These pods will stop when their "
+            "nodes are removed, without a drain and regardless of PDBs",
+        )
+    if found.maybe_local:
+        log_warning(urn, maybe_local_warning(found.maybe_local))
+    if found.claims:
+        log_warning(urn, f"No remaining node can attach the volumes of PVCs {listed(found.claims)}")
+    if found.lone_pods:
+        log_warning(
+            urn,
+            f"{listed(found.lone_pods)} will be deleted: no controller recreates these pods",
+        )

@@ -1,0 +1,1 @@
+"""The Pulumi resources that give nodes their turn."""

@@ -1,0 +1,394 @@
+"""The `Node` resource: keeps one node healthy, with the desired server type, Talos and config."""
+
+from collections.abc import Iterable, Iterator, Set
+from contextlib import suppress
+from dataclasses import replace
+
+import pulumi
+
+from oxide_components.clients.hetzner_client import by_id
+from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.progress import log_info, log_warning
+from oxide_components.engine.properties import as_resolved, dump, is_known
+from oxide_components.engine.refused_destroy import engine_command
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
+from oxide_components.hetzner import api as hetzner_api
+from oxide_components.hetzner.api import explained
+from oxide_components.hetzner.attachment import ServerDrift
+from oxide_components.hetzner.project import Project
+from oxide_components.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.nodes import config_change
+from oxide_components.nodes.actions import server_type
+from oxide_components.nodes.inputs import ChangeInputs, WantedSystem, node_inputs
+from oxide_components.nodes.mark import mark_of
+from oxide_components.nodes.observation import Observed
+from oxide_components.nodes.preview.announcement import MAY_RESTART, Effect, announce
+from oxide_components.nodes.preview.restarts import foresee_repairs, foresee_restart
+from oxide_components.nodes.steps import config_changes
+from oxide_components.servers.node_info import NodeInfo
+from oxide_components.settings.checks.upgrade_steps import talos_step_problem
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl
+
+from . import departures
+from .node_props import NodeProps, needs_new_type, upgrade_text
+from .node_update import take_turn
+
+_RESUMES = "resumes its unfinished change"
+
+
+class NodeLifeCycle(LifeCycle[NodeProps]):
+    """Updates a node when its settings change or its server is replaced."""
+
+    shares_credentials = True
+    tells_changes = True
+    secret_outputs = ("machine_configuration",)
+
+    def check(self, olds: NodeProps | None, news: NodeProps) -> Iterable[str]:
+        problem = server_type.architecture_problem(news, news.made_as, news.server_type)
+        if problem and not news.is_skipped:
+            yield problem
+        if olds is None:
+            _warn_if_unrecorded(news)
+        if olds is None or olds.server_id != news.server_id:
+            _announce_first_update(news)
+        if olds is None and (config := news.wanted.config) and is_known(config):
+            yield from config_change.ineffective_on_new_node(news, config)
+
+    def diff(self, olds: NodeProps, news: NodeProps) -> bool:
+        """Report the node's changes in the preview. Raise if a change cannot be applied."""
+        _refuse_sold_out(olds, news)
+        if not (is_known(news.server_id) or news.kubeconfig):
+            # With `--replace`, Pulumi calls `diff` without the program's inputs before it deletes
+            # the server. Skip the checks: Pulumi calls `diff` again later, with the inputs.
+            return True
+        needs_record = bool(news.wanted.config) and not olds.machine_configuration
+        olds = _with_repair(_with_older_record(olds))
+        changes = dict(_changes(olds, news))
+        # A refresh passes no program inputs, so `kubeconfig` is empty. Skip these checks then: they
+        # could fail the refresh in `oxide recover`, which may be about to finish an upgrade.
+        if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
+            _warn_if_gone(news)
+            _refuse(olds, news, has_changes=bool(changes or olds.pending))
+        if olds.pending or news.wanted.is_unfinished:
+            changes |= _resumption({*changes.values()})
+        if not any(changes):
+            return bool(changes or needs_record) and not news.is_skipped
+        effect = next(one for one in Effect if one in changes.values())
+        what = "; ".join(filter(None, changes))
+        if news.is_skipped:
+            announce(news.urn, f"skipped (rollout.skipNodes); {what}", Effect.WAITING)
+            return False
+        if "" in changes and {changes[one] for one in changes if one} == {Effect.WAITING}:
+            announce(news.urn, what, Effect.WAITING)
+            return True
+        announce(news.urn, what, effect)
+        if effect not in (Effect.CREATED, Effect.WAITING):
+            _foresee(news, effect)
+        return effect != Effect.WAITING or needs_record
+
+    def create(self, props: NodeProps) -> NodeProps:
+        return take_turn(props, None)
+
+    def update(self, olds: NodeProps, news: NodeProps) -> NodeProps:
+        return take_turn(news, _with_repair(_with_older_record(olds)))
+
+    def delete(self, props: NodeProps) -> None:
+        departures.refuse_deletion(props.run, props.node_name)
+        ids = props.run.cluster(props.cluster_name).recorded_ids
+        ids["server", props.node_name] = props.server_id
+        if not props.has_deletion and _is_gone(props):
+            log_warning(
+                props.urn,
+                f"the server of {props.node_name} is gone but is still in the state, so deleting "
+                "it will fail. Run `pulumi refresh --target '**hcloud:index/**'`, then repeat "
+                "your command",
+            )
+
+    def read(self, props: NodeProps) -> NodeProps:
+        """Refresh the state from the node. Values that cannot be read stay unchanged."""
+        # Clear the recorded drift (missing labels, firewalls, network or name), because the refresh
+        # reads the server again.
+        props = replace(props, lacks=ServerDrift())
+        if props.is_skipped:
+            return props
+        observed = _observe(props)
+        if observed.is_registered is not None:
+            node = observed.node
+            if node is None or node.needs_restoring or mark_of(node, props.server_id):
+                props = replace(props, pending=True)
+            if node and node.talos_version:
+                props = replace(props, talos_version=node.talos_version)
+        recorded = replace(props.wanted, config=unpack(props.machine_configuration))
+        keys: list[str] = []
+        with suppress(OxideError):
+            keys = config_changes(observed, recorded)
+        if observed.config and (keys or not recorded.config):
+            props = replace(props, machine_configuration=pack(observed.config))
+        # A killed run may have made these changes. Only the Node object shows whether it finished,
+        # and only an update checks whether it has installed the image.
+        has_changed = keys or observed.server_type not in (None, props.server_type)
+        if (has_changed and observed.is_registered is None) or "machine.install.image" in keys:
+            props = replace(props, pending=True)
+        return replace(props, server_type=observed.server_type or props.server_type)
+
+
+class Node(
+    Resource[NodeProps],
+    life_cycle=NodeLifeCycle,
+    secret_outputs=NodeLifeCycle.secret_outputs,
+    keeps_dependencies=("server_id",),
+):
+    """
+    A resource that brings one node to its desired server type, Talos version and machine config.
+
+    Creating or updating the resource completes once the node is healthy.
+    """
+
+    @classmethod
+    def of(
+        cls,
+        node: NodeInfo,
+        rollout: ChangeInputs,
+        system: WantedSystem,
+        opts: pulumi.ResourceOptions,
+    ) -> "Node":
+        """Declare the `Node` resource for `node`."""
+        lacks = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
+        properties = NodeProps(
+            **vars(node_inputs(node, rollout)),
+            server_type=as_resolved(node["server_type"]),
+            fallback_types=node.get("fallback_types", ()),
+            made_as=as_resolved(node["server"].server_type),
+            made_from=as_resolved(node["server"].image),
+            server_urn=as_resolved(node["server"].urn),
+            has_deletion=True,
+            lacks=as_resolved(lacks.apply(dump)),
+            talos_version=system.talos_version,
+            schematic_id=system.schematic_id,
+            is_chosen=system.talos_is_chosen,
+            held=system.held(node),
+        )
+        return cls(node["resource_name"], properties, opts)
+
+
+def _resumption(effects: Set[Effect]) -> dict[str, Effect]:
+    """Describe an unfinished change, given the effects of the node's other changes."""
+    if effects <= {Effect.WAITING}:
+        return {_RESUMES: Effect.REBOOTED}
+    if effects & {Effect.CREATED, Effect.REBOOTED}:
+        return {}
+    return {f"{_RESUMES}, so {MAY_RESTART}": Effect.SERVING}
+
+
+def _foresee(props: NodeProps, effect: Effect) -> None:
+    if not (props.kubeconfig and is_known(props.cluster_name)):
+        return
+    run = props.run.cluster(props.cluster_name)
+    # While this node waits for the others, the update repairs them.
+    foresee_repairs(props, {props.node_name, *(run.with_server & run.wanted.copy().keys())})
+    if effect.takes_out and not run.foreseen.get(props.node_name):
+        foresee_restart(props)
+
+
+def _announce_first_update(props: NodeProps) -> None:
+    """Report a node whose server an earlier, unfinished run has created."""
+    if props.is_skipped or not (is_known(props.server_id) and is_known(props.cluster_name)):
+        return
+    if props.node_name not in props.run.cluster(props.cluster_name).new_servers:
+        log_info(props.urn, f"finishes the creation of {props.node_name}, so {MAY_RESTART}")
+
+
+def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
+    """
+    Reject a `pulumi up --replace` of the node's server if its server type is sold out.
+
+    This check runs before Pulumi deletes the server.
+    """
+    if is_known(news.server_id):
+        return
+    reason = None
+    # Ignore errors: if Hetzner is unreachable, Pulumi cannot delete the server either.
+    with suppress(OxideError), explained(olds.node_name):
+        project = Project.for_preview(olds.run, olds.cluster_name)
+        if server := by_id(project.client.servers, olds.server_id or None):
+            is_new_type = is_known(news.server_type) and needs_new_type(olds, news)
+            ordered = news.server_type if is_new_type else olds.server_type
+            reason = sold_out_reason(project, server.location.name, ordered)
+    if reason:
+        command = f"oxide replace {olds.node_name}"
+        raise OxideError(
+            f"{reason}, so {olds.node_name} may not get a new server. Oxide has therefore kept "
+            f"the current server. To reinstall that server, run `{command}`. To get a new server "
+            f"that can also be one of the fallbackServerTypes, run `{command} --new-server`. To "
+            f"skip this check, set {IGNORE_STOCK}=true in the environment"
+        )
+
+
+def _warn_if_gone(props: NodeProps) -> None:
+    """
+    Warn if the node's server no longer exists at Hetzner.
+
+    Without the warning, the user would find out only when the update waits for the node. This
+    function uses the list of servers that the run has already fetched, and sends no request.
+    """
+    existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
+    if existing and props.server_id not in existing:
+        log_warning(
+            props.urn,
+            f"the server of {props.node_name} is gone: `pulumi up --refresh` creates a new one",
+        )
+
+
+def _warn_if_unrecorded(props: NodeProps) -> None:
+    """
+    Warn if Pulumi plans to create a server that already exists at Hetzner.
+
+    This uses the list of servers that the run has already fetched, and sends no request.
+    """
+    if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
+        return
+    has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
+    replaces = ("--replace", "--target-replace")
+    if has_server and not any(word.startswith(replaces) for word in engine_command()):
+        log_warning(
+            props.urn,
+            f"{props.node_name} has a server that is not in the state, so creating one will fail. "
+            "Run `oxide recover`, which adds the server to the state",
+        )
+
+
+def _is_gone(props: NodeProps) -> bool:
+    """Return whether the node's server was deleted. False if Hetzner is unreachable."""
+    with suppress(OxideError), hetzner_api.explained(props.node_name):
+        client = hetzner_api.client(props.run.account, hetzner_api.LOOKUP_TIMEOUT)
+        return by_id(client.servers, props.server_id or None) is None
+    return False
+
+
+def _with_older_record(olds: NodeProps) -> NodeProps:
+    """
+    Convert `Node` properties that Oxide 0.3 or older wrote to the state.
+
+    These versions recorded the applied machine config in the `NodeConfig` resource, so it is copied
+    from there. If the node's last update is unfinished, assume that the update has installed a
+    Talos version that has not been booted yet, unless the state says otherwise.
+    """
+    if olds.machine_configuration:
+        return olds
+    config, pending = olds.run.cluster(olds.cluster_name).older_records.get(
+        olds.node_name, ("", False)
+    )
+    return replace(
+        olds,
+        machine_configuration=config,
+        pending=olds.pending or pending,
+        boots_other=bool(olds.pending) and olds.boots_other is not False,
+    )
+
+
+def _with_repair(olds: NodeProps) -> NodeProps:
+    """
+    Return `olds`, with `pending` set if the `Repairs` resource has changed the node since the last
+    update of its `Node` resource.
+
+    After such a repair, the state may no longer match the node, and `pending` forces an update.
+    """
+    return olds if olds.last_repair_id in (None, olds.repair_id) else replace(olds, pending=True)
+
+
+def _observe(props: NodeProps) -> Observed:
+    """
+    Query a node's state for a refresh.
+
+    Errors are ignored, so that a refresh also succeeds on a broken cluster.
+    """
+    found = Observed(name=props.node_name, is_control_plane=props.is_control_plane)
+    with suppress(Exception):
+        found = found.with_kubernetes(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT))
+    with suppress(Exception):
+        client = hetzner_api.client(props.run.account, server_type.PREVIEW_TIMEOUT)
+        found = found.with_server(client.servers.get_by_id(int(props.server_id)))
+    # Query Talos only if the node is Ready. For an unreachable node, the request would be tried
+    # through each control plane, and would time out each time.
+    ways = props.control_planes if found.node and found.node.is_ready else []
+    # If the node is a control plane, query it directly even if it is not known to be Ready: its
+    # config may be the reason why the Kubernetes API is down.
+    if ways := ways or [one for one in props.control_planes if one.name == props.node_name]:
+        with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
+            machine = TalosNode(talosctl, props.node_name, props.private_address, ways)
+            found = replace(found, config=machine.config(LOOK_UP_TIMEOUT))
+    return found
+
+
+def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
+    """
+    Raise if the node cannot move to the desired Talos version, server type or config.
+
+    This validation is called from `diff` rather than `check`, because it needs the resource's
+    recorded outputs, which Pulumi does not pass to `check`.
+    """
+    _check_step(olds.talos_version, news)
+    if needs_new_type(olds, news) and is_known(news.server_type):
+        client = hetzner_api.client(news.run.account, server_type.PREVIEW_TIMEOUT)
+        server_type.preview(client, news, news.server_type)
+        # Skip the warnings after a failed update. The user is then probably going back to the old
+        # server type, which is the fix.
+        if olds.server_type and not olds.pending:
+            server_type.warn_of_firmware(news, olds.server_type, news.server_type)
+            config_change.warn_of_type_change(news, unpack(olds.machine_configuration))
+    before, after = unpack(olds.machine_configuration), news.wanted.config
+    if has_changes and before and after:
+        # If the new config is unknown, check the recorded one, which has the same secrets.
+        config_change.foresee_secrets(news, olds, after if is_known(after) else before)
+        if is_known(after) and before != after:
+            config_change.refuse_fixed_changes(news, before, after)
+            if news.held and is_known(news.held):
+                config_change.refuse_unreadable(news, after, olds.talos_version, news.held)
+
+
+def _check_step(before: str, news: NodeProps) -> None:
+    after = news.talos_version
+    if before == after or not is_known(after):
+        return
+    if not news.is_chosen:
+        raise OxideError(
+            f"talosVersion is not set, but an upgrade to {after} is unfinished: {news.node_name} "
+            f"runs {before}. To return all nodes to {before}, run `pulumi config set talosVersion "
+            f"{before}`. To continue the upgrade, set it to {after}"
+        )
+    if problem := talos_step_problem(before, after, runs_etcd=news.is_control_plane):
+        raise OxideError(f"talosVersion: {news.node_name}: {problem}")
+
+
+def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
+    """
+    Yield a description of each planned change, together with its impact on the node.
+
+    A change with an empty description is applied, but not shown in the preview.
+    """
+    if olds.server_id != news.server_id:
+        yield "a new server replaces the old one", Effect.CREATED
+        return
+    # Report only drift that differs from the last run's. Drift that an update has already repaired
+    # stays in the state until the next refresh.
+    if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
+        yield f"restores missing settings of its server: {news.lacks}", Effect.SERVING
+    if needs_new_type(olds, news):
+        change = (
+            f"{olds.server_type} -> {news.server_type}, keeping its disk size, billed at the new "
+            "type's current price"
+        )
+        yield change, Effect.REBOOTED
+    # The version is unknown in a preview if it comes from another stack's cluster.
+    if is_known(news.talos_version) and (upgrade := upgrade_text(olds, news)):
+        if news.held and is_known(news.held):
+            yield f"waits ({news.held}): {upgrade}", Effect.WAITING
+        else:
+            yield upgrade, Effect.REBOOTED
+    before, after = unpack(olds.machine_configuration), news.wanted.config
+    if after and (of_config := config_change.foreseen(news, before, after)):
+        yield of_config

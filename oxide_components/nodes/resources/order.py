@@ -1,0 +1,181 @@
+"""Declare the order of a rolling update: broken nodes, control planes one by one, then workers."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Any
+
+import pulumi
+
+from oxide_components.engine.dependencies import waits_for
+from oxide_components.engine.properties import as_resolved
+from oxide_components.engine.scope import Scope
+from oxide_components.facts.nodes import PlannedNode
+from oxide_components.nodes.inputs import ChangeInputs, WantedSystem
+from oxide_components.servers.node_info import NodeInfo
+
+from .kubernetes_version import KubernetesVersion, KubernetesVersionProps
+from .node import Node
+from .node_config import NodeConfig
+from .repairs import Repairs, RepairsProps
+from .replaced_workers import ReplacedWorkers, ReplacedWorkersProps
+from .roster import Roster
+
+
+@dataclass
+class DeferredRepairs:
+    """
+    A placeholder for the `Repairs` resource, for use before that resource is declared.
+
+    The `Roster` resource, which removes nodes that are no longer desired, is declared first but
+    must run after `Repairs`. It depends on this placeholder's `output` instead.
+    """
+
+    output: pulumi.Output[Any]
+    declared: Repairs | None = None
+
+
+@contextmanager
+def deferred_repairs() -> Iterator[DeferredRepairs]:
+    """
+    Let other resources depend on the `Repairs` resource before it is declared.
+
+    Yields a `DeferredRepairs` object. The `with` block declares `Repairs` and stores it in the
+    object's field `declared`. On exit, the object's output resolves to that resource. The output
+    also resolves if the block raises, because Pulumi would otherwise wait for it forever.
+    """
+    output: pulumi.Output[Any]
+    resolve: Callable[[pulumi.Output[Any]], None]
+    output, resolve = pulumi.deferred_output()
+    deferred = DeferredRepairs(output)
+    try:
+        yield deferred
+    finally:
+        resolve(pulumi.Output.from_input(deferred.declared))
+
+
+def broken_nodes_first(
+    nodes: Sequence[NodeInfo],
+    rollout: ChangeInputs,
+    system: WantedSystem,
+    *,
+    after: pulumi.Resource,
+    scope: Scope,
+) -> Repairs:
+    """
+    Declare a `NodeConfig` resource for each node, and declare and return the `Repairs` resource.
+
+    `Repairs` updates the nodes that are down before any healthy node is changed.
+
+    These resources must not depend on a server or on the Kubernetes API, because that would create
+    a cycle. Every server already depends on `Repairs`, through the `Roster` resource (the list of
+    desired nodes).
+    """
+    options = scope.options()
+    configs = [NodeConfig.of(node, rollout.cluster_name, system, options) for node in nodes]
+    names = [as_resolved(node["name"]) for node in nodes]
+    return Repairs(
+        scope.name("repairs"),
+        RepairsProps(**vars(replace(rollout, kubeconfig="")), nodes=names),
+        scope.options(depends_on=[*configs, *waits_for([after])]),
+    )
+
+
+def nodes_as_wanted(
+    stages: Sequence[Sequence[NodeInfo]],
+    rollout: ChangeInputs,
+    roster: Roster,
+    system: WantedSystem,
+    *,
+    after: Sequence[pulumi.Input[pulumi.Resource]],
+    scope: Scope,
+    leaves_with: tuple[Sequence[PlannedNode], pulumi.Resource] | None = None,
+) -> list[pulumi.Resource]:
+    """
+    Declare the resources for the rolling update of all nodes, and return the one that finishes
+    last.
+
+    First each node gets its desired server type, Talos version and machine config. Then old workers
+    that new workers have replaced are removed. Finally, Kubernetes is upgraded.
+
+    Args:
+        stages: The nodes in update order: the list of control planes, then one list of workers for
+            each pool.
+        after: Resources that must be complete before the first node is updated.
+        leaves_with: Pass this only for a worker pool that can be deleted while its cluster remains.
+            The first item lists the pool's workers, which are drained and removed when the pool is
+            deleted. The second is a resource that belongs to the cluster. If that resource is
+            deleted in the same run, the workers are not drained.
+    """
+    turns = _turns(stages, rollout.max_unavailable)
+    nodes: dict[str, Node] = {}
+    for node, before in turns:
+        name = node["resource_name"]
+        earlier = [nodes[before]] if before else after
+        options = scope.options(depends_on=[node["server"], *earlier])
+        nodes[name] = Node.of(node, rollout, system, options)
+    pool, cluster = leaves_with or ((), None)
+    finished: pulumi.Resource = ReplacedWorkers(
+        scope.name("replaced-workers"),
+        ReplacedWorkersProps(
+            cluster_name=rollout.cluster_name,
+            control_planes=rollout.control_planes,
+            kubeconfig=rollout.kubeconfig,
+            talosconfig=rollout.talosconfig,
+            drain_timeout=rollout.drain_timeout,
+            wait_for=rollout.wait_for,
+            nodes=as_resolved(roster.superseded),
+            pool=pool,
+        ),
+        scope.options(depends_on=[roster, *_ends(nodes, turns)], deleted_with=cluster),
+    )
+    return kubernetes_upgrade(rollout, system, after=[finished], scope=scope) or [finished]
+
+
+def kubernetes_upgrade(
+    rollout: ChangeInputs,
+    system: WantedSystem,
+    *,
+    after: pulumi.Input[Sequence[pulumi.Resource]],
+    scope: Scope,
+) -> list[pulumi.Resource]:
+    """Declare the Kubernetes upgrade, if `system` has a Kubernetes version."""
+    if system.kubernetes_version is None:
+        return []
+    props = KubernetesVersionProps(
+        **vars(rollout),
+        version=system.kubernetes_version,
+        talos_version=system.talos_version,
+        cilium_version=system.cilium_version,
+        held=system.held(None),
+        is_chosen=system.kubernetes_is_chosen,
+    )
+    options = scope.options(depends_on=after)
+    return [KubernetesVersion(scope.name("kubernetes-version"), props, options)]
+
+
+_Link = tuple[NodeInfo, str | None]
+"""
+A node, and the resource name of the node that must be updated before it, or None if there is none.
+"""
+
+
+def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Link]) -> list[pulumi.Resource]:
+    """Return the `Node` resources that no other `Node` resource depends on in the update order."""
+    followed = {before for _, before in turns}
+    return [one for name, one in made.items() if name not in followed]
+
+
+def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Link]:
+    """
+    Return all nodes in update order, each with the node whose update it waits for.
+
+    Control planes are updated one at a time, and workers N at a time, where N is `workers_at_once`.
+    The first N workers wait for the last control plane, and each later worker waits for the worker
+    N positions before it.
+    """
+    control_planes, *pools = stages
+    workers = [node for pool in pools for node in pool]
+    names = [None, *(node["resource_name"] for node in control_planes)]
+    places = [*names[-1:] * workers_at_once, *(node["resource_name"] for node in workers)]
+    return [*zip(control_planes, names, strict=False), *zip(workers, places, strict=False)]

@@ -1,0 +1,163 @@
+"""Advice for nodes whose Talos API is unreachable. `pulumi up` never resets or rebuilds them."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from hcloud.servers import BoundServer
+
+from oxide_components.errors import OxideError
+from oxide_components.facts.nodes import Endpoint
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.hetzner.project import Project
+from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.talos.node_api import TalosNode
+from oxide_components.talos.talosctl import Talosctl
+
+from . import journal
+from .health import Health
+from .inputs import ChangeInputs, private_address
+from .reaching import DESTROY, RESTORE, answering
+
+_REVERT: Final = (
+    "If a setting is the cause and you have not reverted it yet, revert it and run `pulumi up`"
+)
+_MAYBE_LOCKED_OUT: Final = (
+    "No control plane answers this machine, so Oxide cannot tell which nodes are down. Check that "
+    "your IP address is in adminCidrs (docs/troubleshooting.md, 'Locked out')"
+)
+_NO_WAY: Final = (
+    "Oxide reaches workers through the control planes, and no control plane is healthy. Repair "
+    "them first: `oxide diagnose` shows the problem"
+)
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class Failed:
+    """A node that is already known to be unreachable."""
+
+    name: str
+    server: BoundServer
+    was_restarted: bool
+    """If so, its Ready condition may be from before the restart."""
+
+
+def advice(
+    talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs, failed: Failed | None = None
+) -> str:
+    """Find all unreachable nodes, and return what the user can do, or "" if there are none."""
+    servers = {failed.name: failed.server} if failed else {}
+    with suppress(OxideError):
+        servers |= Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node()
+    running = {name: one for name, one in servers.items() if one.status != "off"}
+    off = servers.keys() - running.keys()
+    ways, _ = answering(talosctl, [one for one in cluster.control_planes if one.name not in off])
+    ready: set[str] | None = None
+    with suppress(ApiUnavailableError):
+        ready = {node.name for node in api.list_nodes() if node.is_ready}
+        if failed and failed.was_restarted:
+            ready.discard(failed.name)
+    survey = _Survey(talosctl, api, cluster, running, ways, ready)
+    return ". ".join(survey.sentences(failed.name if failed else ""))
+
+
+@dataclass(frozen=True, repr=False)
+class _Survey:
+    talosctl: Talosctl
+    api: KubernetesApi
+    cluster: ChangeInputs
+    running: Mapping[str, BoundServer]
+    ways: Sequence[Endpoint]
+    """The control planes whose Talos API responds."""
+    ready: set[str] | None
+    """The names of the Ready nodes. None if the Kubernetes API is unreachable."""
+
+    def sentences(self, failed: str) -> Iterator[str]:
+        health = Health(self.talosctl, self.api, self.cluster.control_planes)
+        has_quorum = any(not health.etcd_reason(one.name) for one in self.ways)
+        control_planes = [one.name for one in self.cluster.control_planes]
+        silent = self._silent(control_planes, failed)
+        alive = [name for name in silent if not health.api_reason(name)]
+        if has_quorum:
+            silent += self._silent_workers(control_planes, failed)
+        elif failed and failed not in control_planes:
+            yield _NO_WAY
+        alive += [name for name in silent if name in (self.ready or ()) and name not in alive]
+        if alive:
+            yield self._for_alive(alive)
+        if down := [name for name in silent if name not in alive]:
+            if not self.ways:
+                yield _MAYBE_LOCKED_OUT
+            yield self._for_down(down, has_quorum=has_quorum)
+
+    def _silent(self, names: Sequence[str], failed: str) -> list[str]:
+        """Return those of the named nodes that this stack updates and that do not respond."""
+        run = self.cluster.run.cluster(self.cluster.cluster_name)
+        # A node that is being updated in parallel may only be rebooting.
+        busy = {name for name, lock in run.turns.copy().items() if lock.locked()}
+        idle = run.wanted.keys() - busy - set(self.cluster.skip_nodes)
+        return [
+            name
+            for name in names
+            if name in self.running and (name == failed or (name in idle and self._is_silent(name)))
+        ]
+
+    def _silent_workers(self, control_planes: Sequence[str], failed: str) -> list[str]:
+        # Without the Kubernetes API, each worker would have to be queried until it times out.
+        suspects = set() if self.ready is None else self.running.keys() - self.ready
+        return self._silent(sorted({*suspects, failed} - set(control_planes)), failed)
+
+    def _is_silent(self, name: str) -> bool:
+        if any(one.name == name for one in self.ways):
+            return False
+        address = private_address(self.cluster, name, self.running[name])
+        return TalosNode(self.talosctl, name, address, self.ways[:1]).silent_reason() is not None
+
+    def _for_alive(self, names: Sequence[str]) -> str:
+        return (
+            f"The Talos API of {', '.join(names)} is unreachable, but Kubernetes does not report an "
+            "outage. Check that adminCidrs and your network allow TCP port 50000. If they do, drain "
+            f"{names[0]} and reset its server: {self._each('reset', names[:1])}"
+        )
+
+    def _for_down(self, names: Sequence[str], *, has_quorum: bool) -> str:
+        check = f"Check the Hetzner console of {', '.join(names)} for the cause. {_REVERT}"
+        if retyped := [name for name in names if self._needs_type(name)]:
+            return (
+                f"{check}. If Talos has not booted, run {self._each('poweroff', retyped)}, then "
+                "`pulumi up`, which starts a powered-off server with its new type"
+            )
+        if has_quorum:
+            last = (
+                f"erase and reinstall {'it' if len(names) == 1 else 'them'} with "
+                f"`{self._replace_command(names)}`, or add {', '.join(names)} to rollout.skipNodes"
+            )
+        elif any(
+            journal.unfinished(self.running[one]) == journal.Action.BOOTSTRAP for one in names
+        ):
+            last = DESTROY
+        else:
+            last = RESTORE
+        return (
+            f"{check}. Otherwise, if the console shows that Talos hangs, run "
+            f"{self._each('reset', names)}. If that does not help, {last}"
+        )
+
+    def _needs_type(self, name: str) -> bool:
+        wanted = self.cluster.run.cluster(self.cluster.cluster_name).wanted.get(name)
+        return wanted is not None and not wanted.accepts(self.running[name].server_type.name)
+
+    def _each(self, verb: str, names: Sequence[str]) -> str:
+        commands = (f"hcloud server {verb} {self.running[name].id}" for name in names)
+        return f"`{' && '.join(commands)}`"
+
+    def _replace_command(self, names: Sequence[str]) -> str:
+        servers = (self.running[name] for name in names)
+        unprotect = [
+            f"hcloud server disable-protection {one.id} delete rebuild"
+            for one in servers
+            if one.protection.get("rebuild")
+        ]
+        flags = ["--erase-local-volumes"] if self.ready is None else []
+        return " && ".join([*unprotect, " ".join(["oxide replace", *names, *flags])])

@@ -1,1 +1,0 @@
-"""Rolling updates of existing nodes: order, safety checks, versions, configs and server types."""
