@@ -10,7 +10,8 @@ from typing import Any, Final
 
 from oxide_components.bootstrap.api_gate import ApiGate
 from oxide_components.bootstrap.bootstrap import Bootstrap
-from oxide_components.cluster.identity import ClusterIdentity, IdentityProps
+from oxide_components.cluster.identity import ClusterIdentity
+from oxide_components.cluster.identity_props import IdentityProps
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.hetzner.deletion import Deletion

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.cluster import identity
+from oxide_components.cluster import desired_versions, identity, identity_refusals
 from oxide_components.cluster.identity import ClusterIdentityLifeCycle
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from oxide_components.talos.talosctl import client_problem
@@ -181,7 +181,7 @@ def test_each_preview_warns_of_an_end_and_of_what_was_never_tested(
 ) -> None:
     said: list[str] = []
     monkeypatch.setattr(identity, "log_warning", lambda _urn, text: said.append(text))
-    monkeypatch.setattr(identity, "today", lambda: date(2027, 1, 15))
+    monkeypatch.setattr(desired_versions, "today", lambda: date(2027, 1, 15))
     recorded = _recorded()
     provider.diff("demo", recorded, provider.check(recorded, dict(BORN)).inputs)
     assert [text[:54] for text in said] == [
@@ -219,7 +219,7 @@ def test_definitions_that_cannot_be_had_are_refused_before_a_node_leaves(
         asked.append((version, source))
         return f"{source} cannot be downloaded"
 
-    monkeypatch.setattr(identity, "unavailable_reason", unavailable)
+    monkeypatch.setattr(identity_refusals, "unavailable_reason", unavailable)
     recorded = {**_recorded(), "gateway_api": ""}
     wanted = {**BORN, "gateway_api": "kubernetes-sigs/gateway-api"}
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import yaml
 
-from oxide_components.cluster.identity import IdentityProps
+from oxide_components.cluster.identity_props import IdentityProps
 from oxide_components.errors import ConfigError
 from oxide_components.facts.versions import (
     CILIUM_KUBERNETES,

@@ -1,0 +1,54 @@
+"""Checks the desired Talos, Kubernetes and Cilium versions of a cluster."""
+
+from collections.abc import Iterator
+from datetime import UTC, date, datetime
+
+from oxide_components.facts.versions import (
+    parse,
+    parse_contract,
+    parse_talos,
+)
+from oxide_components.settings.checks.upgrade_steps import (
+    deadline,
+)
+from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
+
+from .identity_props import IdentityProps
+from .taken_names import other_stack_warning
+
+
+def too_old_refusal(news: IdentityProps) -> str | None:
+    version, oldest = parse_talos(news.talos_version), parse_contract(news.contract)
+    if version is None or oldest is None or version.series >= oldest:
+        return None
+    return (
+        f"oxide:talosVersion: {news.talos_version} cannot read the cluster's machine configs, "
+        f"which have the format of Talos {news.contract}; use {news.contract}.0 or newer"
+    )
+
+
+def skew_refusals(news: IdentityProps, *, untested: bool) -> list[str]:
+    """
+    Return a message for each incompatibility between the Talos, Kubernetes and Cilium versions.
+    """
+    talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
+    problems = skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)
+    return [problem.text() for problem in problems]
+
+
+def version_warnings(olds: IdentityProps, news: IdentityProps) -> Iterator[str]:
+    """Yield the warnings that every preview shows for a running cluster."""
+    talos, cilium, kubernetes = news.versions
+    if news.untested_versions:
+        yield from (
+            f"{text} ({UNTESTED} allows it)" for text in skew_refusals(news, untested=False)
+        )
+    if end := deadline(kubernetes, cilium, talos, today(), untested=news.untested_versions):
+        yield end
+    if not olds.uid and (other := other_stack_warning(news.run, news.cluster_name)):
+        yield other
+
+
+def today() -> date:
+    """Return the date with which end-of-support dates are compared."""
+    return datetime.now(UTC).date()
