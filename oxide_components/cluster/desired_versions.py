@@ -14,7 +14,6 @@ from oxide_components.settings.checks.upgrade_steps import (
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
 
 from .identity_props import IdentityProps
-from .taken_names import other_stack_warning
 
 
 def too_old_refusal(news: IdentityProps) -> str | None:
@@ -36,7 +35,7 @@ def skew_refusals(news: IdentityProps, *, untested: bool) -> list[str]:
     return [problem.text() for problem in problems]
 
 
-def version_warnings(olds: IdentityProps, news: IdentityProps) -> Iterator[str]:
+def version_warnings(news: IdentityProps) -> Iterator[str]:
     """Yield the warnings that every preview shows for a running cluster."""
     talos, cilium, kubernetes = news.versions
     if news.untested_versions:
@@ -45,8 +44,6 @@ def version_warnings(olds: IdentityProps, news: IdentityProps) -> Iterator[str]:
         )
     if end := deadline(kubernetes, cilium, talos, today(), untested=news.untested_versions):
         yield end
-    if not olds.uid and (other := other_stack_warning(news.run, news.cluster_name)):
-        yield other
 
 
 def today() -> date:

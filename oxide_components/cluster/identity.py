@@ -48,7 +48,7 @@ from .identity_refusals import (
     missing_download,
     undeclared_pools,
 )
-from .taken_names import taken_refusal
+from .taken_names import other_stack_warning, taken_refusal
 
 
 class ClusterIdentityArgs(Ranges):
@@ -173,8 +173,10 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
         This also logs the warnings and the available upgrades that every preview shows.
         """
-        for warning in version_warnings(olds, news):
+        for warning in version_warnings(news):
             log_warning(news.urn, warning)
+        if not olds.uid and (other := other_stack_warning(news.run, news.cluster_name)):
+            log_warning(news.urn, other)
         if newer := newer_versions(*news.versions, untested=news.untested_versions):
             log_info(news.urn, newer)
         lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
