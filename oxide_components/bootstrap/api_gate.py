@@ -4,7 +4,7 @@ The `ApiGate` resource, which waits until the Kubernetes API is ready.
 Resources that need the API depend on it.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -12,20 +12,22 @@ from functools import partial
 import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.progress import comes_true, log_info, log_warning
-from oxide_components.engine.properties import Properties, Secret, is_known, record
+from oxide_components.engine.progress import log_warning
+from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts.certificates import expiry_notice, has_expired, renewal_advice
-from oxide_components.facts.nodes import Endpoint
-from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, switch_off_refusals
-from oxide_components.kubernetes.api import ATTACHMENTS, LOOK_UP_TIMEOUT, KubernetesApi
+from oxide_components.kubernetes.addon_guard import switch_off_refusals
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.helm_history import KnowsReleases, incomplete_releases
-from oxide_components.kubernetes.talos_manifests import INVENTORY
 from oxide_components.nodes.waiting import no_server_reason, wait_for
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.startup import startup_obstacle
 from oxide_components.talos.talosctl import Talosctl
+
+from .api_gate_props import ApiGateProps
+from .fail_over import ELECTION_TIMEOUT, first_ready, needs_selection, with_selection
+from .restored_objects import delete_stale_objects
 
 API_TIMEOUT = 900.0
 """
@@ -33,65 +35,12 @@ Seconds to wait for the Kubernetes API after the etcd bootstrap. This includes t
 images of the control plane components.
 """
 
-ELECTION_TIMEOUT = 10.0
-"""Seconds that an update waits for a ready control plane, in case etcd is electing a leader."""
-
-_DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
 
 _CANNOT_REFRESH = (
     "the Kubernetes API at {server} is not ready ({why}), so Helm releases and Kubernetes objects "
     "cannot be refreshed. Do not remove them from the state. Run `oxide recover`, which refreshes "
     "all other resources and then runs `pulumi up`"
 )
-
-_CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
-"""
-DaemonSets that Cilium replaces. They are deleted after a restore, because the etcd snapshot of
-another cluster can contain them.
-"""
-
-
-@record
-class ApiGateProps(Properties):
-    """The credentials of a cluster's Kubernetes API, and the enabled add-ons."""
-
-    cluster_name: str
-    kubeconfig: Secret = ""
-    nodes: Sequence[str] = ()
-    """
-    Names of all desired nodes. After an etcd snapshot is restored, Node objects with any other name
-    are deleted.
-    """
-    restore_from: str | None = None
-    """The etcd snapshot from which the cluster is restored, if any."""
-    addons: Sequence[str] = ()
-    """
-    Names of the enabled add-ons that other Kubernetes objects can depend on. Disabling one of these
-    add-ons is rejected while such objects exist.
-    """
-    control_plane: Endpoint | None = None
-    """
-    The control plane that the kubeconfig's current context points to. If the Kubernetes API does
-    not start, Oxide asks this node's Talos API for the cause.
-    """
-    talosconfig: Secret = ""
-    can_fail_over: bool = False
-    """Whether the cluster has several control planes."""
-    serving: str | None = None
-    """
-    URL of the API server that Pulumi's Kubernetes provider connects to. Empty if no API server was
-    ready.
-    """
-    was_down: bool = False
-    """Whether a refresh found that the API server at the `serving` URL was not ready."""
-    incomplete_releases: Mapping[str, str] | None = None
-    """
-    See `KnowsReleases`. Entries are never removed, because that would change the release again.
-    """
-
-    @property
-    def id(self) -> str:
-        return KubernetesApi(self.kubeconfig).servers[0]
 
 
 class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
@@ -120,7 +69,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         Return True if the enabled add-ons change, an etcd restore is requested, or Pulumi's
         Kubernetes provider has to connect to a different control plane.
         """
-        return _needs_api(olds, news) or _needs_selection(olds, news)
+        return _needs_api(olds, news) or needs_selection(olds, news)
 
     def create(self, props: ApiGateProps) -> ApiGateProps:
         """
@@ -134,22 +83,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         # Wait for the first control plane: the providers in the user's program connect to it.
         _wait_for_any(api, api.servers[:1], props)
         if props.restore_from:
-            for node in api.list_nodes():
-                if node.name not in props.nodes:
-                    api.delete_node(node.name)
-            for one in api.items(ATTACHMENTS):
-                # Delete the VolumeAttachments of nodes that no longer exist. Otherwise Kubernetes
-                # waits several minutes before it detaches their volumes.
-                if one["spec"]["nodeName"] not in props.nodes:
-                    api.call("DELETE", f"{ATTACHMENTS}/{one['metadata']['name']}")
-            # Delete Talos' manifest inventory. The old cluster's manifests are not in the new
-            # machine configs, so a manual `talosctl upgrade-k8s` would prune their objects, such as
-            # Cilium.
-            api.call("DELETE", INVENTORY)
-            for name in _CILIUM_REPLACES:
-                api.call("DELETE", f"{_DAEMON_SETS}/{name}")
-            if CLOUD_CONTROLLER in props.addons:
-                api.call("DELETE", f"{_DAEMON_SETS}/hcloud-cloud-controller-manager")
+            delete_stale_objects(api, props)
         return replace(props, serving=api.servers[0])
 
     def update(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
@@ -157,11 +91,11 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
             api = KubernetesApi(news.kubeconfig)
             _wait_for_any(api, api.servers, news)
         news = replace(news, incomplete_releases=olds.incomplete_releases)
-        return _selected(olds, news, ELECTION_TIMEOUT)
+        return with_selection(olds, news, ELECTION_TIMEOUT)
 
     def previewed(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
         news = replace(news, incomplete_releases=olds.incomplete_releases)
-        return _selected(olds, news, 0) if is_known(news.kubeconfig) else news
+        return with_selection(olds, news, 0) if is_known(news.kubeconfig) else news
 
     def read(self, props: ApiGateProps) -> ApiGateProps:
         """
@@ -191,55 +125,10 @@ def _needs_api(olds: ApiGateProps, news: ApiGateProps) -> bool:
     return bool(news.restore_from) or olds.addons != news.addons
 
 
-def _needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
-    """
-    Return whether the Kubernetes provider needs to connect to a different control plane.
-
-    The check costs one request if the current control plane is ready.
-    """
-    if not news.run.has_program:
-        return False
-    if olds.can_fail_over != news.can_fail_over:
-        return True
-    if not news.can_fail_over or not is_known(news.kubeconfig):
-        return False
-    api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
-    if not olds.serving:
-        return bool(_first_ready(api, api.servers))
-    is_usable = olds.serving in api.servers and not olds.was_down
-    return not (is_usable and _first_ready(api, [olds.serving]))
-
-
-def _selected(olds: ApiGateProps, news: ApiGateProps, timeout: float) -> ApiGateProps:
-    """Select a ready control plane for the Kubernetes provider, preferring the current one."""
-    if not news.can_fail_over:
-        return news
-    api = KubernetesApi(news.kubeconfig, LOOK_UP_TIMEOUT)
-    servers = sorted(api.servers, key=lambda one: one != olds.serving)
-    if olds.was_down and olds.can_fail_over and olds.serving in servers:
-        # Select a different control plane even if the current one has recovered. In
-        # `pulumi up --refresh`, once the refresh has failed to connect, the Kubernetes provider
-        # treats the cluster as unreachable until the provider's inputs change.
-        servers.remove(olds.serving)
-    serving = ""
-
-    def is_found() -> bool:
-        nonlocal serving
-        return bool(serving := _first_ready(api, servers))
-
-    if comes_true(is_found, timeout) and olds.serving not in (None, serving):
-        log_info(news.urn, f"Pulumi now uses the Kubernetes API at {serving}")
-    return replace(news, serving=serving)
-
-
-def _first_ready(api: KubernetesApi, servers: Sequence[str]) -> str:
-    return next((one for one in servers if api.not_ready_reason(one) is None), "")
-
-
 def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProps) -> None:
     def reason() -> str | None:
         why = api.not_ready_reason(servers[0])
-        return None if why is None or _first_ready(api, servers[1:]) else why
+        return None if why is None or first_ready(api, servers[1:]) else why
 
     what = f"the Kubernetes API at {servers[0]}"
     wait_for(what, props.urn, API_TIMEOUT, reason, cause=partial(_obstacle, props))

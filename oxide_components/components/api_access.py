@@ -10,7 +10,8 @@ from urllib.parse import urlsplit
 import pulumi
 import pulumiverse_talos as talos
 
-from oxide_components.bootstrap.api_gate import ApiGate, ApiGateProps
+from oxide_components.bootstrap.api_gate import ApiGate
+from oxide_components.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.bootstrap.bootstrap import Bootstrap
 from oxide_components.engine.component import (
     apply_all,

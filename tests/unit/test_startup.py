@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from oxide_components.bootstrap import api_gate
+from oxide_components.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.talos import etcd
@@ -146,7 +147,7 @@ def test_the_wait_for_a_new_api_ends_with_the_cause(
     talos(CRASHING)
     monkeypatch.setattr(api_gate, "API_TIMEOUT", 0)
     monkeypatch.setattr(api_gate, "KubernetesApi", lambda _kubeconfig: Refusing())
-    props = api_gate.ApiGateProps(cluster_name="demo", kubeconfig=KUBECONFIG, control_plane=NODE)
+    props = ApiGateProps(cluster_name="demo", kubeconfig=KUBECONFIG, control_plane=NODE)
 
     with pytest.raises(OxideError, match="connection refused; kube-apiserver exits on demo-cp-1"):
         api_gate.ApiGateLifeCycle().create(props)
