@@ -1,7 +1,4 @@
-"""
-Declare a cluster's add-ons in dependency order. Also declare the two resources that act during
-`pulumi destroy`: `DestroyGuard` and `CloudCleanup`.
-"""
+"""Declares a cluster's add-ons in dependency order."""
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -13,17 +10,13 @@ from oxide_components.clients.account import Account
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
-from oxide_components.facts import naming
 from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
-from oxide_components.hetzner.ownership import stack_label
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.kubernetes.helm_release import helm_release
 from oxide_components.settings.checks.upgrade_steps import volumes_deadline
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import Chart, CloudController, CsiAddon
-from oxide_components.teardown.cloud_cleanup import CloudCleanup, CloudCleanupProps, ClusterNetwork
-from oxide_components.teardown.destroy_guard import DestroyGuard, DestroyGuardProps
 
 from .certificate_approver import certificate_approver
 from .chart_values import cloud_controller_values, csi_values, metrics_server_values
@@ -49,33 +42,6 @@ def guarded_addons(config: ClusterConfig) -> list[str]:
         ENCRYPTION: driver is not None and driver.encrypted_storage_class,
     }
     return [name for name, is_on in wanted.items() if is_on]
-
-
-def cloud_cleanup(
-    config: ClusterConfig, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions, scope: Scope
-) -> pulumi.Resource:
-    """
-    Declare the `CloudCleanup` resource. During `pulumi destroy`, it deletes the Hetzner resources
-    that the cluster's controllers have created, such as load balancers.
-
-    The servers must depend on this resource, and this resource must depend on the subnets, so that
-    the cleanup runs after the servers are deleted and before the subnets are. The resource is
-    declared even if no add-on is enabled, because a controller may have been enabled earlier, or
-    installed by the user.
-    """
-    has_routes = config.cilium.routing_mode == "native"
-    return CloudCleanup(
-        scope.name("cloud-cleanup"),
-        CloudCleanupProps(
-            **vars(_network(config, network_id)),
-            pod_cidr=str(config.pod_cidr),
-            route_prefix_length=config.network.node_cidr_mask_size if has_routes else 0,
-            delete_volumes=config.delete_volumes,
-            encrypted_volumes=ENCRYPTION in guarded_addons(config),
-            is_protected=config.deletion_protection,
-        ),
-        opts,
-    )
 
 
 class Addons:
@@ -214,44 +180,3 @@ class Addons:
             take_ownership=bool(self._config.backup.restore_from),
         )
         return found
-
-
-def destroy_guard(
-    config: ClusterConfig,
-    network_id: pulumi.Input[int],
-    last: Sequence[pulumi.Resource],
-    beside: pulumi.Output[Sequence[pulumi.Resource]],
-    scope: Scope,
-) -> None:
-    """
-    Declare the `DestroyGuard` resource. Pulumi deletes it first in a destroy, and its deletion
-    raises an error if the rest of the destroy would fail.
-
-    The guard must depend on all other resources, directly or indirectly. Otherwise Pulumi deletes
-    those resources even if the guard raises an error.
-
-    Args:
-        last: The cluster's resources that no other resource depends on.
-        beside: Like `last`, but for worker pools that are declared outside the cluster component.
-    """
-    DestroyGuard(
-        scope.name("destroy-guard"),
-        DestroyGuardProps(
-            **vars(_network(config, network_id)),
-            pools=[naming.CONTROL_PLANE_POOL, *{pool.name: None for pool in config.pools}],
-            stack=stack_label(),
-            own_network=config.network.id is None,
-            delete_volumes=config.delete_volumes,
-        ),
-        # Protect the guard too, so that deletion protection also stops a destroy without a preview.
-        scope.options(
-            depends_on=beside.apply(lambda others: [*last, *others]),
-            protect=config.deletion_protection,
-        ),
-    )
-
-
-def _network(config: ClusterConfig, network_id: pulumi.Input[int]) -> ClusterNetwork:
-    subnets = [str(config.network.control_plane_subnet), str(config.network.worker_subnet)]
-    id_ = as_resolved(id_text(network_id))
-    return ClusterNetwork(cluster_name=config.cluster_name, network_id=id_, subnets=subnets)

@@ -14,7 +14,7 @@ from typing import Any
 import pulumi
 import pulumi_kubernetes as kubernetes
 
-from oxide_components.addons.wiring import Addons, cloud_cleanup, destroy_guard
+from oxide_components.addons.wiring import Addons
 from oxide_components.clients.account import Account
 from oxide_components.cluster.admin_address import warn_of_new_address
 from oxide_components.cluster.identity import ClusterIdentity
@@ -36,6 +36,7 @@ from oxide_components.talos.patch_preview import preview_patches
 from . import arguments
 from .autoscaling import autoscaled_pools
 from .control_plane import ControlPlane
+from .destroy_steps import cloud_cleanup, destroy_guard
 from .foundation import Foundation, FoundationParts
 from .standalone import ends_of_pools
 from .summary import print_summary, what_next
