@@ -88,7 +88,7 @@ class Reader(Report):
             # keys, and `pulumi up` starts the program twice.
             from .unknown_keys import report_unknown
 
-            if meant := report_unknown(self, path, key, values[key], kind):
+            if meant := report_unknown(self, path, key, values[key], kind, self.accepts):
                 values = {meant: INVALID, **values}
         return kind(**{one.name: self._setting(path, values, one) for one in declared.values()})
 

@@ -2,16 +2,15 @@
 
 import difflib
 import re
-from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, Final
 
 from oxide_components.errors import Problem, inside, remove_command, set_command, show
 from oxide_components.formats.spellings import bare
 from oxide_components.settings.schema.declaration import NEVER_SHOWN, SECRET, Setting, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
-if TYPE_CHECKING:
-    from .reader import Reader
+from .report import Report
 
 _OTHER_NAMES: Final[dict[str, dict[str, str]]] = {
     "Settings": {
@@ -61,9 +60,17 @@ TOKEN: Final = "hcloud:token"
 _SECRET: Final = re.compile("token|secret|passw|credential|privatekey|apikey|accesskey")
 
 
-def report_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any) -> str | None:
+def report_unknown(
+    report: Report,
+    above: str,
+    key: str,
+    value: Any,
+    kind: Any,
+    accepts: Callable[[Setting, Any], bool],
+) -> str | None:
     """
     Report the unknown `key` of a mapping. `above` is the mapping's path, or "" at the top level.
+    `accepts` returns whether a value is valid for a setting, and so is safe to show.
 
     Return the key of the same mapping that the user probably meant, or None if there is none.
     """
@@ -75,32 +82,32 @@ def report_unknown(reader: "Reader", above: str, key: str, value: Any, kind: Any
         fix = f"use {known}" if above else "docs/configuration.md lists all keys"
         if "token" in bare(key) and not above:
             fix = f"Hetzner's token is {TOKEN}"
-            if reader.from_stack:
+            if report.from_stack:
                 again = set_command(TOKEN, secret=True)
                 fix += f": {remove_command(key, whole=True)}, then {again}"
-        if above and reader.is_secret(above):
+        if above and report.is_secret(above):
             # Hide the key's name. YAML splits an unquoted secret at a comma, so the "key" may be
             # the second half of a secret.
             path, reason = above, "has a key that does not exist"
-        reader.add(Problem(path, hidden, reason, fix))
+        report.add(Problem(path, hidden, reason, fix))
         return None
     where, setting = f"{above}.{right}" if above else right, settings[right]
     fix = f"did you mean {where}?"
     if where in (name, key):
         where, fix = key, ""
         reason = "was set without --path, so Pulumi stored the whole path as the name of one key"
-    is_valid = reader.accepts(setting, value) and key not in reader.secret_keys
+    is_valid = accepts(setting, value) and key not in report.secret_keys
     is_single = not isinstance(value, dict | list)
     top = re.split(r"[.\[]", where)[0]
     # If the stack file stores the top-level setting as one string, suggest no command: Pulumi would
     # replace the string with a new mapping, and the other values in it would be lost.
-    is_lost = top != where and top in reader.texts and reader.written.get(top)
-    if reader.from_stack and is_single and not is_lost and reader.obstacle(path) is not None:
+    is_lost = top != where and top in report.texts and report.written.get(top)
+    if report.from_stack and is_single and not is_lost and report.obstacle(path) is not None:
         may_be_secret = SECRET in SETTINGS_BY_KEY[top].notes
-        is_secret = NEVER_SHOWN in setting.notes or (key in reader.secret_keys and may_be_secret)
+        is_secret = NEVER_SHOWN in setting.notes or (key in report.secret_keys and may_be_secret)
         command = set_command(where, str(value) if is_valid else None, secret=is_secret)
         fix += f" {remove_command(path, whole=not above)}, then {command}"
-    reader.add(Problem(path, show(value) if is_valid else hidden, reason, fix.strip()))
+    report.add(Problem(path, show(value) if is_valid else hidden, reason, fix.strip()))
     return None if "." in right else right
 
 
