@@ -3,14 +3,8 @@
 from collections.abc import Iterator
 from datetime import UTC, date, datetime
 
-from oxide_components.facts.versions import (
-    parse,
-    parse_contract,
-    parse_talos,
-)
-from oxide_components.settings.checks.upgrade_steps import (
-    deadline,
-)
+from oxide_components.facts.versions import parse, parse_contract, parse_talos
+from oxide_components.settings.checks.upgrade_steps import deadline
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
 
 from .identity_props import IdentityProps
@@ -27,16 +21,13 @@ def too_old_refusal(news: IdentityProps) -> str | None:
 
 
 def skew_refusals(news: IdentityProps, *, untested: bool) -> list[str]:
-    """
-    Return a message for each incompatibility between the Talos, Kubernetes and Cilium versions.
-    """
     talos, kubernetes = parse_talos(news.talos_version), parse(news.kubernetes_version)
     problems = skew_problems(talos, kubernetes, parse(news.cilium_version), untested=untested)
     return [problem.text() for problem in problems]
 
 
 def version_warnings(news: IdentityProps) -> Iterator[str]:
-    """Yield the warnings that every preview shows for a running cluster."""
+    """Yield the warnings about untested versions and the end of support."""
     talos, cilium, kubernetes = news.versions
     if news.untested_versions:
         yield from (

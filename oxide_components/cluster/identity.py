@@ -1,8 +1,4 @@
-"""
-The `ClusterIdentity` resource, which stores a cluster's immutable settings and desired versions.
-
-Every preview compares them with the current settings, and rejects invalid changes.
-"""
+"""The `ClusterIdentity` resource, which stores a cluster's immutable settings and versions."""
 
 import secrets
 from collections.abc import Iterable, Mapping
@@ -28,14 +24,8 @@ from oxide_components.facts.versions import (
 from oxide_components.hetzner.image_builder import remove_snapshots
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.ssh_key import remove_ssh_key
-from oxide_components.settings.checks.upgrade_steps import (
-    cilium_step_problem,
-    newer_versions,
-)
-from oxide_components.talos.config_validation import (
-    config_refusals,
-    with_validation_state,
-)
+from oxide_components.settings.checks.upgrade_steps import cilium_step_problem, newer_versions
+from oxide_components.talos.config_validation import config_refusals, with_validation_state
 from oxide_components.talos.talosctl import client_problem
 
 from .admin_address import closed_firewall_warning, detect_admin_cidrs
@@ -114,8 +104,7 @@ class ClusterIdentityArgs(Ranges):
 
 class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
     """
-    Implements `ClusterIdentity`. It rejects a change of an immutable setting, and a cluster name
-    that another cluster uses.
+    Rejects invalid changes of a cluster's settings in every preview.
 
     The resource is never replaced, and is only deleted with the cluster. Other resources can
     therefore name it in `deleted_with` to skip their own deletion in a destroy.
@@ -140,10 +129,6 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return with_validation_state(olds, filled)
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
-        """
-        Return an error for each changed immutable setting, incompatible version, invalid machine
-        config, and name or IP address that is already in use.
-        """
         if olds and olds.uid:
             news.run.cluster(news.cluster_name).uid = olds.uid
         reasons = [change_refusal(olds, news), lower_generation(olds, news)] if olds else []
@@ -167,12 +152,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return list(filter(None, reasons))
 
     def diff(self, olds: IdentityProps, news: IdentityProps) -> bool:
-        """
-        Return whether an update is needed: a version or `allows_current` has changed, or the state
-        lacks the detected admin CIDRs or the uid.
-
-        This also logs the warnings and the available upgrades that every preview shows.
-        """
+        """Return whether to update, and log the warnings and upgrades that every preview shows."""
         for warning in version_warnings(news):
             log_warning(news.urn, warning)
         if not olds.uid and (other := other_stack_warning(news.run, news.cluster_name)):
@@ -185,7 +165,6 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return olds.versions != news.versions or lacks_address or is_toggled or not olds.uid
 
     def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
-        """Return the new inputs, with the detected admin CIDRs and the uid taken from the state."""
         return replace(news, admin_cidrs=olds.admin_cidrs, uid=olds.uid)
 
     def create(self, props: IdentityProps) -> IdentityProps:
@@ -199,12 +178,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return recorded
 
     def read(self, props: IdentityProps) -> IdentityProps:
-        """
-        Warn if `adminCidrs` has the entry `current`, but the firewall blocks this machine.
-
-        Only the Pulumi program adds this machine's IP address to the firewall, and `pulumi refresh`
-        does not run the program.
-        """
+        """Warn if the firewall blocks this machine, because a refresh cannot apply `current`."""
         if props.allows_current:
             project = Project.for_preview(props.run, props.cluster_name)
             if warning := closed_firewall_warning(project):
@@ -212,18 +186,12 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return props
 
     def delete(self, props: IdentityProps) -> None:
-        """
-        Delete the cluster's remaining Talos snapshots and SSH key. A run that was killed may have
-        created them without recording them in the state.
-        """
+        """Delete the snapshots and SSH key that a killed run may have left out of the state."""
         remove_snapshots(props.run.account, props.cluster_name, uid=props.uid, urn=props.urn)
         remove_ssh_key(props.run.account, props.cluster_name, props.uid)
 
     def update(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
-        """
-        Store the new versions. Also fill in values such as the uid if an earlier release of Oxide
-        did not store them.
-        """
+        """Store the new versions, and values such as the uid that an earlier release lacked."""
         return _recorded(self.previewed(olds, news))
 
 
@@ -270,10 +238,7 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
 
 
 def _recorded(props: IdentityProps) -> IdentityProps:
-    """
-    Detect the admin CIDRs if requested, and generate the uid, unless `props` already has them. Both
-    are determined once and then kept in the state.
-    """
+    """Detect the admin CIDRs and generate the uid, once: the state then keeps both."""
     admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
     uid = props.uid or secrets.token_hex(8)
     props.run.cluster(props.cluster_name).uid = uid

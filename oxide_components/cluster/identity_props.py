@@ -5,27 +5,19 @@ from dataclasses import field
 from typing import Any, Final
 
 from oxide_components.engine.properties import record
-from oxide_components.talos.config_validation import (
-    ValidatedProps,
-)
+from oxide_components.talos.config_validation import ValidatedProps
 
 SETTING: Final = "setting"
 
 
 def _fixed(setting: str, **options: Any) -> Any:
-    """
-    Return a dataclass field whose value cannot change after the cluster is created. `setting` is
-    the name that error messages use for it.
-    """
+    """Return a field that cannot change after creation. Errors call it `setting`."""
     return field(metadata={SETTING: setting}, **options)
 
 
 @record
 class IdentityProps(ValidatedProps):
-    """
-    The properties of `ClusterIdentity` in the state: its arguments, and the values that are
-    determined when the cluster is created, such as `uid`.
-    """
+    """The arguments of `ClusterIdentity`, and the values that its creation determines."""
 
     cluster_name: str = _fixed("clusterName")
     network_cidr: str = _fixed("network.cidr")

@@ -7,19 +7,14 @@ from oxide_components.addons.gateway_api import unavailable_reason
 from oxide_components.engine.compression import unpack
 from oxide_components.errors import listed
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
-from oxide_components.facts.versions import (
-    gateway_api_of,
-)
+from oxide_components.facts.versions import gateway_api_of
 from oxide_components.hetzner.conflicts import conflicts
 
 from .identity_props import SETTING, IdentityProps
 
 
 def address_conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[str]:
-    """
-    Return an error for each new control plane or API load balancer whose name or private IP address
-    is already in use at Hetzner.
-    """
+    """Reject a new control plane or API load balancer whose name or private IP is in use."""
     before = olds.fixed_addresses if olds else {}
     new = dict((news.fixed_addresses or {}).items() - (before or {}).items())
     # Earlier releases of Oxide did not store `fixed_addresses`, so existing servers look new. Skip
@@ -41,7 +36,7 @@ def missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | N
 
 
 def change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
-    """Return an error that lists the changed immutable settings. None if there are none."""
+    """Return an error that lists the changed immutable settings."""
     changed = [
         f"oxide:{one.metadata[SETTING]}: {before} cannot become {after}"
         for one in fields(news)
