@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.bootstrap import api_gate, fail_over
+from oxide_components.bootstrap import api_gate, api_gate_props, fail_over
 from oxide_components.bootstrap.api_gate import ApiGateLifeCycle
 from oxide_components.kubernetes.api import KubernetesApi
 from tests.by_text import ByText, this_run
@@ -48,8 +48,8 @@ class _Api(KubernetesApi):
 def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The servers that were queried. The first response is "not ready"."""
     _Api.asked = []
-    monkeypatch.setattr(api_gate, "KubernetesApi", _Api)
-    monkeypatch.setattr(fail_over, "KubernetesApi", _Api)
+    for module in (api_gate, api_gate_props, fail_over):
+        monkeypatch.setattr(module, "KubernetesApi", _Api)
     clock = Clock()
     monkeypatch.setattr("time.sleep", clock.sleep)
     monkeypatch.setattr("time.monotonic", lambda: clock.now)
