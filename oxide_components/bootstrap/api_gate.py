@@ -1,8 +1,4 @@
-"""
-The `ApiGate` resource, which waits until the Kubernetes API is ready.
-
-Resources that need the API depend on it.
-"""
+"""The `ApiGate` resource, on which resources that need the Kubernetes API depend."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -30,10 +26,7 @@ from .fail_over import ELECTION_TIMEOUT, first_ready, needs_selection, with_sele
 from .restored_objects import delete_stale_objects
 
 API_TIMEOUT = 900.0
-"""
-Seconds to wait for the Kubernetes API after the etcd bootstrap. This includes the time to pull the
-images of the control plane components.
-"""
+"""Seconds to wait for the Kubernetes API after the etcd bootstrap, including image pulls."""
 
 
 _CANNOT_REFRESH = (
@@ -44,16 +37,7 @@ _CANNOT_REFRESH = (
 
 
 class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
-    """
-    Waits for the Kubernetes API of a new or restored cluster, and selects the control plane that
-    Pulumi's Kubernetes provider connects to.
-
-    The Kubernetes provider connects to a single endpoint, and a refresh uses the endpoint that is
-    saved in the state. The provider option `skipUpdateUnreachable` lets a refresh succeed while
-    that endpoint is down. But with this option, the provider also skips updates silently if the
-    endpoint is down. Oxide therefore sets the option only in runs in which this resource has
-    verified that the endpoint is ready.
-    """
+    """Waits for the Kubernetes API, and selects the API server for Pulumi's Kubernetes provider."""
 
     def check(self, olds: ApiGateProps | None, news: ApiGateProps) -> Iterable[str]:
         """Reject disabling an add-on that objects in the cluster still depend on."""
@@ -65,20 +49,9 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         return switch_off_refusals(olds.addons, news.addons, kubeconfig) if kubeconfig else []
 
     def diff(self, olds: ApiGateProps, news: ApiGateProps) -> bool:
-        """
-        Return True if the enabled add-ons change, an etcd restore is requested, or Pulumi's
-        Kubernetes provider has to connect to a different control plane.
-        """
         return _needs_api(olds, news) or needs_selection(olds, news)
 
     def create(self, props: ApiGateProps) -> ApiGateProps:
-        """
-        Wait for the Kubernetes API. If an etcd snapshot was restored, delete the objects in it that
-        do not apply to this cluster.
-
-        A snapshot of another cluster contains Node objects that Cilium would wait for forever, and
-        DaemonSets that conflict with Oxide's add-ons.
-        """
         api = KubernetesApi(props.kubeconfig)
         # Wait for the first control plane: the providers in the user's program connect to it.
         _wait_for_any(api, api.servers[:1], props)
@@ -98,12 +71,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         return with_selection(olds, news, 0) if is_known(news.kubeconfig) else news
 
     def read(self, props: ApiGateProps) -> ApiGateProps:
-        """
-        Record incomplete Helm revisions. Warn if the credentials expire soon or the Kubernetes API
-        is not ready.
-
-        Expired credentials and an unready API both make the refresh of Kubernetes resources fail.
-        """
+        """Record incomplete Helm revisions. Warn of expiring credentials and an unready API."""
         if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
             log_warning(props.urn, f"the stack's {notice}; {renewal_advice(props.kubeconfig)}")
         if has_expired(props.kubeconfig):
@@ -136,10 +104,9 @@ def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProp
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
     """
-    Log a warning if this update renews a kubeconfig or talosconfig that is about to expire.
+    Warn if this update renews credentials that are about to expire.
 
-    Only the credentials that this update changes are checked, because an update always renews
-    credentials that are about to expire.
+    Unchanged credentials need no check, because an update always renews expiring ones.
     """
     old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
     if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):

@@ -14,36 +14,22 @@ class ApiGateProps(Properties):
     cluster_name: str
     kubeconfig: Secret = ""
     nodes: Sequence[str] = ()
-    """
-    Names of all desired nodes. After an etcd snapshot is restored, Node objects with any other name
-    are deleted.
-    """
+    """Names of all desired nodes. After a restore, other Node objects are deleted."""
     restore_from: str | None = None
     """The etcd snapshot from which the cluster is restored, if any."""
     addons: Sequence[str] = ()
-    """
-    Names of the enabled add-ons that other Kubernetes objects can depend on. Disabling one of these
-    add-ons is rejected while such objects exist.
-    """
+    """The enabled add-ons that cannot be disabled while Kubernetes objects depend on them."""
     control_plane: Endpoint | None = None
-    """
-    The control plane that the kubeconfig's current context points to. If the Kubernetes API does
-    not start, Oxide asks this node's Talos API for the cause.
-    """
+    """The current context's control plane, which is queried if the API does not start."""
     talosconfig: Secret = ""
     can_fail_over: bool = False
     """Whether the cluster has several control planes."""
     serving: str | None = None
-    """
-    URL of the API server that Pulumi's Kubernetes provider connects to. Empty if no API server was
-    ready.
-    """
+    """URL of the API server for Pulumi's Kubernetes provider. Empty if none was ready."""
     was_down: bool = False
     """Whether a refresh found that the API server at the `serving` URL was not ready."""
     incomplete_releases: Mapping[str, str] | None = None
-    """
-    See `KnowsReleases`. Entries are never removed, because that would change the release again.
-    """
+    """See `KnowsReleases`. Entries stay, because removing one would change the release again."""
 
     @property
     def id(self) -> str:

@@ -1,4 +1,10 @@
-"""Selects the control plane that Pulumi's Kubernetes provider connects to."""
+"""
+Selects the control plane that Pulumi's Kubernetes provider connects to.
+
+The provider has a single endpoint, and a refresh uses the endpoint in the state. The option
+`skipUpdateUnreachable` lets a refresh succeed while that endpoint is down, but then also skips
+updates silently. Oxide therefore sets it only in runs in which `ApiGate` found the endpoint ready.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -14,11 +20,7 @@ ELECTION_TIMEOUT = 10.0
 
 
 def needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
-    """
-    Return whether the Kubernetes provider needs to connect to a different control plane.
-
-    The check costs one request if the current control plane is ready.
-    """
+    """Return whether to select again. Costs one request if the current control plane is ready."""
     if not news.run.has_program:
         return False
     if olds.can_fail_over != news.can_fail_over:

@@ -7,27 +7,20 @@ from oxide_components.kubernetes.talos_manifests import INVENTORY
 from .api_gate_props import ApiGateProps
 
 _DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
-
-
 _CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
-"""
-DaemonSets that Cilium replaces. They are deleted after a restore, because the etcd snapshot of
-another cluster can contain them.
-"""
 
 
 def delete_stale_objects(api: KubernetesApi, props: ApiGateProps) -> None:
+    """Delete Nodes that Cilium would wait for forever, and DaemonSets that add-ons replace."""
     for node in api.list_nodes():
         if node.name not in props.nodes:
             api.delete_node(node.name)
     for one in api.items(ATTACHMENTS):
-        # Delete the VolumeAttachments of nodes that no longer exist. Otherwise Kubernetes
-        # waits several minutes before it detaches their volumes.
+        # Otherwise Kubernetes waits several minutes before it detaches a missing node's volumes.
         if one["spec"]["nodeName"] not in props.nodes:
             api.call("DELETE", f"{ATTACHMENTS}/{one['metadata']['name']}")
-    # Delete Talos' manifest inventory. The old cluster's manifests are not in the new
-    # machine configs, so a manual `talosctl upgrade-k8s` would prune their objects, such as
-    # Cilium.
+    # The old cluster's manifests are not in the new machine configs. With Talos' inventory of them,
+    # a manual `talosctl upgrade-k8s` would prune their objects, such as Cilium.
     api.call("DELETE", INVENTORY)
     for name in _CILIUM_REPLACES:
         api.call("DELETE", f"{_DAEMON_SETS}/{name}")
