@@ -29,12 +29,7 @@ from .release_drift import ReleaseDrift, ReleaseDriftProps
 
 
 def guarded_addons(config: ClusterConfig) -> list[str]:
-    """
-    Return which of these add-ons are enabled: the cloud controller, the CSI driver and volume
-    encryption.
-
-    Oxide does not allow disabling them while Services or volumes depend on them.
-    """
+    """Return the enabled add-ons that cannot be disabled while Services or volumes use them."""
     controller, driver = config.addons.cloud_controller, config.addons.csi
     wanted = {
         CLOUD_CONTROLLER: controller is not None,
@@ -48,19 +43,13 @@ class Addons:
     """
     Declares a cluster's add-ons, except Cilium.
 
-    The constructor declares the cloud controller, which must be installed before Cilium, because
-    nodes run no ordinary pods until the controller has initialized them. The methods declare the
-    other add-ons.
-
-    The constructor's argument `in_cluster` holds the Pulumi resource options for all Kubernetes
-    resources: the provider and `deleted_with`.
+    The constructor declares the cloud controller, which precedes Cilium because nodes run no
+    ordinary pods until it has initialized them. `in_cluster` holds the provider and `deleted_with`
+    for all Kubernetes resources.
     """
 
     credentials: Credentials | None = None
-    """
-    The Secret with the Hetzner API token for the cluster's controllers. None if neither the cloud
-    controller nor the CSI driver is enabled.
-    """
+    """The Secret with the Hetzner token. None without the cloud controller and the CSI driver."""
 
     def __init__(
         self,
@@ -84,10 +73,10 @@ class Addons:
 
     def release_drift(self, cilium: pulumi.Resource) -> pulumi.Resource:
         """
-        Declare the `ReleaseDrift` resource, which recreates deleted objects of the Helm releases.
+        Declare `ReleaseDrift`, which recreates deleted objects of the Helm releases.
 
-        Node updates wait for this resource, because a node cannot become healthy while Cilium's
-        objects are missing.
+        Node updates wait for it, because no node becomes healthy while Cilium's objects are
+        missing.
         """
         addons = self._config.addons
         charts = (self._config.cilium, addons.cloud_controller, addons.csi, addons.metrics_server)
@@ -100,14 +89,7 @@ class Addons:
         return ReleaseDrift(self._scope.name("release-drift"), props, opts)
 
     def before_configs(self, cilium: pulumi.Resource) -> list[pulumi.Resource]:
-        """
-        Declare the add-ons that must be running before changed machine configs are applied to the
-        nodes.
-
-        The only such add-on is kubelet-serving-cert-approver, if it is enabled. The machine configs
-        make the kubelets request serving certificates, and the approver has to approve these
-        requests.
-        """
+        """Declare the certificate approver before machine configs make the kubelets need it."""
         if not self._config.signs_kubelet_certificates:
             return []
         opts = options_after(self._in_cluster, [cilium])

@@ -20,13 +20,11 @@ def cloud_cleanup(
     config: ClusterConfig, network_id: pulumi.Input[int], opts: pulumi.ResourceOptions, scope: Scope
 ) -> pulumi.Resource:
     """
-    Declare the `CloudCleanup` resource. During `pulumi destroy`, it deletes the Hetzner resources
-    that the cluster's controllers have created, such as load balancers.
+    Declare `CloudCleanup`, which deletes the Hetzner resources of the cluster's controllers.
 
-    The servers must depend on this resource, and this resource must depend on the subnets, so that
-    the cleanup runs after the servers are deleted and before the subnets are. The resource is
-    declared even if no add-on is enabled, because a controller may have been enabled earlier, or
-    installed by the user.
+    It must run after the servers are deleted and before the subnets are, so the servers depend on
+    it, and it depends on the subnets. It exists even without add-ons, because a controller may have
+    been enabled earlier, or installed by the user.
     """
     has_routes = config.cilium.routing_mode == "native"
     return CloudCleanup(
@@ -51,15 +49,11 @@ def destroy_guard(
     scope: Scope,
 ) -> None:
     """
-    Declare the `DestroyGuard` resource. Pulumi deletes it first in a destroy, and its deletion
-    raises an error if the rest of the destroy would fail.
+    Declare `DestroyGuard`, which is deleted first and fails if the rest of a destroy would.
 
-    The guard must depend on all other resources, directly or indirectly. Otherwise Pulumi deletes
-    those resources even if the guard raises an error.
-
-    Args:
-        last: The cluster's resources that no other resource depends on.
-        beside: Like `last`, but for worker pools that are declared outside the cluster component.
+    It must depend on all other resources, or Pulumi deletes them even if the guard fails. `last`
+    are the resources that nothing depends on, and `beside` the same for pools outside the
+    component.
     """
     DestroyGuard(
         scope.name("destroy-guard"),
