@@ -27,8 +27,21 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from .cluster.identity import ClusterIdentity, ClusterIdentityArgs
-    from .cluster.typed_arguments import (
+    from .components.api_load_balancer import (
+        ApiLoadBalancer,
+        ApiLoadBalancerArgs,
+        LoadBalancerAccess,
+    )
+    from .components.cilium_release import CiliumRelease, CiliumReleaseArgs, CiliumReleaseSpec
+    from .components.cluster import Cluster
+    from .components.control_plane import ControlPlane, ControlPlaneSpec
+    from .components.control_plane_args import ControlPlaneArgs
+    from .components.firewall import Firewall, FirewallArgs
+    from .components.image import Image
+    from .components.network import Network, NetworkArgs
+    from .components.spec_types import FirewallSpec, ImageSpec, NetworkSpec, TalosSecretsSpec
+    from .components.talos_secrets import TalosSecrets, TalosSecretsArgs
+    from .components.typed_arguments import (
         AddonsDict,
         ApiDict,
         AutoscaleDict,
@@ -51,22 +64,9 @@ if TYPE_CHECKING:
         WaitConditionDict,
         WorkerPoolDict,
     )
-    from .components.api_load_balancer import (
-        ApiLoadBalancer,
-        ApiLoadBalancerArgs,
-        LoadBalancerAccess,
-    )
-    from .components.cilium_release import CiliumRelease, CiliumReleaseArgs, CiliumReleaseSpec
-    from .components.cluster import Cluster
-    from .components.control_plane import ControlPlane, ControlPlaneSpec
-    from .components.control_plane_args import ControlPlaneArgs
-    from .components.firewall import Firewall, FirewallArgs
-    from .components.image import Image
-    from .components.network import Network, NetworkArgs
-    from .components.spec_types import FirewallSpec, ImageSpec, NetworkSpec, TalosSecretsSpec
-    from .components.talos_secrets import TalosSecrets, TalosSecretsArgs
     from .components.worker_pool import WorkerPool, WorkerPoolSpec
     from .errors import ConfigError, OxideError
+    from .identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
     from .programs.program import load_config
     from .servers.cluster_args import ClusterArgs
     from .servers.join import JoinArgs
@@ -141,8 +141,8 @@ __all__ = [
 
 _MODULES = (
     "errors",
-    "cluster.typed_arguments",
-    "cluster.identity",
+    "components.typed_arguments",
+    "identity.cluster_identity",
     "components.api_load_balancer",
     "components.cilium_release",
     "components.cluster",

@@ -5,10 +5,13 @@ from typing import Any, Final
 from .addons import cloud_nodes, gateway_api, random_secrets, release_drift
 from .autoscaling import autoscaled_pool
 from .bootstrap import api_gate, bootstrap
-from .cluster import identity, running_versions
 from .engine.life_cycle import LifeCycles
 from .engine.resource import Resource
-from .hetzner import deletion, server_types, ssh_key, talos_image
+from .hetzner import deletion_resource as deletion
+from .hetzner import image_resource as talos_image
+from .hetzner import server_types, ssh_key
+from .identity import cluster_identity as identity
+from .identity import running_versions
 from .nodes.resources import (
     kubernetes_version,
     node,

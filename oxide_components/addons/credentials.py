@@ -6,8 +6,8 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.clients.account import Account
 from oxide_components.engine.component import unknown_if_skipped
+from oxide_components.hetzner_client.account import Account
 
 from .objects import fixed_secret, id_text, named
 

@@ -6,11 +6,11 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.clients.account import Account
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
+from oxide_components.hetzner_client.account import Account
 from oxide_components.kubernetes.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.kubernetes.helm_release import helm_release
 from oxide_components.settings.checks.upgrade_steps import volumes_deadline

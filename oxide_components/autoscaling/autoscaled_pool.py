@@ -28,7 +28,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.naming import NODE_GROUP_LABEL
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT
-from oxide_components.hetzner.deletions import protection_refusal
+from oxide_components.hetzner.deletion_refusals import protection_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.drain import pods_to_move

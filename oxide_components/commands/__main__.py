@@ -4,8 +4,8 @@ import argparse
 import sys
 from collections.abc import Sequence
 
-from oxide_components.clients.hetzner_client import ERRORS, suggested_fix
 from oxide_components.errors import OxideError
+from oxide_components.hetzner_client.client import ERRORS, suggested_fix
 
 from .access import NO_ACCESS, access, secrets
 from .command_line import command_line

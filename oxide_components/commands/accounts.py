@@ -8,9 +8,9 @@ from typing import Any, Final
 
 from hcloud import Client
 
-from oxide_components.clients.account import Account
 from oxide_components.engine.resource import HCLOUD_PROVIDER, PACKAGE, TOKEN
 from oxide_components.hetzner import api
+from oxide_components.hetzner_client.account import Account
 
 from .recovery.lost_objects import View
 from .stack import PulumiCli, resources_of

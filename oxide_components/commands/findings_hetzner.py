@@ -8,11 +8,11 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from typing import Final
 
-from oxide_components.clients.hetzner_client import suggested_fix
 from oxide_components.errors import listed
 from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import LABEL_POOL, NODE_GROUP_LABEL
 from oxide_components.hetzner.api import SERVER
+from oxide_components.hetzner_client.client import suggested_fix
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.talos.etcd import Quorum
 

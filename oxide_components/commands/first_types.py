@@ -10,10 +10,10 @@ from collections.abc import Container, Iterator, Sequence
 from getpass import getpass
 from math import inf
 
-from oxide_components.clients.hetzner_client import ERRORS
 from oxide_components.errors import OxideError, set_command
 from oxide_components.facts.hetzner_limits import alternatives
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
+from oxide_components.hetzner_client.client import ERRORS
 from oxide_components.settings.catalogue import Catalogue, Hetzner
 from oxide_components.settings.checks.rules import with_defaults
 from oxide_components.settings.groups import Group, groups

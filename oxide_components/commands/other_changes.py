@@ -13,8 +13,8 @@ from oxide_components.addons.release_drift import ReleaseDrift
 from oxide_components.bootstrap.bootstrap import Bootstrap
 from oxide_components.engine.properties import is_known
 from oxide_components.hetzner.api import SERVER
+from oxide_components.hetzner.image_resource import TalosImage
 from oxide_components.hetzner.ssh_key import SshKey
-from oxide_components.hetzner.talos_image import TalosImage
 from oxide_components.rotation.authorities import Authorities
 
 from .preview import Step

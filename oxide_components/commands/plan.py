@@ -10,13 +10,13 @@ from typing import Any, Final
 
 from oxide_components.bootstrap.api_gate import ApiGate
 from oxide_components.bootstrap.bootstrap import Bootstrap
-from oxide_components.cluster.identity import ClusterIdentity
-from oxide_components.cluster.identity_props import IdentityProps
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.versions import KUBERNETES_ENDS, parse
-from oxide_components.hetzner.deletion import Deletion
+from oxide_components.hetzner.deletion_resource import Deletion
+from oxide_components.hetzner.image_resource import TalosImage
 from oxide_components.hetzner.server_types import ServerTypes
-from oxide_components.hetzner.talos_image import TalosImage
+from oxide_components.identity.cluster_identity import ClusterIdentity
+from oxide_components.identity.props import IdentityProps
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.drain import pods_to_move
 from oxide_components.kubernetes.places import placement

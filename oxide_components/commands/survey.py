@@ -11,11 +11,11 @@ from urllib.parse import urlsplit
 
 from hcloud import Client
 
-from oxide_components.clients.hetzner_client import ERRORS
-from oxide_components.cluster.admin_address import stranger_address
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts.firewall_rules import FOR_CURRENT
 from oxide_components.hetzner import api as hetzner_api
+from oxide_components.hetzner_client.client import ERRORS
+from oxide_components.identity.admin_address import stranger_address
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.conditions import unmet_conditions
 from oxide_components.kubernetes.helm_history import incomplete_releases

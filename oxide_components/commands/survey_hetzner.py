@@ -8,9 +8,9 @@ from typing import Any
 
 from hcloud import Client
 
-from oxide_components.clients.billing import look_up_billing
-from oxide_components.clients.hetzner_client import by_id
 from oxide_components.facts.naming import LABEL_CLUSTER
+from oxide_components.hetzner_client.billing import look_up_billing
+from oxide_components.hetzner_client.client import by_id
 from oxide_components.settings.catalogue import Catalogue, catalogue_of
 
 from .recorded_cluster import RecordedCluster, unwrapped

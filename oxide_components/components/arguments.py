@@ -8,11 +8,11 @@ import pulumi
 from oxide_components.addons.gateway_api import download_source
 from oxide_components.addons.wiring import guarded_addons
 from oxide_components.backups.stored_snapshot import snapshot_file
-from oxide_components.cluster.identity import ClusterIdentity, ClusterIdentityArgs
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.properties import as_resolved, dump
 from oxide_components.facts import naming
-from oxide_components.hetzner.images import image_for
+from oxide_components.hetzner.image_selection import image_for
+from oxide_components.identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
 from oxide_components.kubernetes.helm_history import NAMESPACE
 from oxide_components.nodes.inputs import ChangeInputs, WantedSystem
 from oxide_components.servers.cluster_args import ClusterArgs

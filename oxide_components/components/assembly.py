@@ -15,13 +15,13 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.addons.wiring import Addons
-from oxide_components.clients.account import Account
-from oxide_components.cluster.admin_address import warn_of_new_address
-from oxide_components.cluster.identity import ClusterIdentity
-from oxide_components.cluster.running_versions import RunningVersions
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.progress import fact_text
 from oxide_components.engine.scope import Scope
+from oxide_components.hetzner_client.account import Account
+from oxide_components.identity.admin_address import warn_of_new_address
+from oxide_components.identity.cluster_identity import ClusterIdentity
+from oxide_components.identity.running_versions import RunningVersions
 from oxide_components.nodes.resources.order import (
     broken_nodes_first,
     deferred_repairs,

@@ -17,7 +17,7 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
 from oxide_components.hetzner.image_builder import owned_by
-from oxide_components.hetzner.images import image_for
+from oxide_components.hetzner.image_selection import image_for
 from oxide_components.hetzner.user_data import user_data
 from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.servers.join import JoinArgs

@@ -8,13 +8,12 @@ from typing import Any, cast
 
 import pulumi
 
-from oxide_components.clients.account import account_of
-from oxide_components.cluster.typed_arguments import ClusterDict
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.facts import naming
 from oxide_components.hetzner.ownership import labelled
+from oxide_components.hetzner_client.account import account_of
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -25,6 +24,7 @@ from .control_plane import ControlPlane, ControlPlaneSpec
 from .firewall import Firewall
 from .network import Network
 from .talos_secrets import TalosSecrets
+from .typed_arguments import ClusterDict
 from .worker_pool import WorkerPool
 
 

@@ -14,7 +14,6 @@ from weakref import WeakKeyDictionary
 
 import pulumi
 
-from oxide_components.clients.account import Account, account_of
 from oxide_components.engine.argument_keys import unknown_arguments
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.program_end import (
@@ -27,6 +26,7 @@ from oxide_components.errors import ConfigError, Problem
 from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.ownership import labelled
+from oxide_components.hetzner_client.account import Account, account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import from_program, key_of, settings_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig

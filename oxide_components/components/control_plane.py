@@ -13,7 +13,6 @@ import pulumi_hcloud as hcloud
 from oxide_components.bootstrap.api_gate import ApiGate
 from oxide_components.bootstrap.bootstrap import Bootstrap
 from oxide_components.bootstrap.bootstrap_refusals import BootstrapNode, BootstrapProps, Way
-from oxide_components.cluster.new_secrets import refuse_in_preview
 from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
@@ -24,6 +23,7 @@ from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.server import ServerPool
+from oxide_components.identity.new_secrets import refuse_in_preview
 from oxide_components.nodes.actions.cluster_node import DRAIN_TIMEOUT
 from oxide_components.nodes.resources.order import broken_nodes_first, deferred_repairs
 from oxide_components.nodes.resources.roster import Roster, RosterProps

@@ -8,16 +8,16 @@ from dataclasses import dataclass
 
 import pulumi
 
-from oxide_components.cluster.admin_address import current_cidr
-from oxide_components.cluster.identity import ClusterIdentity
-from oxide_components.cluster.new_secrets import unless_running
 from oxide_components.engine.component import child_options, unknown_if_skipped, with_run_error
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.firewall_rules import normalise
-from oxide_components.hetzner.images import Images, given_images
+from oxide_components.hetzner.image_resource import TalosImage, TalosImageProps
+from oxide_components.hetzner.image_selection import Images, given_images
 from oxide_components.hetzner.ssh_key import SshKey, SshKeyProps
-from oxide_components.hetzner.talos_image import TalosImage, TalosImageProps
+from oxide_components.identity.admin_address import current_cidr
+from oxide_components.identity.cluster_identity import ClusterIdentity
+from oxide_components.identity.new_secrets import unless_running
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER, PUBLIC
 from oxide_components.settings.cluster_config import ClusterConfig
 

@@ -5,7 +5,7 @@ from typing import Final
 import pulumi
 
 from oxide_components.engine.argument_keys import require_mapping
-from oxide_components.hetzner.images import Images
+from oxide_components.hetzner.image_selection import Images
 
 from .part import Part
 from .spec_types import ImageSpec

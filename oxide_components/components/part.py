@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Any, get_origin
 
 import pulumi
 
-from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.engine.component import child_options, title_of
 from oxide_components.engine.program_end import at_program_end
 from oxide_components.hetzner.ownership import labelled
+from oxide_components.identity.cluster_identity import ClusterIdentity
 
 
 class Part(pulumi.ComponentResource):

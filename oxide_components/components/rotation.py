@@ -9,13 +9,13 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.engine.component import apply_all, unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.rotation import Stage
 from oxide_components.hetzner.ownership import stack_label
+from oxide_components.identity.cluster_identity import ClusterIdentity
 from oxide_components.rotation.authorities import Authorities, AuthoritiesProps, first_keyring
 from oxide_components.rotation.rotation_pass import RotationPass, RotationPassProps
 from oxide_components.settings.cluster_config import ClusterConfig

@@ -6,9 +6,9 @@ such as a preview or an update.
 import threading
 from dataclasses import dataclass, field
 
-from oxide_components.clients.account import Account
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import PlannedNode, WantedNode
+from oxide_components.hetzner_client.account import Account
 
 
 @dataclass

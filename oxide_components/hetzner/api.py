@@ -6,10 +6,10 @@ from typing import Any, Final, Literal
 
 from hcloud import APIException, Client
 
-from oxide_components.clients.account import Account
-from oxide_components.clients.hetzner_client import ERRORS, hetzner_client
 from oxide_components.engine.progress import is_interrupted
 from oxide_components.errors import OxideError
+from oxide_components.hetzner_client.account import Account
+from oxide_components.hetzner_client.client import ERRORS, hetzner_client
 
 REQUEST_TIMEOUT = 120.0
 """The default timeout in seconds for one request, including retries."""

@@ -14,9 +14,9 @@ from hcloud.firewalls import Firewall, FirewallResource
 from hcloud.networks import Network
 from hcloud.servers import BoundServer, Server
 
-from oxide_components.clients.hetzner_client import ERRORS
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import node_name
+from oxide_components.hetzner_client.client import ERRORS
 
 from .api import explained
 from .project import Project

@@ -16,14 +16,14 @@ from hcloud.images import BoundImage
 from hcloud.servers import BoundServer
 from hcloud.ssh_keys import BoundSSHKey
 
-from oxide_components.clients.account import Account
-from oxide_components.clients.hetzner_client import ERRORS, by_id
 from oxide_components.engine.progress import log_progress, log_warning
 from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import ZONES
 from oxide_components.facts.image_factory import SCHEMATICS, disk_image, schematic_of
+from oxide_components.hetzner_client.account import Account
+from oxide_components.hetzner_client.client import ERRORS, by_id
 
 from .api import HetznerError, cleaner, client, explained, look
 from .ownership import with_uid

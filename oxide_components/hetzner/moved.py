@@ -7,11 +7,11 @@ from weakref import WeakKeyDictionary
 import pulumi
 from pulumi.runtime.settings import get_monitor
 
-from oxide_components.clients.account import Account, account_of
 from oxide_components.engine.component import title_of
 from oxide_components.engine.recorded_state import alias_advice, recorded_state
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import node_name
+from oxide_components.hetzner_client.account import Account, account_of
 
 from . import api
 from .api import KINDS, SERVER, Kind

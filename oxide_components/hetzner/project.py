@@ -15,9 +15,9 @@ from hcloud.actions import ActionTimeoutException, BoundAction
 from hcloud.load_balancers import LoadBalancerTarget
 from hcloud.servers import BoundServer, Server
 
-from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.run import Run
 from oxide_components.facts import naming
+from oxide_components.hetzner_client.client import by_id
 
 from . import api
 from .api import KINDS, HetznerObject, Kind, explained

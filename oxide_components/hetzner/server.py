@@ -20,7 +20,7 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 
 from .attachment import ServerDrift
-from .deletion import SUFFIX, Deletion, DeletionProps
+from .deletion_resource import SUFFIX, Deletion, DeletionProps
 from .moved import refuse_if_moved
 from .ownership import with_stack, with_uid
 from .retention import retention

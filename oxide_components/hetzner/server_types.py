@@ -20,7 +20,6 @@ from hcloud.actions import ActionFailedException
 from hcloud.servers import BoundServer, CreateServerResponse
 from hcloud.ssh_keys import SSHKey
 
-from oxide_components.clients.hetzner_client import ACTION_TIMEOUT
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_progress, log_warning, stop_if_interrupted
 from oxide_components.engine.properties import Properties, record
@@ -28,6 +27,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
+from oxide_components.hetzner_client.client import ACTION_TIMEOUT
 from oxide_components.settings.catalogue import catalogue_of
 
 from .api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, cleaner, explained

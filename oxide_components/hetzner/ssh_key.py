@@ -15,14 +15,14 @@ import pulumi
 from hcloud import Client
 from hcloud.ssh_keys import BoundSSHKey
 
-from oxide_components.clients.account import Account
-from oxide_components.clients.hetzner_client import ERRORS, by_id
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import Properties, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
+from oxide_components.hetzner_client.account import Account
+from oxide_components.hetzner_client.client import ERRORS, by_id
 
 from .api import client, explained, look, unless_gone
 from .ownership import with_uid

@@ -16,8 +16,8 @@ from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer, CreateServerResponse, ServerCreatePublicNetwork
 from hcloud.ssh_keys import BoundSSHKey
 
-from oxide_components.clients.hetzner_client import ACTION_TIMEOUT, ERRORS, is_permanent
 from oxide_components.engine.progress import is_interrupted, wait_until
+from oxide_components.hetzner_client.client import ACTION_TIMEOUT, ERRORS, is_permanent
 
 from .api import CLEANUP_GRACE
 

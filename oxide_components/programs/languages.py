@@ -12,11 +12,11 @@ from typing import Any, Final, Literal, cast, get_args, get_origin
 import pulumi
 from pulumi.provider import ConstructResult
 
-from oxide_components.clients.account import account_of
 from oxide_components.components.cluster import Cluster
 from oxide_components.components.worker_pool import WorkerPool
 from oxide_components.engine.servicer import ComponentInputs
 from oxide_components.facts import naming
+from oxide_components.hetzner_client.account import account_of
 from oxide_components.servers.workers import WorkerPoolArgs
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import (

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 
 import pulumi
 
-from oxide_components.clients.account import account_of
 from oxide_components.engine.debug_messages import drop_hidden_debug_messages
 from oxide_components.engine.program_end import SHOWN, exit_on_interrupt
 from oxide_components.engine.resource import start_plugin
 from oxide_components.errors import ConfigError
+from oxide_components.hetzner_client.account import account_of
 from oxide_components.settings.cluster_config import ClusterConfig
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import Any, Final, NotRequired, cast
 
 import pulumi
 
-from oxide_components.hetzner.images import Images
+from oxide_components.hetzner.image_selection import Images
 
 from .cluster_args import ClusterArgs
 

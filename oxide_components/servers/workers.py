@@ -11,7 +11,7 @@ from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.hetzner.images import image_for
+from oxide_components.hetzner.image_selection import image_for
 from oxide_components.hetzner.server import ServerPool
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.machine_config import NodeFacts

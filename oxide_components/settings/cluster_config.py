@@ -5,8 +5,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from oxide_components.clients.account import Account, account_of
-from oxide_components.clients.hetzner_client import ERRORS, suggested_fix
 from oxide_components.errors import (
     SECRET_TEXT,
     WARNING,
@@ -18,6 +16,8 @@ from oxide_components.errors import (
 )
 from oxide_components.facts.firewall_rules import CURRENT, normalise
 from oxide_components.facts.hetzner_limits import ZONES
+from oxide_components.hetzner_client.account import Account, account_of
+from oxide_components.hetzner_client.client import ERRORS, suggested_fix
 from oxide_components.private_names import require
 
 from .catalogue import Hetzner

@@ -17,7 +17,6 @@ from hcloud.networks import Network, NetworkRoute
 from hcloud.servers import BoundServer
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.hetzner_client import ERRORS
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import (
     comes_true,
@@ -34,8 +33,9 @@ from oxide_components.facts import naming
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.hetzner.api import HetznerError, HetznerObject, noun, unless_gone
-from oxide_components.hetzner.deletions import is_protected
+from oxide_components.hetzner.deletion_refusals import is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
+from oxide_components.hetzner_client.client import ERRORS
 
 SAVE_PASSPHRASE = (
     f"kubectl -n kube-system get secret {ENCRYPTION_SECRET} "

@@ -20,7 +20,7 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.hetzner.api import HetznerObject, Kind
-from oxide_components.hetzner.deletions import is_protected, protection, used_by_others
+from oxide_components.hetzner.deletion_refusals import is_protected, protection, used_by_others
 from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project
 

@@ -10,7 +10,7 @@ import yaml
 
 from oxide_components import Cluster
 from oxide_components.addons.credentials import hcloud_credentials
-from oxide_components.clients.account import Account
+from oxide_components.hetzner_client.account import Account
 
 from .recording import Recorder, record, resolve
 

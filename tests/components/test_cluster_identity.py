@@ -5,9 +5,11 @@ from typing import Any
 
 import pytest
 
-from oxide_components.cluster import desired_versions, identity, identity_refusals
-from oxide_components.cluster.identity import ClusterIdentityLifeCycle
 from oxide_components.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from oxide_components.identity import cluster_identity as identity
+from oxide_components.identity import desired_versions
+from oxide_components.identity import refusals as identity_refusals
+from oxide_components.identity.cluster_identity import ClusterIdentityLifeCycle
 from oxide_components.talos.talosctl import client_problem
 from tests.by_text import ByText
 

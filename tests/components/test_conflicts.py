@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 from requests import ConnectTimeout
 
-from oxide_components.cluster import identity
-from oxide_components.cluster.identity import ClusterIdentityLifeCycle
 from oxide_components.facts import naming
 from oxide_components.hetzner import api as hetzner_api
+from oxide_components.identity import cluster_identity as identity
+from oxide_components.identity.cluster_identity import ClusterIdentityLifeCycle
 from oxide_components.nodes.resources.roster import RosterLifeCycle
 from tests.by_text import ByText
 

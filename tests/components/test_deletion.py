@@ -12,12 +12,12 @@ from hcloud import Client
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components import Cluster
-from oxide_components.clients.account import Account
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
-from oxide_components.hetzner import deletion
+from oxide_components.hetzner import deletion_resource as deletion
 from oxide_components.hetzner.api import PLACEMENT_GROUP, SERVER
-from oxide_components.hetzner.deletion import DeletionLifeCycle
+from oxide_components.hetzner.deletion_resource import DeletionLifeCycle
+from oxide_components.hetzner_client.account import Account
 from oxide_components.nodes.resources import departures, node
 from tests.by_text import ByText, new_run, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server

@@ -11,7 +11,7 @@ import pulumi
 import pytest
 import yaml
 
-from oxide_components.cluster import admin_address
+from oxide_components.identity import admin_address
 from oxide_components.programs import program
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.unit.stack_values import raw

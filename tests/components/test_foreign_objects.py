@@ -12,9 +12,9 @@ from hcloud.networks import BoundNetwork, NetworkRoute
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.clients.account import Account
 from oxide_components.errors import OxideError
 from oxide_components.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.hetzner_client.account import Account
 from oxide_components.teardown import cloud_cleanup
 from oxide_components.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from oxide_components.teardown.destroy_guard import DestroyGuardLifeCycle

@@ -13,9 +13,9 @@ from pulumi.runtime import settings
 from pulumi.runtime.stack import run_in_stack
 
 import oxide_components as oxide
-from oxide_components.cluster import identity
-from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.components import composition
+from oxide_components.identity import cluster_identity as identity
+from oxide_components.identity.cluster_identity import ClusterIdentity
 
 from . import recording
 from .engine import Engine, FailedError

@@ -13,12 +13,12 @@ from hcloud import Client
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, ask, running
 from oxide_components import Cluster, WorkerPool
-from oxide_components.clients.account import Account
-from oxide_components.cluster import identity
-from oxide_components.cluster.identity import ClusterIdentityLifeCycle
 from oxide_components.hetzner import api, image_builder
+from oxide_components.hetzner.image_resource import TalosImageLifeCycle
 from oxide_components.hetzner.project import Project
-from oxide_components.hetzner.talos_image import TalosImageLifeCycle
+from oxide_components.hetzner_client.account import Account
+from oxide_components.identity import cluster_identity as identity
+from oxide_components.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_server
 

@@ -13,7 +13,7 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
-from oxide_components.cluster import identity
+from oxide_components.identity import cluster_identity as identity
 from oxide_components.resource_types import RESOURCES
 from tests.recorded import cluster, merged, missing, shape
 from tests.released import MOVED_TO_NODE, VERSIONS, golden

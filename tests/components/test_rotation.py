@@ -10,9 +10,9 @@ from hcloud import Client
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components.clients.account import Account
 from oxide_components.facts import naming
 from oxide_components.facts.rotation import ANNOTATION
+from oxide_components.hetzner_client.account import Account
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.rotation import authorities, progress, rotation_pass
 from oxide_components.rotation.authorities import Authorities

@@ -4,7 +4,10 @@ from typing import Any
 
 import pytest
 
-from oxide_components.cluster.running_versions import RunningVersionsLifeCycle, RunningVersionsProps
+from oxide_components.identity.running_versions import (
+    RunningVersionsLifeCycle,
+    RunningVersionsProps,
+)
 from tests.certificates import kubeconfig
 from tests.stored_objects import StoredObjects
 

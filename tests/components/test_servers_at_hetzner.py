@@ -14,13 +14,13 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.bootstrap import bootstrap_refusals
 from oxide_components.bootstrap.bootstrap import BootstrapLifeCycle
 from oxide_components.bootstrap.bootstrap_refusals import BootstrapNode, BootstrapProps
-from oxide_components.clients.account import Account
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
 from oxide_components.hetzner import api, attachment, ownership
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.hetzner.server import _tell_group
+from oxide_components.hetzner_client.account import Account
 from oxide_components.nodes.actions import server_type
 from oxide_components.nodes.inputs import NodeInputs
 from tests.by_text import ByText, this_run

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from lab import paths
-from oxide_components.cluster.identity import ClusterIdentity
 from oxide_components.components import arguments
+from oxide_components.identity.cluster_identity import ClusterIdentity
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.talos import config_validation, talosctl
 from tests.components.engine import Engine, FailedError

@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from oxide_components.commands.recovery import recover
-from oxide_components.hetzner import deletions, server
+from oxide_components.hetzner import deletion_refusals as deletions
+from oxide_components.hetzner import server
 from oxide_components.kubernetes import places
 from oxide_components.nodes import gates, turn
 from oxide_components.nodes import steps as steps_of_turn

@@ -5,12 +5,12 @@ import http.client
 import pulumi
 import pytest
 
-from oxide_components.cluster.admin_address import (
+from oxide_components.errors import OxideError
+from oxide_components.identity.admin_address import (
     detect_admin_cidrs,
     stranger_address,
     warn_of_new_address,
 )
-from oxide_components.errors import OxideError
 from tests.components.recording import record
 
 

@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 import yaml
 
-from oxide_components.cluster.identity_props import IdentityProps
 from oxide_components.errors import ConfigError
 from oxide_components.facts.versions import (
     CILIUM_KUBERNETES,
@@ -22,6 +21,7 @@ from oxide_components.facts.versions import (
     MINIMUM_TALOS,
     TALOS_KUBERNETES,
 )
+from oxide_components.identity.props import IdentityProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import Chart
 from oxide_components.settings.schema.declaration import SECRET, settings_of

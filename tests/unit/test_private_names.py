@@ -10,10 +10,10 @@ import pytest
 from pulumi.provider.server import ProviderServicer
 
 from oxide_components import plugin
-from oxide_components.clients.hetzner_client import hetzner_client
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.servicer import Servicer
 from oxide_components.errors import OxideError
+from oxide_components.hetzner_client.client import hetzner_client
 
 
 @pytest.mark.parametrize("name", ["_client", "_retry_max_retries"])

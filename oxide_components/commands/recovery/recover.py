@@ -21,7 +21,6 @@ from typing import Any
 from hcloud import APIException
 from pulumi.runtime.rpc import UNKNOWN
 
-from oxide_components.clients.account import Account
 from oxide_components.commands.accounts import Accounts, token_fix, token_source
 from oxide_components.commands.stack import PulumiCli, PulumiError, apis_of, exported, resources_of
 from oxide_components.engine.orphans import end_orphans
@@ -32,12 +31,13 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.hetzner import api
 from oxide_components.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
-from oxide_components.hetzner.deletion import Deletion
+from oxide_components.hetzner.deletion_resource import Deletion
 from oxide_components.hetzner.server_types import (
     ServerTypes,
     ServerTypesLifeCycle,
     ServerTypesProps,
 )
+from oxide_components.hetzner_client.account import Account
 from oxide_components.kubernetes.api import KubernetesApi
 
 from .leftovers import remove_leftovers

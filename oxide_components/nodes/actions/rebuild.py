@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from hcloud.images import BoundImage
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.progress import log_progress, stop_if_interrupted, wait_until
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.api import HetznerError, explained
 from oxide_components.hetzner.user_data import user_data
+from oxide_components.hetzner_client.client import by_id
 from oxide_components.nodes import journal
 from oxide_components.nodes.reaching import RESTORE
 from oxide_components.talos import etcd

@@ -18,7 +18,7 @@ from oxide_components.engine.progress import (
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, node_name
 from oxide_components.facts.nodes import Endpoint, PlannedNode
-from oxide_components.hetzner.deletions import deletion_refusal
+from oxide_components.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.places import Change, refuse_left_behind, wait_for_removal

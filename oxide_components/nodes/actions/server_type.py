@@ -13,7 +13,6 @@ from hcloud.actions import ActionFailedException, ActionTimeoutException
 from hcloud.server_types import ServerType
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner_client import ERRORS, is_permanent
 from oxide_components.engine.progress import (
     comes_true,
     is_interrupted,
@@ -27,6 +26,7 @@ from oxide_components.facts.hetzner_limits import server_type_architecture
 from oxide_components.hetzner import api as hetzner_api
 from oxide_components.hetzner.api import explained
 from oxide_components.hetzner.firmware import firmware_warning
+from oxide_components.hetzner_client.client import ERRORS, is_permanent
 from oxide_components.nodes import journal
 from oxide_components.nodes.changing_node import STEP_TIMEOUT, ChangingNode
 from oxide_components.nodes.inputs import NodeInputs

@@ -7,10 +7,10 @@ from functools import partial
 
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.progress import comes_true, is_interrupted, log_progress, log_warning
 from oxide_components.errors import OxideError
 from oxide_components.hetzner.api import explained
+from oxide_components.hetzner_client.client import by_id
 from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes import journal, unreachable

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pulumi
 
-from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
@@ -19,6 +18,7 @@ from oxide_components.hetzner.api import explained
 from oxide_components.hetzner.attachment import ServerDrift
 from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
+from oxide_components.hetzner_client.client import by_id
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.nodes import config_change
 from oxide_components.nodes.actions import server_type

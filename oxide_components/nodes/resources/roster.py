@@ -24,7 +24,7 @@ from oxide_components.facts.naming import LABEL_UID, ROLE_CONTROL_PLANE, ROLE_WO
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, explained, unless_gone
 from oxide_components.hetzner.conflicts import conflicts
-from oxide_components.hetzner.deletions import deletion_refusal, is_protected
+from oxide_components.hetzner.deletion_refusals import deletion_refusal, is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
 from oxide_components.nodes.actions.cluster_node import DrainInputs
 from oxide_components.nodes.actions.removal import leaving_order, remove_nodes

@@ -10,7 +10,7 @@ from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.facts.versions import gateway_api_of
 from oxide_components.hetzner.conflicts import conflicts
 
-from .identity_props import SETTING, IdentityProps
+from .props import SETTING, IdentityProps
 
 
 def address_conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[str]:

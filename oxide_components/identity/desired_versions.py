@@ -7,7 +7,7 @@ from oxide_components.facts.versions import parse, parse_contract, parse_talos
 from oxide_components.settings.checks.upgrade_steps import deadline
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
 
-from .identity_props import IdentityProps
+from .props import IdentityProps
 
 
 def too_old_refusal(news: IdentityProps) -> str | None:

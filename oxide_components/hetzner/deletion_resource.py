@@ -15,7 +15,6 @@ from typing import Any
 
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner_client import by_id
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.progress import log_info, log_warning
 from oxide_components.engine.properties import Properties, is_known, record
@@ -23,6 +22,7 @@ from oxide_components.engine.refused_destroy import engine_command
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
 from oxide_components.facts import naming
+from oxide_components.hetzner_client.client import by_id
 
 from .api import KINDS, LOOKUP_TIMEOUT, Kind, explained, noun, unless_gone
 from .ownership import belongs, is_unlabelled

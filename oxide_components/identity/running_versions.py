@@ -34,7 +34,7 @@ from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.kubernetes.helm_history import HelmHistory
 from oxide_components.servers.node_info import NodeInfo
 
-from .identity import ClusterIdentity
+from .cluster_identity import ClusterIdentity
 
 _TIMEOUT = 3.0
 

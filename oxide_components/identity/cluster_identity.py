@@ -30,8 +30,8 @@ from oxide_components.talos.talosctl import client_problem
 
 from .admin_address import closed_firewall_warning, detect_admin_cidrs
 from .desired_versions import skew_refusals, too_old_refusal, version_warnings
-from .identity_props import IdentityProps
-from .identity_refusals import (
+from .props import IdentityProps
+from .refusals import (
     address_conflicts,
     change_refusal,
     lower_generation,
