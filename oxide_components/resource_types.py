@@ -16,8 +16,8 @@ from .nodes.resources import (
     kubernetes_version,
     node,
     node_config,
-    repairs,
     replaced_workers,
+    retired,
     roster,
 )
 from .rotation import authorities, rotation_pass
@@ -41,7 +41,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     node_config.NodeConfig,
     random_secrets.IpsecKey,
     random_secrets.Passphrase,
-    repairs.Repairs,
+    retired.Repairs,
     release_drift.ReleaseDrift,
     replaced_workers.ReplacedWorkers,
     roster.Roster,

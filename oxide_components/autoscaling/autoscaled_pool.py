@@ -26,7 +26,7 @@ from oxide_components.engine.properties import SECRET, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.facts import naming
-from oxide_components.facts.naming import NODE_GROUP_LABEL
+from oxide_components.facts.naming import NODE_GROUP_LABEL, ROLE_WORKER
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.deletion_refusals import protection_refusal
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, autoscaled, remove_server
@@ -48,8 +48,9 @@ from oxide_components.nodes.conditions import (
     wait_for_conditions,
     warn_of_conditions,
 )
-from oxide_components.nodes.gates import Gate
 from oxide_components.nodes.inputs import ChangeInputs
+from oxide_components.nodes.loop import await_others
+from oxide_components.talos.talosctl import Talosctl
 
 from . import autoscaler_groups
 from .pending_pods import (
@@ -161,7 +162,7 @@ class AutoscaledNode(ClusterNode):
         super().__init__(api, pool, name)
         self._pool, self._server = pool, server
 
-    def replace(self, gate: Gate) -> None:
+    def replace(self, talosctl: Talosctl) -> None:
         """Drain the node, wait until its pods run elsewhere, and delete it.
 
         If the pool is at its maximum size, the node is deleted before the wait, so that the
@@ -171,7 +172,7 @@ class AutoscaledNode(ClusterNode):
         if not ((node := api.node(self.name)) and node.is_cordoned_by_oxide):
             wait_for_conditions(api, pool, self.name)
         has_room = len(pool.servers()) < pool.most
-        gate.before_worker(self.name, pool.pool, pool.max_unavailable)
+        await_others(talosctl, api, pool, ROLE_WORKER, self.name, pool.pool)
         owners = owners_of(pods_to_move(api, self.name))
         waited = len(waiting_pods(api, owners))
         is_full = (
@@ -435,8 +436,7 @@ def _replace_all(
     if reason := unschedulable_reason(api, names, props.pool, props.expected):
         raise OxideError(reason)
     with props.locked() as talosctl:
-        gate = Gate(talosctl, api, props)
         for server in outdated:
-            AutoscaledNode(api, props, server).replace(gate)
+            AutoscaledNode(api, props, server).replace(talosctl)
     if not props.servers():
         autoscaler_groups.restart(api)

@@ -299,16 +299,17 @@ def _look_at_server(props: BootstrapProps, name: str, *, is_new: bool) -> None:
         log_warning(props.urn, f"{name} was powered off; starting it")
     elif not project.with_server({name}):
         log_warning(props.urn, f"{name} has no server. Run `pulumi up --refresh` to create one")
-    if is_new:
+    if is_new and (server := project.by_node().get(name)):
         # Allow the next run to change the type of this server, although no API can report on it.
-        journal.record(project.by_node().get(name), journal.Action.BOOTSTRAP)
+        entry = journal.entry_of(server) or journal.Entry()
+        journal.write(server, replace(entry, action=journal.Do.BOOTSTRAP))
 
 
 def _end_first_boot(props: BootstrapProps) -> None:
-    """Remove the labels of `_look_at_server`, before the servers can hold etcd's data."""
+    """End the entries of `_look_at_server`, before the servers can hold etcd's data."""
     for server in Project.of(props.run, props.cluster_name).servers():
-        if journal.unfinished(server) == journal.Action.BOOTSTRAP:
-            journal.record(server, None)
+        if (entry := journal.entry_of(server)) and entry.action == journal.Do.BOOTSTRAP:
+            journal.write(server, replace(entry, action=journal.Do.START) if entry.goal else None)
 
 
 def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> str | None:

@@ -9,8 +9,8 @@ from typing import Final
 from oxide_components.autoscaling.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
 from oxide_components.engine.properties import is_known
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
-from oxide_components.nodes.actions.removal import leaving_order
 from oxide_components.nodes.inputs import NodeInputs
+from oxide_components.nodes.leaving import leaving_order
 from oxide_components.nodes.preview.announcement import Effect
 from oxide_components.nodes.resources.kubernetes_version import (
     KubernetesVersion,

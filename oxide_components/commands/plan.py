@@ -24,7 +24,7 @@ from oxide_components.nodes.preview.announcement import Effect
 from oxide_components.nodes.resources.node import Node
 from oxide_components.nodes.resources.node_config import NodeConfig
 from oxide_components.nodes.resources.node_props import NodeProps
-from oxide_components.nodes.resources.repairs import Repairs
+from oxide_components.nodes.resources.retired import Repairs
 from oxide_components.own_command import spelled
 from oxide_components.settings.cost import Span
 

@@ -39,6 +39,10 @@ class RecordedNode:
     """Whether the node's server is in the state."""
     wanted: WantedNode | None
     """The node's desired state. None if no update has got as far as recording it in the state."""
+    is_pending: bool = False
+    """Whether its last update has failed."""
+    has_new_schematic: bool = False
+    """Whether the desired schematic is not the one that its last update has recorded."""
     kubernetes_version: str
     held: Mapping[str, str]
     """
@@ -166,6 +170,7 @@ class RecordedCluster:
             held = {"Talos": given.get("held"), "extensions": given.get("held"), **upgrade}
             if name in (given.get("skip_nodes") or ()):
                 held = dict.fromkeys([*held, "type", "config", "unfinished"], "rollout.skipNodes")
+            done, schematic = reached.get(name, {}), given.get("schematic_id") or ""
             yield RecordedNode(
                 name=name,
                 role=node["role"],
@@ -173,15 +178,16 @@ class RecordedCluster:
                 private_address=output.get("privateAddress") or where.get("private_address") or "",
                 public_address=output.get("publicAddress", where.get("public_address")) or "",
                 has_server=name in self.server_ids,
-                wanted=self._wanted(given, reached.get(name, {})),
+                wanted=self._wanted(given),
+                is_pending=bool(done.get("pending")),
+                has_new_schematic=schematic != (done.get("schematic_id") or schematic),
                 kubernetes_version=self.identity.get("kubernetes_version", ""),
                 held={kind: setting for kind, setting in held.items() if setting},
             )
 
-    def _wanted(self, given: Mapping[str, Any], reached: Mapping[str, Any]) -> WantedNode | None:
+    def _wanted(self, given: Mapping[str, Any]) -> WantedNode | None:
         if not given.get("server_type"):
             return None
-        schematic, is_unfinished = given.get("schematic_id") or "", bool(reached.get("pending"))
         return WantedNode(
             name=given["node_name"],
             role=given["role"],
@@ -192,9 +198,7 @@ class RecordedCluster:
             # Prefer the cluster-wide version in the `ClusterIdentity` resource. If a run failed
             # before it updated this node, the node's own resource still has the old version.
             talos_version=self.identity.get("talos_version") or given["talos_version"],
-            schematic_id=schematic,
-            needs_schematic=schematic != (reached.get("schematic_id") or schematic),
-            is_unfinished=is_unfinished,
+            schematic_id=given.get("schematic_id") or "",
         )
 
 

@@ -14,11 +14,11 @@ from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.project import Project
 from oxide_components.nodes.inputs import inputs_of_server
-from oxide_components.nodes.reaching import DESTROY, RESTORE
+from oxide_components.nodes.reaching import DESTROY, RESTORE, fetched_kubeconfig
 from oxide_components.nodes.replacement import Target
 from oxide_components.nodes.resources.node_config import NodeConfigProps
 from oxide_components.nodes.resources.node_props import NodeProps
-from oxide_components.nodes.resources.repairs import RepairsProps, fetched_kubeconfig
+from oxide_components.nodes.resources.roster import RosterProps
 
 from .accounts import Accounts
 from .recorded_cluster import unwrapped
@@ -29,7 +29,7 @@ def targets_of(pulumi: PulumiCli, names: Sequence[str]) -> list[Target]:
     """
     Return those of the named nodes that have a server, control planes first.
 
-    The settings come from `NodeConfig` and `Repairs`, which a run records before it changes a node.
+    The settings come from `NodeConfig` and `Roster`, which a run records before it changes a node.
     A failed or killed run may never have reached the node's own `Node` resource.
     """
     state = _State(pulumi)
@@ -46,13 +46,13 @@ class _State:
             {one["inputs"]["node_name"]: one for one in self._of_type(kind)}
             for kind in ("NodeConfig", "Node")
         )
-        self._clusters: dict[str, tuple[RepairsProps, dict[str, BoundServer]]] = {}
+        self._clusters: dict[str, tuple[RosterProps, dict[str, BoundServer]]] = {}
 
     def target(self, name: str) -> Target | None:
-        config, repairs = self._settings(name)
-        if repairs["urn"] not in self._clusters:
-            self._clusters[repairs["urn"]] = self._cluster(repairs)
-        cluster, servers = self._clusters[repairs["urn"]]
+        config, roster = self._settings(name)
+        if roster["urn"] not in self._clusters:
+            self._clusters[roster["urn"]] = self._cluster(roster)
+        cluster, servers = self._clusters[roster["urn"]]
         if (server := servers.get(name)) is None or server.status == "deleting":
             return None
         if all(one.get("id") != str(server.id) for one in self._of_type(SERVER)):
@@ -69,8 +69,7 @@ class _State:
         if (recorded := self._recorded(name, server)) and recorded.private_address:
             # The server can be attached to several networks.
             props = replace(props, private_address=recorded.private_address)
-        # If the last image build has failed, the image has the previous extensions.
-        wanted = replace(config.wanted, needs_schematic=bool(config.had_other_schematic))
+        wanted = config.wanted
         return Target(props=props, wanted=wanted, location=server.location.name, recorded=recorded)
 
     def _of_type(self, kind: str) -> list[Any]:
@@ -84,23 +83,25 @@ class _State:
                 "autoscaled node, drain it and delete its server instead"
             )
         inputs = unwrapped(self._configs[name]["inputs"])
-        repairs = [
+        rosters = [
             one
-            for one in self._of_type("Repairs")
+            for one in self._of_type("Roster")
             if one["inputs"]["cluster_name"] == inputs["cluster_name"]
         ]
-        if not (repairs and inputs.get("image_id")):
+        if not (rosters and inputs.get("image_id")):
             raise OxideError(
                 f"The state lacks the settings that are needed to reinstall {name}. Run `pulumi "
                 "up` first"
             )
         # Each separately declared pool has its own.
-        own = max(repairs, key=lambda one: name in one["inputs"]["nodes"])
+        own = max(
+            rosters, key=lambda one: name in load(RosterProps, unwrapped(one["inputs"])).names
+        )
         return load(NodeConfigProps, inputs), own
 
-    def _cluster(self, repairs: Mapping[str, Any]) -> tuple[RepairsProps, dict[str, BoundServer]]:
-        cluster = load(RepairsProps, unwrapped(repairs["inputs"]))
-        run, name = Run(account=self._accounts.of(repairs)), cluster.cluster_name
+    def _cluster(self, roster: Mapping[str, Any]) -> tuple[RosterProps, dict[str, BoundServer]]:
+        cluster = load(RosterProps, unwrapped(roster["inputs"]))
+        run, name = Run(account=self._accounts.of(roster)), cluster.cluster_name
         if has_expired(cluster.talosconfig):
             raise OxideError("The state has no valid talosconfig. Run `pulumi up` first")
         for identity in identities_of(self._deployment):
@@ -112,8 +113,11 @@ class _State:
             if one["inputs"]["cluster_name"] == name
         }
         servers = Project.of(run, name).by_node(ids)
-        ways = [*cluster.control_planes, *(cluster.removed or ())]
-        cluster = replace(cluster, run=run, control_planes=ways)
+        # After a failed run, the outputs also list the control planes that have yet to leave.
+        before = load(RosterProps, unwrapped(roster["outputs"])).control_planes
+        running = [x for x in before if x.name in servers and servers[x.name].status != "off"]
+        ways = {one.name: one for one in (*running, *cluster.control_planes)}
+        cluster = replace(cluster, run=run, control_planes=[ways[one] for one in sorted(ways)])
         with cluster.locked() as talosctl:
             kubeconfig = fetched_kubeconfig(talosctl, cluster, servers)
         return replace(cluster, kubeconfig=kubeconfig), servers

@@ -22,9 +22,10 @@ from oxide_components.kubernetes.helm_history import incomplete_releases
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.nodes.health import Health
-from oxide_components.nodes.observation import Observed
+from oxide_components.nodes.view import NodeView
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.talos import etcd
+from oxide_components.talos.etcd import MemberStatus
 
 from .deadlines import TimedApi, TimedTalosctl
 from .recorded_cluster import RecordedCluster, RecordedNode
@@ -275,7 +276,7 @@ class Survey:
         reports = {one.name: one for one in self.nodes}
         for name in [*recorded, *sorted({*(at_hetzner or ()), *(objects or ())} - {*recorded})]:
             own = recorded.get(name)
-            seen = Observed(name=name, is_control_plane=bool(own and own.is_control_plane))
+            seen = NodeView(name=name, is_control_plane=bool(own and own.is_control_plane))
             report = reports.setdefault(name, NodeReport(observed=seen, recorded=own))
             report.server = at_hetzner.get(name) if at_hetzner else None
             # Mark a missing server as gone only if the stack declares the node. Any other node may
@@ -283,7 +284,8 @@ class Survey:
             if report.server or (own and at_hetzner is not None):
                 report.observed = report.observed.with_server(report.server)
             if report.is_stopped and seen.is_control_plane:
-                report.observed = replace(report.observed, is_voting=False)
+                stopped = MemberStatus(not_voting_reason=report.observed.down_reason or "")
+                report.observed = replace(report.observed, member=stopped)
             if objects is not None:
                 report.observed = report.observed.with_node(objects.get(name))
         self.nodes = list(reports.values())

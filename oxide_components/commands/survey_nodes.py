@@ -10,8 +10,9 @@ from typing import Any, Final
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.nodes.health import Health
-from oxide_components.nodes.observation import Observed, Power
-from oxide_components.nodes.steps import Step, config_changes, needs_system, needs_type, steps
+from oxide_components.nodes.journal import Do
+from oxide_components.nodes.steps import config_changes, needs_system, needs_type, steps
+from oxide_components.nodes.view import NodeView, Power
 from oxide_components.talos import etcd
 from oxide_components.talos.config_diff import summary
 from oxide_components.talos.many_nodes import TalosNodes
@@ -32,7 +33,7 @@ class NodeReport:
     describe a server that has not joined the cluster.
     """
 
-    observed: Observed
+    observed: NodeView
     recorded: RecordedNode | None = None
     """
     The node as the Pulumi state describes it. None if the stack does not declare the node, because
@@ -72,7 +73,7 @@ class NodeReport:
         return self.observed.power in (Power.OFF, Power.GONE)
 
     @cached_property
-    def steps(self) -> list[Step] | None:
+    def steps(self) -> list[Do] | None:
         """
         The actions, such as a Talos upgrade, that `pulumi up --refresh` would perform on this node.
         None if unknown.
@@ -80,8 +81,8 @@ class NodeReport:
         wanted = self.recorded and self.recorded.wanted
         if not wanted or self.observed.config is None:
             return None
-        found = steps(self.observed, wanted)
-        return None if Step.WAIT in found else found
+        is_whole = None not in (self.observed.server_type, self.observed.talos_version)
+        return steps(self.observed, wanted) if is_whole else None
 
     @cached_property
     def drift(self) -> dict[str, str]:
@@ -100,7 +101,8 @@ class NodeReport:
             found["extensions"] = "different Talos extensions"
         if keys := config_changes(seen, wanted):
             found["config"] = f"a different machine config ({summary(keys)})"
-        if self.steps and not found:
+        is_unfinished = self.steps or seen.journal or self.recorded.is_pending
+        if self.steps is not None and is_unfinished and not found:
             found["unfinished"] = "an unfinished change"
         # Compare the Kubernetes version separately, because `steps` does not include Kubernetes
         # upgrades.
@@ -169,17 +171,18 @@ class NodeSurvey:
         addresses = [one.address for one in group]
         versions = TalosNodes(first, addresses, self.control_planes).versions()
         nodes = TalosNodes(self.patient, addresses, self.control_planes)
-        wanted = [one.recorded.wanted for one in group if one.recorded and one.recorded.wanted]
+        with_schematic = {x.address for x in group if x.recorded and x.recorded.has_new_schematic}
         with ThreadPoolExecutor() as threads:
             configs = threads.submit(nodes.configs)
-            needs_schematics = any(one.needs_schematic for one in wanted)
-            schematics = threads.submit(nodes.schematics if needs_schematics else dict)
+            schematics = threads.submit(nodes.schematics if with_schematic else dict)
             _each(self._ask_services, group)
         for one in group:
             one.observed = replace(
                 one.observed,
                 talos_version=versions.get(one.address),
-                schematic=schematics.result().get(one.address),
+                schematic=schematics.result().get(one.address)
+                if one.address in with_schematic
+                else None,
                 config=configs.result().get(one.address),
             )
 
@@ -187,7 +190,7 @@ class NodeSurvey:
         failing = [] if report.is_ready else ["kubelet"]
         if me := [one for one in self.control_planes if one.name == report.name]:
             report.member = etcd.member_status(self.patient, me[0])
-            report.observed = report.observed.with_member(report.member)
+            report.observed = replace(report.observed, member=report.member)
             failing += [] if report.member.is_voting else ["etcd"]
         machine = TalosNode(self.patient, report.name, report.address, me or self.control_planes)
         for name in failing:

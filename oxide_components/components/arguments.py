@@ -31,7 +31,6 @@ from oxide_components.talos.machine_config import (
     with_own_patch,
 )
 
-from .control_plane import ControlPlane
 from .control_plane_args import ControlPlaneArgs
 from .foundation import Foundation
 
@@ -241,16 +240,11 @@ def held(config: ClusterConfig, *names: pulumi.Input[str]) -> str:
     return "rollout.canary" if waits else ""
 
 
-def rollout(base: Foundation, control_plane: ControlPlane) -> ChangeInputs:
-    """
-    Return the credentials, endpoints and settings that all resources of the rolling update share.
-    """
+def rollout(base: Foundation) -> ChangeInputs:
+    """Return the settings that all resources of the rolling update share, without credentials."""
     config = base.config
     return ChangeInputs(
         cluster_name=config.cluster_name,
-        control_planes=control_plane.endpoints,
-        kubeconfig=as_resolved(control_plane.provider_kubeconfig),
-        talosconfig=as_resolved(control_plane.talosconfig),
         drain_timeout=config.rollout.drain_timeout,
         wait_for=config.rollout.wait_for,
         max_unavailable=config.rollout.max_unavailable,
@@ -270,6 +264,7 @@ def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSys
     return WantedSystem(
         talos_version=as_resolved(identity.talos_version),
         schematic_id=config.talos.schematic_id,
+        pins_schematic=not config.talos.image,
         kubernetes_version=as_resolved(identity.kubernetes_version),
         cilium_version=as_resolved(identity.cilium_version),
         talos_is_chosen=bool(config.talos_version),

@@ -23,8 +23,7 @@ from oxide_components.identity.admin_address import warn_of_new_address
 from oxide_components.identity.cluster_identity import ClusterIdentity
 from oxide_components.identity.running_versions import RunningVersions
 from oxide_components.nodes.resources.order import (
-    broken_nodes_first,
-    deferred_repairs,
+    deferred_configs,
     nodes_as_wanted,
 )
 from oxide_components.servers.join import JoinArgs
@@ -133,10 +132,7 @@ class Assembly:
         )
 
     def _declare_servers(self) -> None:
-        """
-        Declare the servers of all nodes, and the `Repairs` resource, which updates nodes that are
-        down before any server is created or changed.
-        """
+        """Declare the servers and the desired state of all nodes."""
         config, base, scope = self.config, self.base, self.scope
         facts = arguments.facts(base)
         self._join = arguments.join(base, facts)
@@ -145,20 +141,19 @@ class Assembly:
         # the operator's IP address has changed, the firewalls allow it by then.
         after_network = scope.options(depends_on=[base.network.last, *base.firewalls])
         cleanup = cloud_cleanup(config, base.network.network_id, after_network, scope)
-        with deferred_repairs() as repairs:
+        with deferred_configs() as configs:
             self.plane.declare(
                 arguments.control_plane(base, facts),
                 protect=config.deletion_protection,
                 after=[cleanup],
-                before_roster=[repairs.output],
+                rollout=arguments.rollout(base),
+                configs=configs.output,
                 unused_addresses=config.unused_addresses,
                 upgrade_held=arguments.held(config),
             )
             self.nodes = [*self.plane.nodes, *self._declare_workers()]
-            self._rollout = arguments.rollout(base, self.plane)
-            repairs.declared = broken_nodes_first(
-                self.nodes, self._rollout, self._system, after=cleanup, scope=scope
-            )
+            configs.declare(self.nodes, config.cluster_name, self._system, scope)
+        self._rollout = self.plane.rollout
 
     @property
     def _join_now(self) -> JoinArgs:

@@ -24,15 +24,14 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.server import ServerPool
 from oxide_components.identity.new_secrets import refuse_in_preview
-from oxide_components.nodes.actions.cluster_node import DRAIN_TIMEOUT
-from oxide_components.nodes.resources.order import broken_nodes_first, deferred_repairs
+from oxide_components.nodes.inputs import ChangeInputs
+from oxide_components.nodes.resources.order import deferred_configs
 from oxide_components.nodes.resources.roster import Roster, RosterProps
 from oxide_components.servers.cluster_args import ClusterArgs, declare_node, machine_configuration
 from oxide_components.servers.config_check import after_config_check
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.node_info import NodeInfo
 from oxide_components.servers.running_kubernetes import RunningKubernetes, RunningKubernetesProps
-from oxide_components.settings.schema.wait_conditions import WaitCondition
 from oxide_components.talos.machine_config import NodeFacts, api_certificate_patch
 from oxide_components.talos.provider_functions import talosconfig
 
@@ -178,26 +177,22 @@ class ControlPlane(Part):
         patches = args.get("config_patches", ())
         self._options = after_config_check(self, self.options, cluster, node, patches)
         scope, system = Operations(self).scope, standalone.wanted_system(cluster)
-        with deferred_repairs() as repairs:
-            self.declare(args, before_roster=[repairs.output])
-            rollout = standalone.control_plane_rollout(
-                args, self.endpoints, self.provider_kubeconfig, self.talosconfig
-            )
-            repairs.declared = broken_nodes_first(
-                self.nodes, rollout, system, after=self._running, scope=scope
-            )
+        with deferred_configs() as configs:
+            self.declare(args, standalone.control_plane_rollout(args), configs.output)
+            configs.declare(self.nodes, cluster["name"], system, scope)
         after = [self.gate, *waits_for(self.targets)]
         standalone.update_control_planes(
-            cluster, self.nodes, rollout, self.roster, after=after, scope=scope
+            cluster, self.nodes, self.rollout, self.roster, after=after, scope=scope
         )
 
     def declare(
         self,
         args: ControlPlaneArgs,
+        rollout: ChangeInputs,
+        configs: pulumi.Output[Sequence[pulumi.Resource]],
         *,
         protect: bool = False,
         after: Sequence[pulumi.Resource] = (),
-        before_roster: Sequence[pulumi.Input[pulumi.Resource]] = (),
         unused_addresses: Mapping[str, str] | None = None,
         upgrade_held: str = "",
     ) -> None:
@@ -205,9 +200,7 @@ class ControlPlane(Part):
         Declare the primary IPs, servers, etcd bootstrap and kubeconfig. For Oxide's internal use.
 
         Args:
-            before_roster: Resources that the `Roster` resource must wait for. The `Roster` removes
-                unwanted nodes before Pulumi creates or updates the servers. The given resources can
-                use the control planes' endpoints and machine configs as inputs.
+            configs: The `NodeConfig` resources, which `Roster` waits for.
             unused_addresses: The current location of each primary IP that is not assigned to a
                 server, by node name.
             upgrade_held: The name of the setting that pauses the Kubernetes upgrade, or "" if the
@@ -220,11 +213,14 @@ class ControlPlane(Part):
         )
         self._declare_endpoints(args, planned, primary_ips)
         self._declare_running_version(args["cluster"], upgrade_held, [*self._after, *after])
-        self._declare_roster(args, everyone, before_roster)
+        talosconfig = as_resolved(self.talosconfig)
+        rollout = replace(rollout, control_planes=self.endpoints, talosconfig=talosconfig)
+        self._declare_roster(args, everyone, rollout, configs)
         self._declare_servers(args, servers, planned, primary_ips)
         bootstrap = self._declare_bootstrap(args)
         self._declare_targets(args, bootstrap)
         self._declare_access(args, bootstrap, [node.name for node in everyone])
+        self.rollout = replace(rollout, kubeconfig=as_resolved(self.provider_kubeconfig))
 
     @property
     def _scope(self) -> Scope:
@@ -298,20 +294,12 @@ class ControlPlane(Part):
         self,
         args: ControlPlaneArgs,
         nodes: Sequence[PlannedNode],
-        after: Sequence[pulumi.Input[pulumi.Resource]],
+        rollout: ChangeInputs,
+        configs: pulumi.Output[Sequence[pulumi.Resource]],
     ) -> None:
-        cluster_name, balancer = args["cluster"]["name"], args.get("load_balancer")
-        props = RosterProps(
-            cluster_name=cluster_name,
-            nodes=nodes,
-            control_planes=self.endpoints,
-            talosconfig=as_resolved(self.talosconfig),
-            drain_timeout=args.get("drain_timeout", DRAIN_TIMEOUT),
-            wait_for=[load(WaitCondition, one) for one in args.get("wait_for", ())],
-            load_balancer=naming.api_load_balancer_name(cluster_name) if balancer else "",
-            autoscaled_pools=args.get("autoscaled_pools", ()),
-        )
-        options = self._child(depends_on=[self._running, *after])
+        pools = args.get("autoscaled_pools", ())
+        props = RosterProps(**vars(rollout), nodes=nodes, autoscaled_pools=pools)
+        options = self._child(depends_on=configs.apply(lambda own: [self._running, *own]))
         self.roster = Roster(self._scope.name("roster"), props, options)
 
     def _declare_servers(

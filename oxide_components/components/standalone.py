@@ -26,8 +26,7 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.nodes.actions.cluster_node import DRAIN_TIMEOUT
 from oxide_components.nodes.inputs import ChangeInputs, WantedSystem
 from oxide_components.nodes.resources.order import (
-    broken_nodes_first,
-    deferred_repairs,
+    deferred_configs,
     kubernetes_upgrade,
     nodes_as_wanted,
 )
@@ -92,22 +91,11 @@ def wanted_system(cluster: ClusterArgs, held: pulumi.Input[str] = "") -> WantedS
     )
 
 
-def control_plane_rollout(
-    args: ControlPlaneArgs,
-    endpoints: Sequence[Endpoint],
-    kubeconfig: pulumi.Output[str],
-    talosconfig: pulumi.Output[str],
-) -> ChangeInputs:
-    """
-    Return the inputs for the rolling update of a standalone `ControlPlane`. Rollout settings that
-    `ControlPlaneArgs` does not have keep their defaults.
-    """
+def control_plane_rollout(args: ControlPlaneArgs) -> ChangeInputs:
+    """Rollout settings that `ControlPlaneArgs` does not have keep their defaults."""
     name = args["cluster"]["name"]
     return ChangeInputs(
         cluster_name=name,
-        control_planes=endpoints,
-        kubeconfig=as_resolved(kubeconfig),
-        talosconfig=as_resolved(talosconfig),
         drain_timeout=args.get("drain_timeout", DRAIN_TIMEOUT),
         wait_for=[load(WaitCondition, one) for one in args.get("wait_for", ())],
         load_balancer=naming.api_load_balancer_name(name) if args.get("load_balancer") else "",
@@ -162,23 +150,19 @@ def declare_pool(
         child_options(pool, opts),
     )
     join = {**join, "kubernetes_version": running.for_new_servers}
-    with deferred_repairs() as repairs:
+    with deferred_configs() as configs:
         roster = Roster(
             scope.name("roster"),
             RosterProps(
-                cluster_name=rollout.cluster_name,
+                **vars(replace(rollout, kubeconfig="")),
                 nodes=plan.nodes,
-                control_planes=rollout.control_planes,
-                talosconfig=rollout.talosconfig,
-                drain_timeout=rollout.drain_timeout,
-                wait_for=rollout.wait_for,
                 subnet_id=as_resolved(join["subnet_id"]),
                 taken_pools=as_resolved(join.get("pools", ())),
             ),
-            child_options(pool, opts, depends_on=[running, repairs.output]),
+            child_options(pool, opts, depends_on=configs.output.apply(lambda own: [running, *own])),
         )
         nodes = declare_workers(name, replace(plan, join=join, roster=roster), pool, opts)
-        repairs.declared = broken_nodes_first(nodes, rollout, system, after=running, scope=scope)
+        configs.declare(nodes, rollout.cluster_name, system, scope)
     updates = _updates_of(join["name"])
     finished = nodes_as_wanted(
         # The first list is for control planes, and a pool has none.

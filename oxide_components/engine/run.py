@@ -5,10 +5,26 @@ such as a preview or an update.
 
 import threading
 from dataclasses import dataclass, field
+from typing import Any
 
 from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import PlannedNode, WantedNode
 from oxide_components.hetzner_client.account import Account
+
+
+@dataclass
+class Attempts:
+    """A run's actions on one node. `nodes.view.NodeView` describes the fields."""
+
+    tried: list[str] = field(default_factory=list)
+    error: str = ""
+    asks_for_reboot: bool = False
+    lock: threading.Lock = field(default_factory=threading.Lock)
+    """Held by the thread whose loop changes the node."""
+
+    @property
+    def is_busy(self) -> bool:
+        return self.lock.locked()
 
 
 @dataclass
@@ -46,27 +62,11 @@ class ClusterRun:
     Data for migrating a state from Oxide 0.3 or older. Maps each node name to a pair: the last
     applied machine config (compressed), and whether applying it was left unfinished.
     """
-    turns: dict[str, threading.Lock] = field(default_factory=dict)
-    """A lock for each node, held while the node is updated or repaired."""
-    repair_ids: dict[str, str] = field(default_factory=dict)
-    """
-    The random ID of each node's last repair, by node name. A repair applies new settings to a node
-    that is down. The repair can be from an earlier run. See `RepairsProps.repair_ids`.
-    """
-    rejected_types: dict[str, str] = field(default_factory=dict)
-    """
-    The server type changes that Hetzner rejected in this run. Maps the node name to Hetzner's
-    reason.
-    """
-    rolled_back: set[str] = field(default_factory=set)
-    """The names of the nodes that did not boot the Talos image that this run installed."""
-    repaired: set[str] = field(default_factory=set)
-    """
-    The names of the nodes that this run has tried to repair, by applying the new settings to them
-    before the rolling update because they were down. A run restarts each node only once for that.
-    """
+    servers: dict[str, Any] | None = field(default=None, repr=False)
+    """The cache of `nodes.servers`, by server ID."""
+    _attempts: dict[str, Attempts] = field(default_factory=dict)
     new_servers: set[str] = field(default_factory=set)
-    """The names of the nodes that had no server when `Repairs` ran."""
+    """The names of the nodes that had no server when `Roster` ran."""
     foreseen: dict[str, bool] = field(default_factory=dict)
     """The nodes that the preview has checked for repairs, and whether each was down."""
     server_ids: set[str] = field(default_factory=set)
@@ -94,7 +94,7 @@ class ClusterRun:
     is_unseen: bool | None = None
     """Whether this refresh found none of the cluster's Hetzner objects. None until queried."""
     lookup: threading.Lock = field(default_factory=threading.Lock)
-    """Held while `is_unseen` is determined, so that a refresh queries Hetzner only once."""
+    """Held while `is_unseen` or `servers` is determined, so that Hetzner is queried only once."""
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")
@@ -117,6 +117,9 @@ class ClusterRun:
     Whether the Talos API has failed to respond during this preview. If so, the rest of the preview
     does not query it.
     """
+
+    def attempts(self, node: str) -> Attempts:
+        return self._attempts.setdefault(node, Attempts())
 
 
 @dataclass

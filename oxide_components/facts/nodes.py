@@ -64,20 +64,13 @@ class WantedNode:
     """The desired machine config, uncompressed. Empty if it is not known in this Pulumi run."""
     talos_version: str
     schematic_id: str = ""
-    needs_schematic: bool = False
-    """
-    Whether to install Talos again on a node that has the desired Talos version, but a different
-    Image Factory schematic than `schematic_id`.
-    """
+    pins_schematic: bool = False
+    """Whether Oxide builds the image, so that the node must run exactly `schematic_id`."""
     is_held: bool = False
     """
     Whether the node must keep its current Talos version and schematic for now, for example because
     the setting `rollout.pause` pauses upgrades.
     """
-    has_changed: bool = False
-    """Whether the node's desired state has changed since the last `pulumi up`."""
-    is_unfinished: bool = False
-    """Whether an earlier run has started to change the node, and has not finished."""
 
     def accepts(self, server_type: str) -> bool:
         """Return whether a server of this type can keep it."""

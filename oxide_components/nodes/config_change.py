@@ -1,168 +1,25 @@
-"""Classify machine config changes by their effect on a running node, and reject unsafe ones."""
+"""Reject machine configs that would harm a node, or that it would ignore."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
-from oxide_components.engine.progress import log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.formats.newer_documents import unreadable_parts
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.kubernetes.scheduling import Taint
 from oxide_components.settings.checks.machine_config_patches import ineffective
 from oxide_components.settings.checks.profile_checks import finished_config_problems
-from oxide_components.talos.config_diff import changed_keys, documents_by_name, summary
+from oxide_components.talos.config_diff import documents_by_name, summary
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.secret_drift import drift, drift_fix, outdated_reason
 from oxide_components.talos.talosctl import Talosctl
 from oxide_components.talos.volume_changes import (
-    encrypted_volumes,
     fixed_changes,
-    for_running_node,
     locked_out,
     with_encryption_of,
 )
 
-from . import taints
 from .inputs import NodeInputs
-from .observation import Observed
-from .preview.announcement import MAY_RESTART, Effect
-from .steps import keys_for_reboot
-
-_OF_THE_INSTALLER = "machine.install"
-"""
-The machine config section that only the Talos installer reads. Changing it affects no running
-service.
-"""
-
-_OF_THE_NODE_OBJECT = ("machine.nodeLabels", "machine.nodeAnnotations", "machine.nodeTaints")
-"""Machine config keys whose only effect is that Talos copies their values to the Node object."""
-
-_OF_THE_KUBELET = (
-    "machine.kubelet",
-    "cluster.ca",
-    "cluster.acceptedCAs",
-    "cluster.network",
-    "cluster.externalCloudProvider",
-    "cluster.allowSchedulingOnControlPlanes",
-)
-_OF_THE_API_SERVER = (
-    "cluster.apiServer",
-    "cluster.ca",
-    "cluster.acceptedCAs",
-    "cluster.aggregatorCA",
-    "cluster.serviceAccount",
-)
-_OF_MANIFESTS = (
-    "cluster.inlineManifests",
-    "cluster.extraManifests",
-    "cluster.coreDNS",
-    "KubeInlineManifestConfig",
-    "KubeExternalManifestConfig",
-    "KubeCoreDNSConfig",
-)
-
-
-def is_unnoticed(keys: Sequence[str]) -> bool:
-    """Return whether changing these config keys has no effect on a running node."""
-    return all(key.startswith(_OF_THE_INSTALLER) for key in keys)
-
-
-def can_cut_off_kubelet(keys: Sequence[str]) -> bool:
-    return not all(key.startswith((_OF_THE_INSTALLER, *_OF_THE_NODE_OBJECT)) for key in keys)
-
-
-def can_cut_off_etcd(keys: Sequence[str]) -> bool:
-    """Return whether a bad value for one of these keys could stop or isolate an etcd member."""
-    harmless = (_OF_THE_INSTALLER, *_OF_THE_NODE_OBJECT, *_OF_THE_KUBELET, *_OF_THE_API_SERVER)
-    return not all(key.startswith(harmless) for key in keys)
-
-
-def restarts_kubelet(keys: Sequence[str]) -> bool:
-    return any(key.startswith(_OF_THE_KUBELET) for key in keys)
-
-
-def restarts_api_server(keys: Sequence[str]) -> bool:
-    return any(key.startswith(_OF_THE_API_SERVER) for key in keys)
-
-
-def new_evicting_taints(observed: Observed, config: str) -> list[Taint]:
-    """Return the NoExecute taints that this config would add to the node."""
-    if not (evicting := taints.evicting(config)):
-        return []
-    node = observed.node
-    return taints.added(evicting, node.taints if node else taints.evicting(observed.config or ""))
-
-
-def foreseen(node: NodeInputs, before: str, after: str) -> tuple[str, Effect] | None:
-    """Return the description and the impact of a config change, for the preview.
-
-    Return None if nothing changes. The description is empty if no running service is affected.
-    """
-    if not is_known(after):
-        text = "its config depends on values that are not known until the update"
-        return f"{text}, and {MAY_RESTART}", Effect.SERVING
-    if not before:
-        text = "its current config is not in the state, so the update checks it"
-        return f"{text}, and {MAY_RESTART}", Effect.SERVING
-    # Compare the strings first: they are usually equal, and parsing configs is slow.
-    if before == after:
-        return None
-    applied = for_running_node(before, after)
-    keys, is_deferred = changed_keys(before, applied), _warn_of_encryption(node, applied, after)
-    if not (keys or is_deferred):
-        return None
-    if is_unnoticed(keys):
-        return "", Effect.SERVING
-    if any(key.startswith(_OF_MANIFESTS) for key in keys):
-        # Talos updates existing objects only during `talosctl upgrade-k8s`.
-        text = (
-            "the manifests have changed. Talos creates their new objects, but does not update "
-            "objects that already exist. Update those with `kubectl apply`"
-        )
-        log_warning(node.urn, text)
-    for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
-    noticed = [key for key in keys if not is_unnoticed([key])]
-    what, effect = summary(list(dict.fromkeys([*for_reboot, *noticed]))), Effect.SERVING
-    if new_taints := taints.added(taints.evicting(after), taints.evicting(before)):
-        names = ", ".join(f"{taint['key']}:NoExecute" for taint in new_taints)
-        what = f"{what}; pods that do not tolerate the taint {names} are evicted first"
-        effect = Effect.DRAINED
-    return what, Effect.REBOOTED if for_reboot else effect
-
-
-def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
-    """
-    Warn if the `wanted` config changes the encryption of the system disk, and return whether it
-    does.
-
-    The user is warned because such a change takes effect only when the disk is erased.
-    """
-    if encrypted_volumes(applied) == encrypted_volumes(wanted):
-        return False
-    log_warning(
-        node.urn,
-        f"the new encryption settings take effect only when the system disk of {node.node_name} "
-        f"is erased. To erase it, run `oxide replace {node.node_name}` after this update "
-        "(docs/talos.md, 'Encrypting the system disks')",
-    )
-    return True
-
-
-def warn_of_type_change(node: NodeInputs, config: str) -> None:
-    """
-    Warn before a server type change if the disk's encryption key depends on the server's UUID.
-
-    Hetzner may assign a new UUID with the new type, and the node could then not unlock its disk.
-    """
-    if "nodeID" in config and encrypted_volumes(config):
-        log_warning(
-            node.urn,
-            f"{node.node_name} may be unable to unlock its disk after the type change. The disk's "
-            "key is derived from the server's UUID, and it is untested whether Hetzner keeps the "
-            "UUID. If the node does not come back, see docs/talos.md, 'Changing the type of an "
-            "encrypted node'",
-        )
 
 
 def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: str) -> None:

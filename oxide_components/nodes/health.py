@@ -1,6 +1,7 @@
 """Read-only health checks for nodes. This module defines what "healthy" means."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from itertools import pairwise
 
@@ -13,6 +14,8 @@ from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.startup import startup_obstacle
 from oxide_components.talos.talosctl import Talosctl, ask
+
+from .view import NodeView
 
 COMPONENTS = frozenset({"kube-apiserver", "kube-controller-manager", "kube-scheduler"})
 """The control plane components. Each runs as a static pod named `<component>-<node>`."""
@@ -65,6 +68,13 @@ class Health:
         if node.no_network_reason or name not in self._control_planes:
             return node.no_network_reason
         return self.api_reason(name) or self.outdated_reason(name) or self.etcd_reason(name)
+
+    def added_to(self, node: NodeView) -> NodeView:
+        """Return the view with the state of a control plane's API server and etcd member."""
+        if node.name not in self._control_planes or node.member:
+            return node
+        reason, member = self.api_reason(node.name), self.etcd_member(node.name)
+        return replace(node, serves_api=reason is None, api_reason=reason or "", member=member)
 
     def api_reason(self, name: str) -> str | None:
         """Return why a control plane's API server is not ready, or None if it is."""

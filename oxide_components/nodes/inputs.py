@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
+from typing import Any
 
 from hcloud.servers import BoundServer
 
@@ -25,6 +26,7 @@ class WantedSystem:
     talos_version: str
     """Talos version, such as v1.13.9."""
     schematic_id: str
+    pins_schematic: bool = False
     kubernetes_version: str | None = None
     """
     Kubernetes version without the `v` prefix. None if the Pulumi component that declares these
@@ -114,11 +116,18 @@ def node_inputs(node: NodeInfo, rollout: ChangeInputs) -> NodeInputs:
     )
 
 
+def inputs_of(cluster: DrainInputs, **node: str) -> NodeInputs:
+    """Return the cluster-wide inputs of any resource, with the fields of one node."""
+    names = (one.name for one in fields(ChangeInputs) if hasattr(cluster, one.name))
+    given: dict[str, Any] = {name: getattr(cluster, name) for name in names} | node
+    return NodeInputs(**given)
+
+
 def inputs_of_server(cluster: ChangeInputs, wanted: WantedNode, server: BoundServer) -> NodeInputs:
     """Build the inputs for one node from its server, without its `Node` resource."""
     private = private_address(cluster, wanted.name, server)
-    return NodeInputs(
-        **{one.name: getattr(cluster, one.name) for one in fields(ChangeInputs)},
+    return inputs_of(
+        cluster,
         node_name=wanted.name,
         role=wanted.role,
         pool=wanted.pool,

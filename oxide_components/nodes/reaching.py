@@ -5,13 +5,17 @@ A fresh kubeconfig is fetched from Talos, so a removal works even if the stack's
 expired or is missing.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from hcloud.servers import BoundServer
 
 from oxide_components.errors import UntouchedError
 from oxide_components.facts.nodes import Endpoint
-from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, ApiUnavailableError, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.talos.admin_kubeconfig import admin_kubeconfig
+from oxide_components.talos.cluster_access import ClusterAccess
 from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 
 RESTORE = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
@@ -42,6 +46,19 @@ def fresh_kubeconfig(
     """Fetch a kubeconfig from the first control plane, and add a context for each control plane."""
     raw = ask(talosctl, control_planes[0], "kubeconfig", "-", timeout=timeout)
     return _with_contexts(raw, control_planes, cluster_name)
+
+
+def fetched_kubeconfig(
+    talosctl: Talosctl, cluster: ClusterAccess, servers: Mapping[str, BoundServer]
+) -> str:
+    """Fetch a kubeconfig from any running control plane. Return "" if none answers."""
+    ways = [one for one in cluster.control_planes if one.name in servers]
+    for index, way in enumerate(ways):
+        with suppress(TalosError):
+            if servers[way.name].status != "off":
+                ordered = [*ways[index:], *ways[:index]]
+                return fresh_kubeconfig(talosctl, ordered, cluster.cluster_name, LOOK_UP_TIMEOUT)
+    return ""
 
 
 def issued_kubeconfig(config: str, control_planes: Sequence[Endpoint], cluster_name: str) -> str:

@@ -19,6 +19,8 @@ from . import journal
 from .health import Health
 from .inputs import ChangeInputs, private_address
 from .reaching import DESTROY, RESTORE, answering
+from .view import NodeView
+from .waiting import no_server_reason
 
 _REVERT: Final = (
     "If a setting is the cause and you have not reverted it yet, revert it and run `pulumi up`"
@@ -41,6 +43,29 @@ class Failed:
     server: BoundServer
     was_restarted: bool
     """If so, its Ready condition may be from before the restart."""
+
+
+def hint(
+    talosctl: Talosctl, api: KubernetesApi, cluster: ChangeInputs, blockers: Sequence[NodeView]
+) -> str:
+    """Return what the user can do about the nodes for which the gate waits, or ""."""
+    if not blockers:
+        return ""
+    names = [one.name for one in blockers]
+    gone = no_server_reason(cluster.run, cluster.cluster_name, names)
+    if fix := gone or advice(talosctl, api, cluster):
+        return fix
+    ways, health = cluster.control_planes, Health(talosctl, api, cluster.control_planes)
+    machines = (
+        TalosNode(talosctl, x.name, x.private_address, ways) for x in ways if x.name in names
+    )
+    if cause := next(filter(None, map(health.cause, machines)), ""):
+        return cause
+    down = [x.name for x in blockers if x.node and not (x.is_control_plane or x.is_ready)]
+    return (
+        "`oxide diagnose` shows the cause. To update the other nodes first, add "
+        f"{', '.join(down)} to rollout.skipNodes"
+    ) * bool(down)
 
 
 def advice(
@@ -95,7 +120,7 @@ class _Survey:
         """Return those of the named nodes that this stack updates and that do not respond."""
         run = self.cluster.run.cluster(self.cluster.cluster_name)
         # A node that is being updated in parallel may only be rebooting.
-        busy = {name for name, lock in run.turns.copy().items() if lock.locked()}
+        busy = {name for name in names if run.attempts(name).is_busy}
         idle = run.wanted.keys() - busy - set(self.cluster.skip_nodes)
         return [
             name
@@ -133,9 +158,7 @@ class _Survey:
                 f"erase and reinstall {'it' if len(names) == 1 else 'them'} with "
                 f"`{self._replace_command(names)}`, or add {', '.join(names)} to rollout.skipNodes"
             )
-        elif any(
-            journal.unfinished(self.running[one]) == journal.Action.BOOTSTRAP for one in names
-        ):
+        elif any(self._awaits_bootstrap(name) for name in names):
             last = DESTROY
         else:
             last = RESTORE
@@ -143,6 +166,10 @@ class _Survey:
             f"{check}. Otherwise, if the console shows that Talos hangs, run "
             f"{self._each('reset', names)}. If that does not help, {last}"
         )
+
+    def _awaits_bootstrap(self, name: str) -> bool:
+        entry = journal.entry_of(self.running[name])
+        return entry is not None and entry.action == journal.Do.BOOTSTRAP
 
     def _needs_type(self, name: str) -> bool:
         wanted = self.cluster.run.cluster(self.cluster.cluster_name).wanted.get(name)

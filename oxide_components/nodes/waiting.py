@@ -13,6 +13,9 @@ from oxide_components.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import TalosError
 
+GATE_TIMEOUT = 300.0
+"""Seconds to wait for the other nodes to become healthy before changing a node."""
+
 REVIVAL_INTERVAL = 60.0
 """
 Seconds between checks for services that Talos has given up starting. Talos itself retries a failing

@@ -81,8 +81,9 @@ class FakeServer:
         self.look_ups += 1
         return self
 
-    def update(self, *, labels: dict[str, str]) -> None:
+    def update(self, *, labels: dict[str, str]) -> "FakeServer":
         self.labels = labels
+        return self
 
     def reload(self) -> None:
         pass

@@ -13,9 +13,8 @@ from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import reaching, readmission
+from oxide_components.nodes import reaching
 from oxide_components.nodes.actions import etcd_membership, removal
-from oxide_components.nodes.actions.cluster_node import ClusterNode
 from oxide_components.nodes.preview import removals as foresight
 from oxide_components.nodes.resources import roster
 from oxide_components.nodes.resources.roster import RosterLifeCycle
@@ -67,6 +66,10 @@ class LeavingCluster(FakeCluster):
             self.power("demo", name, on=on)
             return SimpleNamespace(status="success", wait_until_finished=lambda: None)
 
+        def update(*, labels: dict[str, str]) -> Any:
+            self.labels[name] = labels
+            return self._server(id_, name)
+
         def delete() -> Any:
             del self.addresses[name]
             self.done.append(f"delete the server of {name}")
@@ -77,7 +80,7 @@ class LeavingCluster(FakeCluster):
             delete=delete,
             name=self.renamed.get(name, name),
             labels=self.labels.get(name) or labels_of(name),
-            update=lambda *, labels: self.labels.update({name: labels}),
+            update=update,
             protection={"delete": name in self.protected},
             status="running" if name in self.alive.values() else "off",
             STATUS_OFF="off",
@@ -110,12 +113,6 @@ def leaving_cluster(
         cluster.recorded.append(dump(recorded))
         return UnfinishedError(reason, recorded)
 
-    def renew(node: ClusterNode, *_: object) -> None:
-        """tests/model/test_readmission.py runs the real rebuild."""
-        cluster.power("demo", node.name, on=True)
-        cluster.done[-1] = f"rebuild {node.name}"
-
-    monkeypatch.setattr(readmission, "_renew", renew)
     monkeypatch.setattr(roster, "UnfinishedError", unfinished)
     monkeypatch.setattr(foresight, "Talosctl", lambda _talosconfig: cluster)
     monkeypatch.setattr(reaching, "external_kubeconfig", lambda *_: "kubeconfig")

@@ -11,8 +11,7 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, dump, load
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import config_change
-from oxide_components.nodes.actions import watched_node
+from oxide_components.nodes import config_change, loop
 from oxide_components.nodes.preview import restarts as foresight
 from oxide_components.nodes.resources import node, node_update
 from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
@@ -73,7 +72,7 @@ class Living:
         monkeypatch.setattr("time.monotonic", lambda: self.cluster.clock.now)
         for module in (cluster_access, config_change, node):
             monkeypatch.setattr(module, "Talosctl", self._talosctl)
-        for module in (watched_node, config_change, foresight, node):
+        for module in (loop, config_change, foresight, node):
             monkeypatch.setattr(module, "KubernetesApi", self._kubernetes_api)
         monkeypatch.setattr(progress, "_log", self._log)
         monkeypatch.setattr(node_update, "UnfinishedError", self._unfinished)

@@ -1,7 +1,6 @@
-"""The health gates before and after a node is changed."""
+"""The waits before and after a node is changed. tests/unit/test_gate.py has the gate's rules."""
 
 import re
-from collections.abc import Collection
 from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any
@@ -11,51 +10,51 @@ import pytest
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
-from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.objects import CORDONED
-from oxide_components.nodes.changing_node import ChangingNode
-from oxide_components.nodes.gates import GATE_TIMEOUT, Gate
-from oxide_components.nodes.inputs import ChangeInputs, NodeInputs
-from oxide_components.nodes.resources import repairs
+from oxide_components.nodes.actions import waits
+from oxide_components.nodes.actions.managed_node import ManagedNode
+from oxide_components.nodes.inputs import NodeInputs
+from oxide_components.nodes.journal import Do
+from oxide_components.nodes.loop import Loop
+from oxide_components.nodes.observer import Turn
 from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
 from oxide_components.nodes.resources.roster import RosterLifeCycle
+from oxide_components.nodes.servers import Servers
+from oxide_components.nodes.view import NodeView
+from oxide_components.nodes.waiting import GATE_TIMEOUT
 from tests.by_text import ByText
 
 from .leaving_cluster import roster_props
 from .living import LABELS, NEEDS_REBOOT, Living, Owner, config, update
 
 
-def _gate(living: Living, skipped: Collection[str] = ()) -> Gate:
-    fakes: Any = living.cluster
-    cluster = ChangeInputs(
-        cluster_name="demo", control_planes=living.endpoints, skip_nodes=tuple(skipped)
-    )
-    return Gate(fakes, fakes, cluster)
+def _await_gate(living, name, do, timeout=GATE_TIMEOUT, **changes):
+    props = load(NodeInputs, living.props(name, **changes))
+    Loop(living.cluster, props, [Turn(props=props, goal=None)]).await_gate(name, do, timeout)
 
 
-def _changing(living: Living, name: str, timeout: float, is_new: bool = False) -> ChangingNode:
+def _managed(living, name, timeout, **seen):
     props = load(NodeInputs, living.props(name, node_timeout=timeout))
-    return ChangingNode(living.cluster, props, is_new=is_new)
+    node = ManagedNode(living.cluster, living.cluster, props)
+    node.see(NodeView(name=name, is_control_plane=props.is_control_plane, **seen), None)
+    return node
 
 
-def _finish(living: Living, name: str, timeout: float, boot_id="", *, is_new=False) -> None:
-    node = _changing(living, name, timeout, is_new)
-    node.boot_id = boot_id
-    node.finish()
+def _finish(living, name, timeout, boot_id="", *, is_new=False):
+    waits.finish(_managed(living, name, timeout, boot_id=boot_id, is_new=is_new))
 
 
-def _kubelet_restarts(living: Living, name: str, timeout: float) -> None:
-    node = _changing(living, name, timeout)
-    node.expect_sign_of_life(node.node())
-    node.finish()
+def _kubelet_restarts(living, name, timeout):
+    node = _managed(living, name, timeout)
+    node.sign_of_life = node.health.sign_of_life(name, living.cluster.node(name).reported_at)
+    waits.finish(node)
 
 
 def _change_first_control_plane(living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
     """Give demo-cp-1 a label in a run that also knows demo-cp-3."""
     other = living.props("demo-cp-3")
     ByText(NodeConfigLifeCycle()).check(other, other)
-    monkeypatch.setattr(Project, "by_node", lambda *_: {"demo-cp-3": living.server})
-    monkeypatch.setattr(repairs, "KubernetesApi", lambda *_: living.cluster)
+    monkeypatch.setattr(Servers, "by_node", lambda *_: {"demo-cp-3": living.server})
     update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
 
 
@@ -70,13 +69,9 @@ def _mark_cordoned(living: Living, *names: str) -> None:
         living.cluster.set_unschedulable(name, True)
 
 
-@pytest.mark.parametrize("goes_down", [True, False])
-def test_a_healthy_cluster_lets_every_node_be_touched_at_once(
-    living: Living, goes_down: bool
-) -> None:
-    gate = _gate(living)
-    gate.before_control_plane("demo-cp-2", goes_down=goes_down)
-    gate.before_worker("demo-worker-2", "worker", 1)
+def test_a_healthy_cluster_lets_every_node_be_touched_at_once(living: Living) -> None:
+    _await_gate(living, "demo-cp-2", Do.REBOOT)
+    _await_gate(living, "demo-worker-2", Do.CORDON)
     _finish(living, "demo-cp-2", 10)
     _finish(living, "demo-worker-2", 10)
 
@@ -91,19 +86,10 @@ def test_a_node_that_is_not_ready_in_time_gives_the_event_of_its_service(living:
     with pytest.raises(OxideError, match=cause):
         _finish(living, "demo-cp-3", 10)
     with pytest.raises(OxideError, match=cause):
-        _gate(living).before_control_plane("demo-cp-2", goes_down=False, timeout=10)
+        _await_gate(living, "demo-cp-2", Do.APPLY, 10)
 
 
-def test_the_only_control_plane_may_go_down(living: Living) -> None:
-    fakes: Any = living.cluster
-    (only, *_) = living.endpoints
-    cluster = ChangeInputs(cluster_name="demo", control_planes=[only])
-    Gate(fakes, fakes, cluster).before_control_plane("demo-cp-1", goes_down=True)
-
-    assert living.cluster.clock.now == 0
-
-
-@pytest.mark.parametrize("goes_down", [True, False])
+@pytest.mark.parametrize("do", [Do.APPLY, Do.REBOOT])
 @pytest.mark.parametrize(
     ("harm", "reason"),
     [
@@ -117,79 +103,35 @@ def test_the_only_control_plane_may_go_down(living: Living) -> None:
     ],
 )
 def test_no_control_plane_is_touched_beside_another_that_is_not_well(
-    living: Living, harm: Any, reason: str, goes_down: bool
+    living: Living, harm: Any, reason: str, do: Do
 ) -> None:
     harm(living)
 
     with pytest.raises(OxideError, match=f"before demo-cp-1 after .*{reason}"):
-        _gate(living).before_control_plane("demo-cp-1", goes_down=goes_down)
+        _await_gate(living, "demo-cp-1", do)
 
     assert GATE_TIMEOUT <= living.cluster.clock.now < GATE_TIMEOUT + 10
-
-
-def test_the_state_of_the_node_itself_counts_only_afterwards(living: Living) -> None:
-    living.cluster.kill("demo-cp-1")
-    living.cluster.sick.add("demo-cp-1")
-
-    _gate(living).before_control_plane("demo-cp-1", goes_down=True)
-
-    with pytest.raises(OxideError, match="demo-cp-1 to boot after 10 s"):
-        _finish(living, "demo-cp-1", 10)
 
 
 def test_beside_a_skipped_control_plane_only_what_keeps_the_quorum_is_allowed(
     living: Living,
 ) -> None:
     living.cluster.kill("demo-cp-3")
-    gate = _gate(living, skipped=["demo-cp-3"])
 
-    gate.before_control_plane("demo-cp-1", goes_down=False)
+    _await_gate(living, "demo-cp-1", Do.APPLY, skip_nodes=["demo-cp-3"])
     with pytest.raises(
         OxideError,
         match=r"etcd needs 2 of its 3 members for quorum, but only 1 would be healthy without this node\. rollout.skipNodes lists demo-cp-3, .* Repair",
     ):
-        gate.before_control_plane("demo-cp-1", goes_down=True)
+        _await_gate(living, "demo-cp-1", Do.REBOOT, skip_nodes=["demo-cp-3"])
     # Waiting would change nothing.
     assert living.cluster.clock.now < 10
-
-
-def test_a_skipped_control_plane_that_is_no_member_costs_no_vote(living: Living) -> None:
-    # Two members are left. Losing one of them breaks the quorum, unless a third has joined.
-    living.cluster.kill("demo-cp-3")
-    del living.cluster.members["demo-cp-3"]
-    gate = _gate(living, skipped=["demo-cp-3"])
-
-    with pytest.raises(OxideError, match="etcd needs 2 of its 2 members"):
-        gate.before_control_plane("demo-cp-1", goes_down=True)
-
-
-def test_the_last_control_plane_that_is_not_skipped_stays_up(living: Living) -> None:
-    gate = _gate(living, skipped=["demo-cp-2", "demo-cp-3"])
-    gate.before_control_plane("demo-cp-1", goes_down=False)
-
-    with pytest.raises(OxideError, match="demo-cp-1"):
-        gate.before_control_plane("demo-cp-1", goes_down=True)
 
 
 def _taint_control_planes(living: Living) -> None:
     for index in (1, 2, 3):
         taint = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
         living.cluster.nodes[f"demo-cp-{index}"]["spec"]["taints"] = [taint]
-
-
-@pytest.mark.parametrize("most", [1, 2])
-def test_as_many_workers_of_a_pool_may_be_out_as_the_setting_allows(
-    living: Living, most: int
-) -> None:
-    others = ["demo-worker-2", "demo-worker-3"]
-    _mark_cordoned(living, *others[: most - 1])
-    _gate(living).before_worker("demo-worker-1", "worker", most)
-
-    _not_ready(living, others[most - 1])
-    with pytest.raises(
-        OxideError, match=rf"{others[most - 1]} of pool worker .*maxUnavailable is {most}"
-    ):
-        _gate(living).before_worker("demo-worker-1", "worker", most)
 
 
 def test_the_last_place_for_pods_stays_whatever_the_setting_allows(living: Living) -> None:
@@ -200,8 +142,8 @@ def test_the_last_place_for_pods_stays_whatever_the_setting_allows(living: Livin
     living.cluster.clock.after(400, back)
 
     with pytest.raises(OxideError, match=r"`kubectl uncordon demo-worker-2 demo-worker-3`"):
-        _gate(living).before_drain("demo-worker-1")
-    _gate(living).before_drain("demo-worker-1", timeout=600)
+        _await_gate(living, "demo-worker-1", Do.CORDON, max_unavailable=3)
+    _await_gate(living, "demo-worker-1", Do.CORDON, 600, max_unavailable=3)
     assert living.cluster.clock.now >= 400
 
 
@@ -257,42 +199,16 @@ def test_a_worker_that_nobody_could_ever_replace_need_not_wait(living: Living) -
     for name in ("demo-worker-2", "demo-worker-3"):
         del living.cluster.nodes[name]
 
-    assert _gate(living).before_drain("demo-worker-1").staying == ["default/pod-on-demo-worker-1"]
+    _await_gate(living, "demo-worker-1", Do.CORDON)
     assert living.cluster.clock.now == 0
-
-
-def test_a_worker_that_an_earlier_run_has_left_cordoned_is_named_with_the_way_out(
-    living: Living,
-) -> None:
-    _mark_cordoned(living, "demo-worker-2")
-    _not_ready(living, "demo-worker-3")
-
-    with pytest.raises(OxideError, match=r"`kubectl uncordon demo-worker-2`"):
-        _gate(living).before_worker("demo-worker-1", "worker", 1)
-
-
-def test_workers_of_other_pools_skipped_ones_and_the_node_itself_do_not_count(
-    living: Living,
-) -> None:
-    _not_ready(living, "demo-worker-1")
-    _not_ready(living, "demo-worker-2")
-    living.cluster.nodes["demo-worker-3"]["metadata"]["labels"]["oxide/pool"] = "other"
-    _not_ready(living, "demo-worker-3")
-
-    _gate(living, skipped=["demo-worker-2"]).before_worker("demo-worker-1", "worker", 1)
-
-
-def test_a_worker_that_a_person_has_cordoned_is_in_service(living: Living) -> None:
-    living.cluster.nodes["demo-worker-2"]["spec"]["unschedulable"] = True
-
-    _gate(living).before_worker("demo-worker-1", "worker", 1)
 
 
 def test_a_worker_that_a_person_has_uncordoned_is_in_service(living: Living) -> None:
     # kubectl does not know Oxide's annotation and leaves it.
     living.cluster.nodes["demo-worker-2"]["metadata"]["annotations"][CORDONED] = "true"
 
-    _gate(living).before_worker("demo-worker-1", "worker", 1)
+    _await_gate(living, "demo-worker-1", Do.REBOOT)
+    assert living.cluster.clock.now == 0
 
 
 @pytest.mark.parametrize(
@@ -434,7 +350,7 @@ def test_the_kubelet_of_another_control_plane_is_started_again_before_a_node_is_
     living.cluster.given_up["kubelet demo-cp-3"] = NO_IMAGE
 
     with pytest.raises(OxideError, match="demo-cp-3 not ready"):
-        _gate(living).before_control_plane("demo-cp-1", goes_down=True)
+        _await_gate(living, "demo-cp-1", Do.REBOOT)
     assert living.cluster.done == [], "a gate changes nothing"
     _change_first_control_plane(living, monkeypatch)
 

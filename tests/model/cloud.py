@@ -373,9 +373,11 @@ class _BoundServer:
         self.name, self.labels = f"renamed-{self.id}", dict(self._server.labels)
         self.protection = dict.fromkeys(("delete", "rebuild"), self._server.protected)
 
-    def update(self, *, labels: dict[str, str]) -> None:
+    def update(self, *, labels: dict[str, str]) -> Any:
         self._world.call()
         self._server.labels = dict(labels)
+        self._look()
+        return self
 
     def delete(self) -> "_Action":
         if self._server.id in self._world.trials:

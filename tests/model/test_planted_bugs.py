@@ -9,13 +9,12 @@ from oxide_components.commands.recovery import recover
 from oxide_components.hetzner import deletion_refusals as deletions
 from oxide_components.hetzner import server
 from oxide_components.kubernetes import places
-from oxide_components.nodes import gates, turn
-from oxide_components.nodes import steps as steps_of_turn
-from oxide_components.nodes.actions import etcd_membership, removal
+from oxide_components.nodes import decision, gate
+from oxide_components.nodes import steps as node_steps
+from oxide_components.nodes.actions import etcd_membership, machine_config, removal, waits
 from oxide_components.nodes.actions.cluster_node import ClusterNode
-from oxide_components.nodes.changing_node import ChangingNode
 from oxide_components.nodes.preview.announcement import Effect
-from oxide_components.nodes.resources import node, node_update, order, roster
+from oxide_components.nodes.resources import node, order, roster
 
 from . import program, world
 from .cloud import Cloud
@@ -59,7 +58,7 @@ def _nothing(*_args: Any, **_options: Any) -> None:
 
 def _apply_every_config(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(node, "_changes", lambda *_: [("changes everything", Effect.SERVING)])
-    for module in (node, node_update, turn, steps_of_turn):
+    for module in (node_steps, decision, machine_config):
         patch.setattr(module, "config_changes", lambda *_: ["machine.sysctls"])
 
 
@@ -83,7 +82,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "took etcd's quorum",
     ),
     "a removed node keeps its Node object": (
-        lambda patch: patch.setattr(removal.RemovedNode, "leave", _nothing),
+        lambda patch: patch.setattr(removal.RemovedNode, "remove", _nothing),
         _FEWER_WORKERS,
         "Node objects|does not converge",
     ),
@@ -127,14 +126,14 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "could be changed at the same time",
     ),
     "a control plane restarts while another is down": (
-        lambda patch: patch.setattr(gates.Gate, "before_control_plane", _nothing),
+        lambda patch: patch.setattr(gate, "_control_plane_refusal", _nothing),
         (_step("lose a node", 2), *_REBOOT),
         "took etcd's quorum",
     ),
     "the next control plane does not wait for the API": (
         lambda patch: [
-            patch.setattr(gates.Gate, "before_control_plane", _nothing),
-            patch.setattr(ChangingNode, "finish", _nothing),
+            patch.setattr(gate, "_control_plane_refusal", _nothing),
+            patch.setattr(waits, "finish", _nothing),
             patch.setattr(world, "API_SECONDS", 100),
         ],
         (_step("api_argument", 1),),
@@ -174,14 +173,14 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     ),
     "a node that does not answer counts as down": (
         lambda patch: [
-            patch.setattr(steps_of_turn, "_is_known_down", lambda *_, **__: True),
-            patch.setattr(gates.Gate, "before_restart_of_down", _nothing),
+            patch.setattr(gate, "is_known_down", lambda *_, **__: True),
+            patch.setattr(gate, "_vote_refusal", _nothing),
         ],
         (Step(what="control_plane_type", value=1, trouble=Trouble(locked_out=_BOTH_APIS)),),
         "a healthy node was stopped",
     ),
     "configs never reach living nodes": (
-        lambda patch: patch.setattr(turn.Turn, "_apply", lambda *_: True),
+        lambda patch: patch.setattr(machine_config, "_send", lambda *_: True),
         (_step("sysctl", 1),),
         "config of",
     ),

@@ -65,7 +65,9 @@ def test_a_slow_first_boot_is_no_evidence_after_the_bootstrap() -> None:
 def _started_slowly():
     life = Life(1)
     assert not life.up(THREE, Trouble(locked_out=BOTH)).ok
-    assert any("unfinished" in one.labels for one in life.world.servers.values())
+    assert any(
+        "bootstrap" in one.labels.get("oxide/change", "") for one in life.world.servers.values()
+    )
     assert not life.up(THREE, Trouble(locked_out=("Kubernetes",))).ok
     assert life.world.founded
     life.world.touched.clear()

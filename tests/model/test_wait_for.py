@@ -118,18 +118,19 @@ def test_a_timeout_names_the_object_touches_no_node_and_the_next_run_resumes(
     assert storage.up(CHANGES[change], []).failures == {}
 
 
-def test_a_timeout_does_not_hide_the_failed_removal_before_it(
+def test_a_failed_removal_stops_before_the_next_node(
     storage: Storage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def leave(*_: object) -> None:
+    def remove(*_: object) -> None:
         storage.is_faulted = True
-        raise OxideError("its drain has failed")
+        raise OxideError("its reset has failed")
 
-    monkeypatch.setattr(RemovedNode, "leave", leave)
+    monkeypatch.setattr(RemovedNode, "remove", remove)
     run = storage.up(CHANGES["removal"], [{**HEALTHY, "timeout": "10m"}])
 
-    assert "its drain has failed" in str(run.failures)
-    assert "rollout.waitFor[0] is not met after 600 s" in str(run.failures)
+    assert "its reset has failed" in str(run.failures)
+    assert "demo-a-2: not tried" in str(run.failures)
+    assert not storage.world.nodes["demo-a-2"].cordoned
 
 
 def test_a_typo_is_no_success_and_does_not_take_the_whole_timeout(storage: Storage) -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.nodes.changing_node import ChangingNode
+from oxide_components.nodes.actions import waits
 
 from .advice import advice_in
 from .cloud import GROUP
@@ -483,11 +483,11 @@ def test_recover_finishes_a_change_although_its_refresh_cannot_see_the_node(
 ) -> None:
     life, changed = _started(SINGLE), replace(SINGLE, etcd_argument=1)
 
-    def killed(_node: ChangingNode) -> None:
+    def killed(_node) -> None:
         raise KilledError
 
     with monkeypatch.context() as patched:
-        patched.setattr(ChangingNode, "finish", killed)
+        patched.setattr(waits, "finish", killed)
         assert life.up(changed).killed
     life.world.api_refusals = 1000
     assert life.engine.refresh().ok

@@ -1,11 +1,13 @@
 """Remove a control plane from etcd before its server is deleted or rebuilt."""
 
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from oxide_components.engine.progress import stop_if_interrupted
-from oxide_components.facts.nodes import Endpoint, PlannedNode
+from oxide_components.engine.progress import log_warning, stop_if_interrupted
+from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.project import Project
+from oxide_components.nodes.inputs import NodeInputs
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos import etcd
 from oxide_components.talos.node_api import TalosNode
@@ -17,6 +19,9 @@ Seconds to keep trying to remove an etcd member. etcd rejects the removal while 
 unhealthy.
 """
 
+JOIN_TIMEOUT = 180.0
+"""Seconds after which an etcd member that has never started counts as the previous server's."""
+
 
 @dataclass(frozen=True)
 class Membership:
@@ -27,7 +32,7 @@ class Membership:
     """
 
     talosctl: Talosctl
-    node: Endpoint | PlannedNode
+    node: Endpoint
     staying: Sequence[Endpoint]
     urn: str | None
 
@@ -56,8 +61,6 @@ class Membership:
             nonlocal by_itself
             if (member := self.member()) is None:
                 return None
-            if reasons := etcd.unhealthy_reasons(self.talosctl, self.staying):
-                return "; ".join(reasons)
             if by_itself:
                 by_itself = False
                 machine = TalosNode(self.talosctl, name, self.node.private_address, self.staying)
@@ -82,3 +85,34 @@ def power_off(project: Project, name: str, membership: Membership | None) -> Non
     if project.power(name, on=False) and membership:
         # Check again: it may have rejoined as a learner before the power-off.
         membership.end(by_itself=False)
+
+
+def clear_stale_member(talosctl: Talosctl, props: NodeInputs) -> None:
+    """Remove the etcd member of a control plane's previous server, so that the new one can join."""
+    name, urn = props.node_name, props.urn
+    me = next(one for one in props.control_planes if one.name == name)
+    others = [one for one in props.control_planes if one.name not in (name, *props.skip_nodes)]
+    first_seen: dict[str, float] = {}
+
+    def reason() -> str | None:
+        if etcd.has_data(talosctl, me):
+            return None
+        # Ask this node too: in a new cluster, etcd may not run on the other control planes yet.
+        member = etcd.member_of(etcd.members_of_any(talosctl, [*others, me]), me)
+        # If the node has joined in the meantime, it has data now.
+        if member is None or etcd.has_data(talosctl, me):
+            return None
+        now = time.monotonic()
+        if not member.name and now < first_seen.setdefault(member.id, now) + JOIN_TIMEOUT:
+            return "its etcd member has not started"
+        if reasons := etcd.unhealthy_reasons(talosctl, others):
+            return (
+                "the etcd member of its previous server must be removed first, which needs "
+                f"healthy etcd on the other control planes: {'; '.join(reasons)}"
+            )
+        log_warning(urn, f"{name}: removing the etcd member of its previous server")
+        etcd.remove_member(talosctl, others[0], member)
+        return None
+
+    if others:
+        wait_for(f"{name} to join etcd", urn, props.node_timeout, reason)

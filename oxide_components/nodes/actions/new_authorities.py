@@ -9,16 +9,17 @@ from oxide_components.facts.rotation import Pass, Stage
 from oxide_components.formats import go_yaml
 from oxide_components.formats.paths import value_at
 from oxide_components.kubernetes import restarts
-from oxide_components.nodes.changing_node import ChangingNode
 from oxide_components.nodes.waiting import wait_for
 from oxide_components.talos.config_diff import documents_by_name, load_documents
 from oxide_components.talos.secret_drift import stage_of
+
+from .managed_node import ManagedNode
 
 SETTLE = 1.5
 """Seconds to wait for Talos to notice a changed config."""
 
 
-def follow_up(node: ChangingNode, config: str, *, is_resumed: bool) -> None:
+def follow_up(node: ManagedNode) -> None:
     """
     If a CA rotation has changed the node's machine config, run the steps that must follow.
 
@@ -26,24 +27,24 @@ def follow_up(node: ChangingNode, config: str, *, is_resumed: bool) -> None:
     last control plane issues certificates with the new CAs, the kube-system workloads are
     restarted.
 
-    The steps are safe to repeat. Call this before the node's `oxide/change` annotation is removed,
-    so that the next run repeats them if this run is interrupted.
+    The steps are safe to repeat after an interruption.
     """
+    view, config = node.view, node.wanted.config
     if (stage := stage_of(config)) == Stage():
         return
-    if not node.is_control_plane:
-        if node.is_new or is_resumed:
+    if not view.is_control_plane:
+        if view.is_new or (view.recorded and view.recorded.journal):
             _request_certificate(node)
     elif stage.last_pass == Pass.ISSUE and _is_last_control_plane(node):
         _restart_system_pods(node, config)
 
 
-def _is_last_control_plane(node: ChangingNode) -> bool:
+def _is_last_control_plane(node: ManagedNode) -> bool:
     names = [one.name for one in node.props.control_planes]
     return node.name == [name for name in names if name not in node.props.skip_nodes][-1]
 
 
-def _request_certificate(node: ChangingNode) -> None:
+def _request_certificate(node: ManagedNode) -> None:
     """
     Make a worker request a new Talos certificate and list of trusted CAs from the control planes.
 
@@ -65,7 +66,7 @@ def _request_certificate(node: ChangingNode) -> None:
         time.sleep(SETTLE)
 
 
-def _restart_system_pods(node: ChangingNode, config: str) -> None:
+def _restart_system_pods(node: ManagedNode, config: str) -> None:
     """
     Wait until the API server of this node, the last control plane to be updated, uses the new CA.
     Then restart the workloads in kube-system.

@@ -1,1 +1,1 @@
-"""What a preview checks and says about the changes of nodes."""
+"""A preview's checks and messages about the changes of nodes."""

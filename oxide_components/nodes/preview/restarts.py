@@ -12,6 +12,8 @@ from oxide_components.kubernetes.places import Answer, Change, placement
 from oxide_components.kubernetes.scheduling import CORDON
 from oxide_components.nodes.conditions import warn_of_conditions
 from oxide_components.nodes.inputs import ChangeInputs, NodeInputs
+from oxide_components.nodes.servers import Servers
+from oxide_components.nodes.view import NodeView
 
 from .announcement import MAY_RESTART
 
@@ -34,13 +36,16 @@ def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
         )
         return
     nodes, failing = found
+    servers = Servers(cluster).by_node()
     for name in names:
-        node = nodes.get(name)
-        run.foreseen[name] = node is None or not node.is_ready or name in failing
-        if run.foreseen[name]:
+        node = NodeView(name=name, is_control_plane=False, serves_api=name not in failing)
+        node = node.with_node(nodes.get(name))
+        node = node.with_server(servers[name]) if name in servers else node
+        run.foreseen[name] = node.looks_down
+        if node.looks_down:
             text = "is down, so it is updated first and may be restarted without a drain"
             log_warning(cluster.urn, f"{name} {text}")
-        elif node and (node.change or node.needs_restoring):
+        elif node.journal or (node.node and (node.node.change or node.node.needs_restoring)):
             log_info(cluster.urn, f"{name} has an unfinished change, so {MAY_RESTART}")
 
 

@@ -11,15 +11,15 @@ from oxide_components.engine.progress import log_progress, log_warning, stop_if_
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.facts.naming import NODE_GROUP_LABEL
+from oxide_components.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_PLANE
 from oxide_components.facts.versions import parse
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.kubeconfig import server_url
 from oxide_components.kubernetes.objects import KubeNode
 from oxide_components.kubernetes.talos_manifests import coredns_reset_warning
-from oxide_components.nodes.gates import Gate
 from oxide_components.nodes.health import COMPONENTS
 from oxide_components.nodes.inputs import ChangeInputs
+from oxide_components.nodes.loop import await_others
 from oxide_components.nodes.preview.announcement import Effect, announce
 from oxide_components.servers.running_kubernetes import label_upgrade
 from oxide_components.settings.checks.upgrade_steps import (
@@ -221,8 +221,7 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
             raise OxideError(
                 "rollout.skipNodes lists all control planes; remove a healthy one from the list"
             )
-        gate = Gate(talosctl, api, replace(props, skip_nodes=sorted(absent)))
-        gate.before_control_plane("", goes_down=False)
+        await_others(talosctl, api, replace(props, skip_nodes=sorted(absent)), ROLE_CONTROL_PLANE)
         # Kubernetes cannot be downgraded to an older minor version, so take a snapshot first.
         etcd_snapshot.take_once(talosctl, replace(props, control_planes=present))
         stop_if_interrupted("the Kubernetes upgrade")

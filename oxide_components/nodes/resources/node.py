@@ -20,21 +20,26 @@ from oxide_components.hetzner.project import Project
 from oxide_components.hetzner.sold_out import IGNORE_STOCK, sold_out_reason
 from oxide_components.hetzner_client.client import by_id
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
-from oxide_components.nodes import config_change
-from oxide_components.nodes.actions import server_type
+from oxide_components.nodes import (
+    config_change,
+    departures,
+    journal,
+    older_releases,
+    server_type_checks,
+)
 from oxide_components.nodes.inputs import ChangeInputs, WantedSystem, node_inputs
-from oxide_components.nodes.mark import mark_of
-from oxide_components.nodes.observation import Observed
+from oxide_components.nodes.preview import changes as planned
 from oxide_components.nodes.preview.announcement import MAY_RESTART, Effect, announce
 from oxide_components.nodes.preview.restarts import foresee_repairs, foresee_restart
-from oxide_components.nodes.steps import config_changes
+from oxide_components.nodes.servers import Servers
+from oxide_components.nodes.steps import config_changes, needs_type, steps
+from oxide_components.nodes.view import NodeView
 from oxide_components.servers.node_info import NodeInfo
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
-from . import departures
-from .node_props import NodeProps, needs_new_type, upgrade_text
+from .node_props import NodeProps
 from .node_update import take_turn
 
 _RESUMES = "resumes its unfinished change"
@@ -48,7 +53,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
     secret_outputs = ("machine_configuration",)
 
     def check(self, olds: NodeProps | None, news: NodeProps) -> Iterable[str]:
-        problem = server_type.architecture_problem(news, news.made_as, news.server_type)
+        problem = server_type_checks.architecture_problem(news, news.made_as, news.server_type)
         if problem and not news.is_skipped:
             yield problem
         if olds is None:
@@ -66,14 +71,14 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             # the server. Skip the checks: Pulumi calls `diff` again later, with the inputs.
             return True
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
-        olds = _with_repair(_with_older_record(olds))
+        olds = _with_journal(_with_older_record(olds))
         changes = dict(_changes(olds, news))
         # A refresh passes no program inputs, so `kubeconfig` is empty. Skip these checks then: they
         # could fail the refresh in `oxide recover`, which may be about to finish an upgrade.
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
             _warn_if_gone(news)
             _refuse(olds, news, has_changes=bool(changes or olds.pending))
-        if olds.pending or news.wanted.is_unfinished:
+        if olds.pending:
             changes |= _resumption({*changes.values()})
         if not any(changes):
             return bool(changes or needs_record) and not news.is_skipped
@@ -94,7 +99,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         return take_turn(props, None)
 
     def update(self, olds: NodeProps, news: NodeProps) -> NodeProps:
-        return take_turn(news, _with_repair(_with_older_record(olds)))
+        return take_turn(news, _with_journal(_with_older_record(olds)))
 
     def delete(self, props: NodeProps) -> None:
         departures.refuse_deletion(props.run, props.node_name)
@@ -118,11 +123,15 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         observed = _observe(props)
         if observed.is_registered is not None:
             node = observed.node
-            if node is None or node.needs_restoring or mark_of(node, props.server_id):
+            if (
+                node is None
+                or node.needs_restoring
+                or older_releases.annotated_entry(node, props.server_id)
+            ):
                 props = replace(props, pending=True)
             if node and node.talos_version:
                 props = replace(props, talos_version=node.talos_version)
-        recorded = replace(props.wanted, config=unpack(props.machine_configuration))
+        recorded = props.reached
         keys: list[str] = []
         with suppress(OxideError):
             keys = config_changes(observed, recorded)
@@ -215,7 +224,7 @@ def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
     with suppress(OxideError), explained(olds.node_name):
         project = Project.for_preview(olds.run, olds.cluster_name)
         if server := by_id(project.client.servers, olds.server_id or None):
-            is_new_type = is_known(news.server_type) and needs_new_type(olds, news)
+            is_new_type = is_known(news.server_type) and needs_type(olds.view, news.wanted)
             ordered = news.server_type if is_new_type else olds.server_type
             reason = sold_out_reason(project, server.location.name, ordered)
     if reason:
@@ -270,53 +279,32 @@ def _is_gone(props: NodeProps) -> bool:
 
 
 def _with_older_record(olds: NodeProps) -> NodeProps:
-    """
-    Convert `Node` properties that Oxide 0.3 or older wrote to the state.
-
-    These versions recorded the applied machine config in the `NodeConfig` resource, so it is copied
-    from there. If the node's last update is unfinished, assume that the update has installed a
-    Talos version that has not been booted yet, unless the state says otherwise.
-    """
+    """Oxide 0.3 and older recorded the applied machine config in the `NodeConfig` resource."""
     if olds.machine_configuration:
         return olds
     config, pending = olds.run.cluster(olds.cluster_name).older_records.get(
         olds.node_name, ("", False)
     )
-    return replace(
-        olds,
-        machine_configuration=config,
-        pending=olds.pending or pending,
-        boots_other=bool(olds.pending) and olds.boots_other is not False,
-    )
+    return replace(olds, machine_configuration=config, pending=olds.pending or pending)
 
 
-def _with_repair(olds: NodeProps) -> NodeProps:
-    """
-    Return `olds`, with `pending` set if the `Repairs` resource has changed the node since the last
-    update of its `Node` resource.
-
-    After such a repair, the state may no longer match the node, and `pending` forces an update.
-    """
-    return olds if olds.last_repair_id in (None, olds.repair_id) else replace(olds, pending=True)
+def _with_journal(olds: NodeProps) -> NodeProps:
+    """An entry shows that a repair, `oxide replace` or a killed run may have changed the node."""
+    has_entry = olds.run.has_program and journal.entry_of(Servers(olds).by_id().get(olds.server_id))
+    return replace(olds, pending=True) if has_entry else olds
 
 
-def _observe(props: NodeProps) -> Observed:
-    """
-    Query a node's state for a refresh.
-
-    Errors are ignored, so that a refresh also succeeds on a broken cluster.
-    """
-    found = Observed(name=props.node_name, is_control_plane=props.is_control_plane)
+def _observe(props: NodeProps) -> NodeView:
+    """Query a node for a refresh. Ignore errors, so that it succeeds on a broken cluster."""
+    found = NodeView(name=props.node_name, is_control_plane=props.is_control_plane)
     with suppress(Exception):
-        found = found.with_kubernetes(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT))
+        found = found.with_node(KubernetesApi(props.kubeconfig, LOOK_UP_TIMEOUT).node(found.name))
     with suppress(Exception):
-        client = hetzner_api.client(props.run.account, server_type.PREVIEW_TIMEOUT)
+        client = hetzner_api.client(props.run.account, server_type_checks.PREVIEW_TIMEOUT)
         found = found.with_server(client.servers.get_by_id(int(props.server_id)))
-    # Query Talos only if the node is Ready. For an unreachable node, the request would be tried
-    # through each control plane, and would time out each time.
-    ways = props.control_planes if found.node and found.node.is_ready else []
-    # If the node is a control plane, query it directly even if it is not known to be Ready: its
-    # config may be the reason why the Kubernetes API is down.
+    # A request to a node that is not Ready would time out through each control plane.
+    ways = props.control_planes if found.is_ready else []
+    # Always ask a control plane: its config may be the reason why the Kubernetes API is down.
     if ways := ways or [one for one in props.control_planes if one.name == props.node_name]:
         with suppress(Exception), Talosctl(props.talosconfig) as talosctl:
             machine = TalosNode(talosctl, props.node_name, props.private_address, ways)
@@ -332,14 +320,14 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
     recorded outputs, which Pulumi does not pass to `check`.
     """
     _check_step(olds.talos_version, news)
-    if needs_new_type(olds, news) and is_known(news.server_type):
-        client = hetzner_api.client(news.run.account, server_type.PREVIEW_TIMEOUT)
-        server_type.preview(client, news, news.server_type)
+    if needs_type(olds.view, news.wanted) and is_known(news.server_type):
+        client = hetzner_api.client(news.run.account, server_type_checks.PREVIEW_TIMEOUT)
+        server_type_checks.preview(client, news, news.server_type)
         # Skip the warnings after a failed update. The user is then probably going back to the old
         # server type, which is the fix.
         if olds.server_type and not olds.pending:
-            server_type.warn_of_firmware(news, olds.server_type, news.server_type)
-            config_change.warn_of_type_change(news, unpack(olds.machine_configuration))
+            server_type_checks.warn_of_firmware(news, olds.server_type, news.server_type)
+            planned.warn_of_type_change(news, unpack(olds.machine_configuration))
     before, after = unpack(olds.machine_configuration), news.wanted.config
     if has_changes and before and after:
         # If the new config is unknown, check the recorded one, which has the same secrets.
@@ -377,18 +365,15 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
     # stays in the state until the next refresh.
     if is_known(news.lacks) and news.lacks and news.lacks != olds.lacks:
         yield f"restores missing settings of its server: {news.lacks}", Effect.SERVING
-    if needs_new_type(olds, news):
-        change = (
-            f"{olds.server_type} -> {news.server_type}, keeping its disk size, billed at the new "
-            "type's current price"
-        )
-        yield change, Effect.REBOOTED
-    # The version is unknown in a preview if it comes from another stack's cluster.
-    if is_known(news.talos_version) and (upgrade := upgrade_text(olds, news)):
-        if news.held and is_known(news.held):
-            yield f"waits ({news.held}): {upgrade}", Effect.WAITING
-        else:
-            yield upgrade, Effect.REBOOTED
-    before, after = unpack(olds.machine_configuration), news.wanted.config
-    if after and (of_config := config_change.foreseen(news, before, after)):
-        yield of_config
+    recorded, wanted = replace(olds.view, journal=None), news.wanted
+    if wanted.is_held and (upgrade := planned.upgrade_text(recorded, wanted)):
+        yield f"waits ({news.held}): {upgrade}", Effect.WAITING
+    if not is_known(wanted.talos_version):
+        wanted = replace(wanted, is_held=True)
+    is_config_known = is_known(wanted.config)
+    wanted = wanted if is_config_known else replace(wanted, config="")
+    for text in planned.described(news, recorded, wanted):
+        yield text, planned.effect_of(steps(recorded, wanted)) if text else Effect.SERVING
+    if not is_config_known:
+        text = "its config depends on values that are not known until the update"
+        yield f"{text}, and {MAY_RESTART}", Effect.SERVING

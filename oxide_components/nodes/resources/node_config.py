@@ -18,7 +18,6 @@ from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.nodes.config_change import ineffective_settings
 from oxide_components.nodes.inputs import WantedSystem
-from oxide_components.nodes.mark import digest
 from oxide_components.servers.node_info import NodeInfo
 
 
@@ -44,13 +43,7 @@ class NodeConfigProps(Properties):
     schematic_id: str = ""
     held: str = ""
     """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
-    had_other_schematic: bool | None = None
-    """
-    Whether the node's Image Factory schematic has been changed in the settings at some point.
-
-    If so, the node may still run the old schematic, because the run that made the change may have
-    skipped the node, or failed before reaching it.
-    """
+    pins_schematic: bool = False
     pending: bool | None = None
     """
     Whether the machine config had yet to be applied to the node. Only Oxide 0.3 and older wrote
@@ -74,6 +67,7 @@ class NodeConfigProps(Properties):
             config=unpack(config) if is_known(config) else config,
             talos_version=self.talos_version,
             schematic_id=self.schematic_id,
+            pins_schematic=self.pins_schematic,
             is_held=bool(self.held),
         )
 
@@ -85,19 +79,6 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
     """
 
     tells_changes = True
-
-    def filled(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> NodeConfigProps:
-        """
-        Return the new inputs, and record in `had_other_schematic` whether the Image Factory
-        schematic (the set of Talos extensions) has ever changed.
-
-        A bad extension can keep a node down even after the user has reverted the setting. With this
-        flag, the repair of such a node checks whether the node still runs the wrong schematic.
-        """
-        # Inputs of Oxide 0.3 and older have no schematic.
-        if olds and (olds.had_other_schematic or olds.schematic_id not in ("", news.schematic_id)):
-            return replace(news, had_other_schematic=True)
-        return news
 
     def check(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> Iterable[str]:
         """
@@ -111,21 +92,11 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
             return []
         wanted = news.wanted
         problems: list[str] = []
-        if olds and is_known(wanted.config):
-            # Inputs of Oxide 0.3 and older have only the config.
-            older = replace(news, machine_configuration=olds.machine_configuration)
-            before = (olds if olds.talos_version else older).wanted
-            wanted = replace(
-                wanted,
-                has_changed=is_whole(wanted) and digest(before) != digest(wanted),
-                needs_schematic=bool(news.had_other_schematic),
+        if olds and is_known(wanted.config) and (before := olds.wanted.config) != wanted.config:
+            is_worker = news.role != ROLE_CONTROL_PLANE
+            problems += ineffective_settings(
+                news.node_name, wanted.config, before, is_worker=is_worker
             )
-            if before.config != wanted.config:
-                is_worker = news.role != ROLE_CONTROL_PLANE
-                name = news.node_name
-                problems += ineffective_settings(
-                    name, wanted.config, before.config, is_worker=is_worker
-                )
         if not problems:
             news.run.cluster(news.cluster_name).wanted[news.node_name] = wanted
         return problems
@@ -177,6 +148,7 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
             image_id=as_resolved(node.get("image_id", "")),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
+            pins_schematic=system.pins_schematic,
             held=system.held(node),
         )
         return cls(node["resource_name"], properties, opts)

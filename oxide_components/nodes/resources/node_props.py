@@ -3,10 +3,14 @@
 from collections.abc import Sequence
 from dataclasses import field, replace
 
+from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import Secret, is_known, record
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner.attachment import ServerDrift
 from oxide_components.nodes.inputs import NodeInputs
+from oxide_components.nodes.journal import Entry
+from oxide_components.nodes.older_releases import UNKNOWN_CHANGE
+from oxide_components.nodes.view import NodeView, Power
 
 
 @record
@@ -42,34 +46,11 @@ class NodeProps(NodeInputs):
     an input of the node's `NodeConfig` resource.
     """
     pending: bool | None = None
-    """Whether the node has an unfinished update."""
-    boots_other: bool | None = None
-    """Whether an unfinished upgrade may have installed a Talos version that is not booted yet."""
-    repair_id: str | None = None
-    """
-    Output: the ID of the latest repair of the node that this resource has seen.
-
-    The `Repairs` resource generates a new ID whenever it changes a node that is down
-    (`RepairsProps.repair_ids`). If that ID differs from this one, the `Node` resource is updated.
-    """
-
-    @property
-    def last_repair_id(self) -> str | None:
-        if is_known(self.cluster_name) and is_known(self.node_name):
-            return self.run.cluster(self.cluster_name).repair_ids.get(self.node_name)
-        return None
+    """Output: whether the other outputs are in doubt, after a failed update or a refresh."""
 
     @property
     def wanted(self) -> WantedNode:
-        """
-        The node's desired state.
-
-        The machine config comes from the node's `NodeConfig` resource. It is empty if the run
-        excludes that resource, for example with `--target`.
-        """
-        declared = None
-        if is_known(self.cluster_name) and is_known(self.node_name):
-            declared = self.run.cluster(self.cluster_name).wanted.get(self.node_name)
+        """The machine config is empty if the run excludes `NodeConfig`, as `--target` can."""
         own = WantedNode(
             name=self.node_name,
             role=self.role,
@@ -78,23 +59,32 @@ class NodeProps(NodeInputs):
             fallback_types=self.fallback_types,
             talos_version=self.talos_version,
             schematic_id=self.schematic_id,
+            is_held=bool(self.held) and is_known(self.held),
         )
-        if declared is None:
+        if not (is_known(self.cluster_name) and is_known(self.node_name)):
             return own
-        return replace(
-            own,
-            image_id=declared.image_id,
-            config=declared.config,
-            is_unfinished=declared.is_unfinished,
-            needs_schematic=declared.needs_schematic,
+        if (declared := self.run.cluster(self.cluster_name).wanted.get(self.node_name)) is None:
+            return own
+        image, pins = declared.image_id, declared.pins_schematic
+        return replace(own, image_id=image, pins_schematic=pins, config=declared.config)
+
+    @property
+    def reached(self) -> WantedNode:
+        """The state that the outputs record."""
+        return replace(self.wanted, config=unpack(self.machine_configuration))
+
+    @property
+    def view(self) -> NodeView:
+        """The view that the outputs record."""
+        is_older = self.node_name in self.run.cluster(self.cluster_name).older_records
+        entry = UNKNOWN_CHANGE if is_older else Entry()
+        return NodeView(
+            name=self.node_name,
+            is_control_plane=self.is_control_plane,
+            power=Power.ON,
+            server_type=self.server_type,
+            config=unpack(self.machine_configuration),
+            talos_version=self.talos_version,
+            schematic=self.schematic_id,
+            journal=entry if self.pending else None,
         )
-
-
-def needs_new_type(olds: NodeProps, news: NodeProps) -> bool:
-    return olds.server_type not in (news.server_type, *news.fallback_types)
-
-
-def upgrade_text(olds: NodeProps, news: NodeProps) -> str:
-    if olds.talos_version != news.talos_version:
-        return f"Talos {olds.talos_version} -> {news.talos_version}"
-    return f"schematic {news.schematic_id[:8]}..." if olds.schematic_id != news.schematic_id else ""

@@ -2,12 +2,11 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 import pulumi
 
-from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.nodes import PlannedNode
@@ -17,68 +16,36 @@ from oxide_components.servers.node_info import NodeInfo
 from .kubernetes_version import KubernetesVersion, KubernetesVersionProps
 from .node import Node
 from .node_config import NodeConfig
-from .repairs import Repairs, RepairsProps
 from .replaced_workers import ReplacedWorkers, ReplacedWorkersProps
 from .roster import Roster
 
 
 @dataclass
-class DeferredRepairs:
-    """
-    A placeholder for the `Repairs` resource, for use before that resource is declared.
+class DeferredConfigs:
+    """Lets `Roster` depend on the `NodeConfig` resources, which are declared after it."""
 
-    The `Roster` resource, which removes nodes that are no longer desired, is declared first but
-    must run after `Repairs`. It depends on this placeholder's `output` instead.
-    """
+    output: pulumi.Output[Sequence[pulumi.Resource]]
+    declared: list[pulumi.Resource] = field(default_factory=list)
 
-    output: pulumi.Output[Any]
-    declared: Repairs | None = None
+    def declare(
+        self, nodes: Sequence[NodeInfo], cluster_name: str, system: WantedSystem, scope: Scope
+    ) -> None:
+        """The resources must not depend on a server, because every server depends on `Roster`."""
+        options = scope.options()
+        self.declared += [NodeConfig.of(node, cluster_name, system, options) for node in nodes]
 
 
 @contextmanager
-def deferred_repairs() -> Iterator[DeferredRepairs]:
-    """
-    Let other resources depend on the `Repairs` resource before it is declared.
-
-    Yields a `DeferredRepairs` object. The `with` block declares `Repairs` and stores it in the
-    object's field `declared`. On exit, the object's output resolves to that resource. The output
-    also resolves if the block raises, because Pulumi would otherwise wait for it forever.
-    """
+def deferred_configs() -> Iterator[DeferredConfigs]:
+    """The output resolves even if the block raises, or Pulumi would wait for it forever."""
     output: pulumi.Output[Any]
     resolve: Callable[[pulumi.Output[Any]], None]
     output, resolve = pulumi.deferred_output()
-    deferred = DeferredRepairs(output)
+    deferred = DeferredConfigs(output)
     try:
         yield deferred
     finally:
         resolve(pulumi.Output.from_input(deferred.declared))
-
-
-def broken_nodes_first(
-    nodes: Sequence[NodeInfo],
-    rollout: ChangeInputs,
-    system: WantedSystem,
-    *,
-    after: pulumi.Resource,
-    scope: Scope,
-) -> Repairs:
-    """
-    Declare a `NodeConfig` resource for each node, and declare and return the `Repairs` resource.
-
-    `Repairs` updates the nodes that are down before any healthy node is changed.
-
-    These resources must not depend on a server or on the Kubernetes API, because that would create
-    a cycle. Every server already depends on `Repairs`, through the `Roster` resource (the list of
-    desired nodes).
-    """
-    options = scope.options()
-    configs = [NodeConfig.of(node, rollout.cluster_name, system, options) for node in nodes]
-    names = [as_resolved(node["name"]) for node in nodes]
-    return Repairs(
-        scope.name("repairs"),
-        RepairsProps(**vars(replace(rollout, kubeconfig="")), nodes=names),
-        scope.options(depends_on=[*configs, *waits_for([after])]),
-    )
 
 
 def nodes_as_wanted(

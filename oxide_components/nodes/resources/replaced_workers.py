@@ -18,12 +18,11 @@ from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.project import Project
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.kubernetes.places import LeftBehindError
+from oxide_components.nodes import departures
 from oxide_components.nodes.actions.cluster_node import DrainInputs
-from oxide_components.nodes.actions.removal import ProtectedError, remove_nodes
 from oxide_components.nodes.conditions import OF_REMOVED_POOL, UnmetConditionError
+from oxide_components.nodes.leaving import ProtectedError, remove_nodes
 from oxide_components.nodes.preview.removals import foresee
-
-from . import departures
 
 
 @record

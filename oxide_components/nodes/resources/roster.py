@@ -1,9 +1,8 @@
 """
-The `Roster` resource, which records the list of desired nodes. When a node is dropped from the
-list, the resource removes it from the cluster.
+The `Roster` resource, which records the list of desired nodes.
 
-The resource's update drains and resets such nodes (see the `removal` module), and runs before any
-server is changed. Pulumi deletes their servers at the end of a successful run, because the program
+Before any server is changed, its update repairs the nodes that are down, and removes those that are
+no longer listed. Pulumi deletes their servers at the end of a successful run, because the program
 no longer declares them. The `departures` module blocks the deletion of each server until its node
 has been removed.
 """
@@ -26,20 +25,21 @@ from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, explai
 from oxide_components.hetzner.conflicts import conflicts
 from oxide_components.hetzner.deletion_refusals import deletion_refusal, is_protected
 from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
-from oxide_components.nodes.actions.cluster_node import DrainInputs
-from oxide_components.nodes.actions.removal import leaving_order, remove_nodes
+from oxide_components.nodes import departures
+from oxide_components.nodes.inputs import ChangeInputs
+from oxide_components.nodes.journal import Do
+from oxide_components.nodes.leaving import leaving_order, remove_nodes
 from oxide_components.nodes.preview.removals import foresee
 from oxide_components.nodes.reaching import answering, working_api
-from oxide_components.nodes.readmission import readmit
 
-from . import departures
+from . import roster_repairs
 from .roster_refusals import kind_refusal, move_refusal, quorum_refusal, taken_refusal
 
 _STEPS = "reset and removed from Kubernetes. Then its server is deleted"
 
 
 @record
-class RosterProps(DrainInputs):
+class RosterProps(ChangeInputs):
     """
     The desired nodes of a cluster, or of one `WorkerPool` that is declared separately from its
     cluster.
@@ -68,6 +68,10 @@ class RosterProps(DrainInputs):
     """Nodes whose removal has started or finished. Their servers are deleted at the end of a
     successful run, and until then the user can add them back.
     """
+    wanted: str = ""
+    """A hash of the nodes' desired state, so that a change to any node updates this resource."""
+    pending: bool | None = None
+    """Output: whether a control plane may still be down, so that later runs have to check."""
 
     @property
     def planned(self) -> Sequence[PlannedNode]:
@@ -123,6 +127,9 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     tells_changes = True
 
+    def filled(self, _olds: RosterProps | None, news: RosterProps) -> RosterProps:
+        return replace(news, wanted=roster_repairs.wanted_digest(news, news.names))
+
     def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
         """
         Reject changes to the list of nodes that are impossible or unsafe, for example because etcd
@@ -146,7 +153,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
     def diff(self, olds: RosterProps, news: RosterProps) -> bool:
         """
-        Return whether the nodes, the control plane endpoints or the talosconfig changed.
+        Return whether a node may need a repair or a removal, or the ways into the cluster changed.
 
         Also log which nodes will be removed, and block the deletion of their servers until then.
         """
@@ -176,22 +183,26 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             and olds.talosconfig == news.talosconfig
             and not _readmitted(olds, news)
             and not _needs_room(olds, news)
+            and not _needs_repairs(olds, news)
         ):
             return False
         # If Hetzner is unreachable, assume that all servers still exist.
         with suppress(OxideError):
             olds = olds.without_deleted(LOOKUP_TIMEOUT)
         _announce(olds, news)
+        if news.run.has_program:
+            roster_repairs.foresee(olds, news, news.names)
         return True
 
     def create(self, props: RosterProps) -> RosterProps:
         """Record the desired nodes of a new cluster or pool."""
+        pending = roster_repairs.repair_first(props, props.names, props.control_planes)
         if props.run.cluster(props.cluster_name).uid:
             _make_room(props, (), props.names)
-        return replace(props, superseded=(), leaving=())
+        return replace(props, superseded=(), leaving=(), pending=pending)
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
-        """Remove the nodes that are no longer desired, then record the new list."""
+        """Repair the nodes that are down, remove those that are no longer desired, and record."""
         if refusal := quorum_refusal(olds.planned, news.planned, olds.with_server):
             # Check again: after a failed run, `check` gets that run's inputs as `olds`, not the
             # existing nodes.
@@ -202,13 +213,9 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         now, superseded = nodes_to_remove(olds, news)
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         left = left.union(node.name for node in began) - news.names
+        roster_repairs.keep(news, _readmitted(olds, news))
+        pending = roster_repairs.repair_first(news, news.names, olds.control_planes)
         try:
-            if names := _readmitted(olds, news):
-                # Include the control planes that this update removes afterwards, because they still
-                # count towards etcd's quorum.
-                there = {node.name for node in olds.with_server(now)}
-                voting = [one for one in olds.control_planes if one.name in there]
-                readmit(names, replace(news, control_planes=[*news.control_planes, *voting]))
             remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             if left:
                 _make_room(news, left, [node.name for node in _staying(olds, news)])
@@ -221,7 +228,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # nodes back.
             raise UnfinishedError(str(error), replace(olds, leaving=tuple(began))) from None
         leaving = tuple(node for node in began if node.name not in news.names)
-        return replace(news, superseded=tuple(superseded), leaving=leaving)
+        return replace(news, superseded=tuple(superseded), leaving=leaving, pending=pending)
 
 
 class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
@@ -311,7 +318,8 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
     for node in leaving_order(now):
         from_etcd = "removed from etcd, " if node.role == ROLE_CONTROL_PLANE else ""
         log_info(news.urn, f"{node.name} will be removed: drained, {from_etcd}{_STEPS}")
-    for name in _readmitted(olds, news):
+    begun = roster_repairs.unfinished(olds, news.names) if news.run.has_program else {}
+    for name in sorted({*_readmitted(olds, news), *(x for x in begun if begun[x] == Do.REMOVE)}):
         log_info(
             news.urn,
             f"{name} stays in the cluster. If an earlier run has already wiped it or removed it "
@@ -382,6 +390,16 @@ def _make_room(news: RosterProps, left: Collection[str], staying: Collection[str
             f"deleted the primary IP {address.name} to free quota. If this update fails and you "
             "add its node again, run `pulumi up --refresh`",
         )
+
+
+def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
+    if olds.wanted != news.wanted:
+        return True
+    cluster = replace(olds, skip_nodes=news.skip_nodes if is_known(news.skip_nodes) else ())
+    return news.run.has_program and (
+        bool(roster_repairs.unfinished(cluster, news.names))
+        or (bool(olds.pending) and roster_repairs.may_be_down(cluster, news.names))
+    )
 
 
 def _needs_room(olds: RosterProps, news: RosterProps) -> bool:
