@@ -15,16 +15,14 @@ class ServerTypes:
 
     def __init__(self) -> None:
         self.available = True
-        self.unavailable_after: datetime | None = None
         self.disk = 160
         self.architecture = "x86"
 
     def get_by_name(self, name: str) -> SimpleNamespace:
-        end = self.unavailable_after
         place = SimpleNamespace(
             location=SimpleNamespace(name="fsn1"),
             available=self.available,
-            deprecation=end and SimpleNamespace(unavailable_after=end),
+            deprecation=None,
         )
         return SimpleNamespace(
             name=name,
@@ -73,8 +71,8 @@ class FakeServer:
         return self.offers
 
     def get_all(self, label_selector: str | None = None) -> list["FakeServer"]:
-        """Return no servers: this one has no labels, so it belongs to no cluster."""
-        return []
+        """The server has none of a cluster's labels, so only its ID finds it."""
+        return [] if label_selector else [self]
 
     def get_by_id(self, server_id: int) -> "FakeServer":
         assert int(server_id) in (10, 11, 12)

@@ -16,7 +16,7 @@ from oxide_components.nodes.preview import restarts as foresight
 from oxide_components.nodes.resources import node, node_update
 from oxide_components.nodes.resources.node_config import NodeConfigLifeCycle
 from oxide_components.talos import cluster_access
-from tests.by_text import ByText
+from tests.by_text import ByText, new_run, this_run
 
 from .fake_cluster import FakeCluster, address_of
 from .fake_hetzner import FakeServer
@@ -48,6 +48,9 @@ class Owner(ByText):
         return super().update(id_, olds, self._declared(news))
 
     def _declared(self, news):
+        # A run gives each node one turn, so whatever follows a turn belongs to the next run.
+        if this_run().cluster(news["cluster_name"]).attempts(news["node_name"]).tried:
+            new_run()
         assert not ByText(NodeConfigLifeCycle()).check({}, news).failures
         return _without_config(news)
 
