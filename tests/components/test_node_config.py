@@ -51,9 +51,13 @@ def test_a_new_installer_costs_no_node_a_gate(living: Living) -> None:
         f"apply {name} no-reboot" for name in ("demo-cp-1", "demo-worker-1")
     ]
     words = {call.rpartition(" ")[0] for call in living.cluster.calls}
-    assert words == {"get machineconfig v1alpha1 -o yaml", "version", "apply-config", "etcd status"}
+    assert words == {
+        *("read /proc/sys/kernel/random/boot_id", "get machineconfig v1alpha1 -o yaml", "version"),
+        *("apply-config", "etcd status"),
+    }
     assert "etcd status demo-cp-2" not in living.cluster.calls
-    assert living.cluster.lists == 0
+    # One look before each node's change, and one after it.
+    assert living.cluster.lists == 4
 
 
 @pytest.mark.parametrize(

@@ -3,6 +3,7 @@ Changing a running node's server type: drain, shut down, resize with the same di
 """
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import requests
@@ -13,7 +14,7 @@ from oxide_components.hetzner import api as hetzner_api
 from oxide_components.nodes.actions import server_type
 
 from .fake_hetzner import FakeServer, failed, refused
-from .living import Living, Owner
+from .living import LABELS, Living, Owner, config
 
 NAME = "demo-worker-1"
 
@@ -89,8 +90,9 @@ def test_where_a_type_is_sold_out_the_node_goes_on_with_its_old_one(
     taken_back = living.props(NAME)
     assert living.preview(Owner(), outs, taken_back)
     living.cluster.done.clear()
-    Owner().update(NAME, outs, taken_back)
-    assert living.cluster.done == [f"apply {NAME} no-reboot"]
+    assert Owner().update(NAME, outs, taken_back).outs["pending"] is False
+    assert living.cluster.done == []
+    assert server.labels == {}
 
 
 def test_a_server_that_is_off_starts_although_its_new_type_is_sold_out(
@@ -184,19 +186,29 @@ def test_a_server_of_the_right_type_is_left_alone(living: Living, server: FakeSe
     assert living.cluster.done == []
 
 
+@pytest.mark.parametrize("is_reverted", [False, True])
 def test_a_server_that_a_cut_run_has_left_off_is_started(
-    living: Living, server: FakeServer
+    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch, is_reverted: bool
 ) -> None:
-    server.server_type.name = "cpx31"
-    living.cluster.set_unschedulable(NAME, True)
-    server.power_off()
-    living.cluster.done.clear()
-    olds = living.props(NAME)
-    Owner().update(NAME, olds, {**olds, "server_type": "cpx31"})
+    """The killed run has also staged a config, with which the server boots."""
 
-    # The run may have staged a config, too.
-    applied = f"apply {NAME} no-reboot"
-    assert living.cluster.done == [f"power on {NAME}", applied, f"uncordon {NAME}"]
+    class Killed(BaseException):
+        pass
+
+    olds = living.props(NAME)
+    reverted = {**olds, "server_type": "cpx31"}
+    news = {**reverted, **config(NAME, **LABELS)}
+    with monkeypatch.context() as patch:
+        patch.setattr(server, "power_on", Mock(side_effect=Killed))
+        with pytest.raises(Killed):
+            Owner().update(NAME, olds, news)
+    living.cluster.done.clear()
+    wanted = reverted if is_reverted else news
+    Owner().update(NAME, olds, wanted)
+
+    applied = [f"apply {NAME} no-reboot"] if is_reverted else []
+    assert living.cluster.done == [f"power on {NAME}", *applied, f"uncordon {NAME}"]
+    assert living.cluster.configs[NAME] == wanted["machine_configuration"]
 
 
 def test_a_server_that_is_off_changes_its_type_without_a_drain(

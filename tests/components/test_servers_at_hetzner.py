@@ -21,7 +21,7 @@ from oxide_components.hetzner import api, attachment, ownership
 from oxide_components.hetzner.project import Project, public_address
 from oxide_components.hetzner.server import _tell_group
 from oxide_components.hetzner_client.account import Account
-from oxide_components.nodes.actions import server_type
+from oxide_components.nodes import server_type_checks
 from oxide_components.nodes.inputs import NodeInputs
 from tests.by_text import ByText, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
@@ -243,7 +243,7 @@ def test_the_way_to_a_smaller_disk_is_one_that_the_node_has(
     )
 
     with pytest.raises(OxideError, match=fix):
-        server_type.preview(cloud, node, "cx23")
+        server_type_checks.preview(cloud, node, "cx23")
 
 
 @pytest.mark.parametrize(
@@ -267,8 +267,8 @@ def test_a_type_that_the_server_can_never_have_is_refused_in_the_preview(
     )
 
     with pytest.raises(OxideError, match=f"demo-worker-1: .*{reason}"):
-        server_type.preview(cloud, node, wanted)
-    server_type.preview(cloud, node, "cx43")
+        server_type_checks.preview(cloud, node, wanted)
+    server_type_checks.preview(cloud, node, "cx43")
 
 
 def test_a_server_that_has_lost_a_label_is_known_by_the_clusters_uid(cloud: Client) -> None:

@@ -7,7 +7,7 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.facts.versions import Minor
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import changing_node
+from oxide_components.nodes import loop
 from oxide_components.nodes.actions import talos_upgrade
 from oxide_components.nodes.waiting import is_api_down
 from oxide_components.talos.talosctl import TalosError
@@ -125,9 +125,16 @@ def test_an_upgrade_that_is_taken_back_after_its_installation_never_starts(
 ) -> None:
     """Ctrl-C stopped the run, but Talos finished the installation."""
     name = "demo-worker-1"
-    living.cluster.installed[name] = "v1.13.8"
-    olds = living.props(name, pending=True, boots_other=True)
-    Owner().update(name, olds, {**olds, "held": held})
+
+    def interrupted() -> None:
+        living.cluster.during.clear()
+        living.cluster.installed[name] = "v1.13.8"
+        raise OxideError("talosctl upgrade on 10.0.1.1: interrupted")
+
+    living.cluster.during["upgrade"] = interrupted
+    outs, _ = _failed(living, name, **NEW)
+    assert living.cluster.installed[name] == "v1.13.8"
+    _upgrade(living, name, outs, held=held)
 
     assert living.cluster.installed[name] == "v1.13.9"
 
@@ -235,7 +242,7 @@ def test_a_node_that_cannot_take_its_new_talos_back_is_in_service(living: Living
     _, reason = _failed(living, "demo-cp-2", **NEW)
 
     assert "demo-cp-3" in reason
-    assert "demo-cp-2 may boot Talos v1.13.8 on its next reboot" in reason
+    assert "demo-cp-2 may boot a Talos version other than v1.13.9 on its next reboot" in reason
     assert living.cluster.cordoned() == []
 
 
@@ -367,12 +374,11 @@ def _dead(living: Living) -> dict[str, Any]:
     return {"control_planes": [alone], "etcd_snapshot_directory": "/dev/null/none"}
 
 
-@pytest.mark.parametrize("boots_other", [None, False])
 def test_an_only_control_plane_whose_etcd_is_left_behind_comes_back_with_the_newer_talos(
-    newer: Living, boots_other: bool | None
+    newer: Living,
 ) -> None:
     alone = _dead(newer)
-    olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True, boots_other=boots_other)
+    olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True)
     outs = _upgrade(newer, "demo-cp-1", olds, **alone, **NEWER)
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.14.8", False)
@@ -387,10 +393,20 @@ def test_a_repair_whose_installation_is_cut_off_leaves_the_next_boot_in_doubt(
 
     alone = _dead(newer)
     newer.cluster.during["upgrade"] = interrupted
-    olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True, boots_other=False)
-    outs, _ = _failed(newer, "demo-cp-1", olds, **alone, **NEWER)
+    olds = newer.props("demo-cp-1", **alone, **NEWER, pending=True)
+    outs, reason = _failed(newer, "demo-cp-1", olds, **alone, **NEWER)
 
-    assert outs["boots_other"] is True
+    assert outs["pending"] is True
+    assert "Talos may finish the installation of v1.14.8 anyway" in reason
+
+    newer.cluster.during.pop("upgrade")
+    _upgrade(newer, "demo-cp-1", outs, **alone, **NEWER)
+
+    # The running Talos is installed first, so that the boot loader can fall back to it.
+    assert [entry for entry in _done(newer) if entry.startswith("upgrade")] == [
+        "upgrade demo-cp-1 v1.13.9",
+        "upgrade demo-cp-1 v1.14.8",
+    ]
 
 
 def test_an_etcd_that_is_left_behind_is_named_with_the_talos_that_brings_it_back(
@@ -556,8 +572,8 @@ def test_who_waits_for_another_lets_that_one_pass(living: Living) -> None:
     passed: list[bool] = []
 
     def another_turn() -> None:
-        passed.append(changing_node._one_at_a_time.acquire(blocking=False))
-        changing_node._one_at_a_time.release()
+        passed.append(loop._one_cordon_at_a_time.acquire(blocking=False))
+        loop._one_cordon_at_a_time.release()
         cluster.set_unschedulable("demo-worker-2", False)
 
     # As long as its drain, its installation and its restart may take.
@@ -598,7 +614,7 @@ def test_the_step_of_an_unfinished_node_is_checked_from_the_talos_that_it_has_bo
 ) -> None:
     name = "demo-worker-1"
     living.cluster.versions[name] = "v1.14.8"
-    olds = living.props(name, pending=True, boots_other=False)
+    olds = living.props(name, pending=True)
 
     _, reason = _failed(living, name, olds, talos_version="v1.12.9")
 

@@ -16,7 +16,7 @@ import pytest
 from oxide_components.commands import config
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.survey_nodes import NodeReport
-from oxide_components.nodes.observation import Observed, Power
+from oxide_components.nodes.view import NodeView, Power
 from oxide_components.talos.dry_run import SOCKET, DesiredConfig
 
 _PULUMI = f"""#!{sys.executable} -S
@@ -163,7 +163,7 @@ def test_a_diff_never_calls_an_unknown_node_unchanged(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def report(one: DesiredConfig, **seen: Any) -> NodeReport:
-        observed = Observed(name=one.node, is_control_plane=False, **seen)
+        observed = NodeView(name=one.node, is_control_plane=False, **seen)
         return NodeReport(observed=observed, recorded=Mock(has_server=True))
 
     same, silent, off, rotated = (_node("worker", number) for number in range(1, 5))
