@@ -45,10 +45,7 @@ class RecordedNode:
     """Whether the desired schematic is not the one that its last update has recorded."""
     kubernetes_version: str
     held: Mapping[str, str]
-    """
-    The kinds of drift that are deliberately not corrected on this node, each mapped to the setting
-    that is responsible. An example is `{"Talos": "rollout.pause"}`.
-    """
+    """The setting that keeps each kind of drift, such as `{"Talos": "rollout.pause"}`."""
 
     @property
     def is_control_plane(self) -> bool:
@@ -56,12 +53,7 @@ class RecordedNode:
 
 
 class RecordedCluster:
-    """
-    One cluster, as read from the stack's Pulumi state.
-
-    The data comes from the resources as well as from the stack outputs, because a failed run
-    updates some resources but leaves the stack outputs unchanged.
-    """
+    """One cluster, also read from the resources, because a failed run keeps the old outputs."""
 
     def __init__(self, outputs: Mapping[str, Any], state: "_State") -> None:
         self.outputs, self.stack = current_outputs(state.deployment, outputs), state.stack
@@ -69,10 +61,7 @@ class RecordedCluster:
         self.join: Mapping[str, Any] = outputs.get("join") or {}
         self.name: str = self.join.get("name") or next(iter(state.names), "")
         self.keyring = keyring_of(state.deployment, outputs)
-        """
-        The cluster's new CAs from its latest CA rotation. During a rotation, it also holds the old
-        CAs. None if the CAs were never rotated.
-        """
+        """The CAs of the latest rotation, with the old CAs until it ends. None if never rotated."""
         self._resources = list(_of_cluster(state, self.name))
         self.identity: Mapping[str, Any] = next(
             iter(self._properties("ClusterIdentity", "outputs")), {}
@@ -84,20 +73,12 @@ class RecordedCluster:
             for one in self._resources
             if one["type"] == SERVER and (given := unwrapped(one["inputs"]))
         }
-        """
-        The ID of each server in the state, by node name. Includes the servers of nodes that were
-        removed from the settings.
-        """
+        """The ID of each server in the state, by node name. Includes removed nodes."""
         self.nodes = list(self._nodes())
 
     @property
     def control_planes(self) -> list[Endpoint]:
-        """
-        The names and IP addresses of the control planes.
-
-        A stack that has only a `WorkerPool` declares no control planes. They are then taken from
-        the pool's `join` argument, which describes the cluster that the pool joins.
-        """
+        """A stack that has only a `WorkerPool` gets its control planes from the pool's `join`."""
         joined = (way for one in self.inputs("Roster") for way in one.get("control_planes") or ())
         return [
             Endpoint(
@@ -111,20 +92,14 @@ class RecordedCluster:
 
     @property
     def wait_conditions(self) -> list[WaitCondition]:
-        """
-        The conditions of the `rollout.waitFor` setting. They are read from the `Roster` resource,
-        which has the newest value because a run updates it before any node.
-        """
+        """`rollout.waitFor`, from the `Roster`, which a run updates before any node."""
         rosters = self.inputs("Roster")[:1]
         return [
             load(WaitCondition, one) for roster in rosters for one in roster.get("wait_for") or ()
         ]
 
     def inputs(self, kind: str) -> list[dict[str, Any]]:
-        """
-        Return the inputs of each of this cluster's resources that has the type token `kind`. For
-        Oxide's own types, `kind` can omit the prefix `oxide:index:`.
-        """
+        """Return the inputs of the cluster's resources of a type. `oxide:index:` is optional."""
         return self._properties(kind, "inputs")
 
     @property
@@ -142,9 +117,7 @@ class RecordedCluster:
                 yield _name(one), " ".join(str(errors[0]).split())
 
     def interrupted(self) -> list[str]:
-        """Return the names of resources with pending operations, from a running or killed
-        update.
-        """
+        """Return the resources with pending operations, from a running or killed update."""
         begun = self.deployment["deployment"].get("pending_operations") or ()
         return [_name(one["resource"]) for one in begun]
 
@@ -226,13 +199,7 @@ class _State:
         return dict(unwrapped(next(roots, {}).get("outputs") or {}))
 
     def unexported(self, name: str, *, partial: bool = False) -> RecordedCluster | None:
-        """
-        Build the `RecordedCluster` with this name from the resources in the state alone, without
-        using the stack outputs.
-
-        Return None if the resources do not contain both a kubeconfig and a talosconfig. With
-        `partial`, a missing config is an empty string instead.
-        """
+        """Read a cluster without the outputs. None if a credential is missing, unless `partial`."""
         own = [one for one in self._ways_in if one["cluster_name"] == name]
         found = {key: one[key] for one in own for key in CREDENTIALS if one.get(key)}
         if partial:
@@ -242,10 +209,7 @@ class _State:
 
 
 def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedCluster:
-    """
-    Return the cluster selected with `--cluster`, or the stack's only cluster. `partial` also
-    accepts a cluster whose first run failed before it had credentials.
-    """
+    """Return the selected or only cluster. With `partial`, it need not have credentials yet."""
     state = _State(pulumi)
     try:
         return RecordedCluster(outputs_of(state.outputs(), pulumi.cluster, _NEEDED), state)
@@ -258,9 +222,7 @@ def recorded_cluster(pulumi: PulumiCli, *, partial: bool = False) -> RecordedClu
 
 
 def recorded_clusters(pulumi: PulumiCli) -> list[RecordedCluster]:
-    """
-    Return all clusters in which the stack has nodes, including clusters that have no stack outputs.
-    """
+    """Return all clusters in which the stack has nodes, with or without stack outputs."""
     state = _State(pulumi)
     return list(filter(None, map(state.unexported, state.names)))
 

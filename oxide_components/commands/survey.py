@@ -43,10 +43,7 @@ _AFTER_ANSWER: Final = 10.0
 
 
 class Topic(StrEnum):
-    """
-    The aspects of a running cluster that `Survey` checks. The values are the names that users see
-    in the lists of completed and failed checks.
-    """
+    """A subject of the checks. Users see the values in the lists of completed and failed checks."""
 
     SERVERS = "servers"
     PRICES = "prices and stock"
@@ -67,11 +64,9 @@ def brief_timeout(nodes: int) -> float:
 
 class Survey:
     """
-    A read-only snapshot of a cluster, collected from Hetzner, Kubernetes, Talos and etcd.
+    A read-only snapshot of a cluster, which the constructor collects from all sources in parallel.
 
-    The constructor queries all these sources in parallel. If a source does not respond within
-    `timeout` seconds, the attributes that depend on it stay None, and `unknown` maps each affected
-    `Topic` to the reason.
+    If a source does not respond in time, its attributes stay None, and `unknown` has the reason.
     """
 
     def __init__(self, cluster: RecordedCluster, timeout: float) -> None:
@@ -83,10 +78,7 @@ class Survey:
         """The disk size of each server type, in GB."""
         self.hetzner_error: Exception | None = None
         self.api_errors: dict[str, str | None] = {}
-        """
-        Maps the URL of each Kubernetes API endpoint to the reason why it is not ready, or to None
-        if it is ready.
-        """
+        """The reason that each Kubernetes API endpoint is not ready, or None, by URL."""
         self.components: list[Component] | None = None
         self.incomplete_releases: dict[str, str] | None = None
         self.uncertified: list[str] | None = None
@@ -98,10 +90,7 @@ class Survey:
         self.topics = [one for one in Topic if one != Topic.CONDITIONS or self._conditions]
         self.may_have_etcd_data = True
         self.refused_address: str | None = None
-        """
-        This machine's public IP address, if the cluster is unreachable and `adminCidrs` does not
-        include that address. Otherwise None.
-        """
+        """This machine's IP address, if the cluster is unreachable and `adminCidrs` lacks it."""
         self.nodes: list[NodeReport] = []
         self._probes: list[Future[str]] = []
         self._calls: list[Future[Any]] = []
@@ -112,12 +101,7 @@ class Survey:
 
     @property
     def is_reachable(self) -> bool:
-        """
-        Whether this machine can reach a control plane or node directly.
-
-        A response from the API load balancer does not count. The load balancer may be open to all
-        IP addresses, so it does not show that the nodes' firewall allows this machine.
-        """
+        """Whether a node responds. The load balancer does not count: it may be open to everyone."""
         own = {one.public_address for one in self.cluster.control_planes}
         serving = (server for server, error in list(self.api_errors.items()) if not error)
         return any(urlsplit(server).hostname in own for server in serving) or any(
@@ -126,10 +110,7 @@ class Survey:
 
     @property
     def admin_cidrs(self) -> list[str]:
-        """
-        The CIDRs that may reach the APIs. The firewalls in the state take precedence, because a
-        failed run does not update the stack outputs.
-        """
+        """Prefer the firewalls in the state, because a failed run does not update the outputs."""
         firewalls = self.cluster.inputs(hetzner_api.FIREWALL)
         cidrs = (
             cidr
@@ -213,13 +194,7 @@ class Survey:
         return servers
 
     def _ask_kubernetes(self) -> tuple[KubernetesApi, list[KubeNode]] | None:
-        """
-        Return a client for the first API server that is ready, and the Node objects. Return None if
-        they cannot be listed.
-
-        Also start the queries for workloads, PDBs, backups and `rollout.waitFor` conditions in the
-        background.
-        """
+        """Return a ready API server's client and the Node objects, and start the other queries."""
         kubeconfig = self.cluster.outputs["kubeconfig"]
 
         def probe(server: str) -> str:
@@ -266,10 +241,7 @@ class Survey:
     def _list_nodes(
         self, servers: Servers | None, kubernetes: tuple[KubernetesApi, list[KubeNode]] | None
     ) -> None:
-        """
-        Create or update a `NodeReport` for each node that is in the state, has a server at Hetzner,
-        or has a Node object in Kubernetes.
-        """
+        """Create or update a report for each node that the state, Hetzner or Kubernetes has."""
         recorded = {one.name: one for one in self.cluster.nodes}
         at_hetzner = servers.by_node if servers and not servers.is_elsewhere else None
         objects = {one.name: one for one in kubernetes[1]} if kubernetes else None

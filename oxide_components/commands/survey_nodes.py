@@ -28,30 +28,18 @@ _PROCESSES: Final = 16
 
 @dataclass(kw_only=True)
 class NodeReport:
-    """
-    Everything that the state, Hetzner, Kubernetes and Talos report about one node. It can also
-    describe a server that has not joined the cluster.
-    """
+    """One node or server, as the state, Hetzner, Kubernetes and Talos report it."""
 
     observed: NodeView
     recorded: RecordedNode | None = None
-    """
-    The node as the Pulumi state describes it. None if the stack does not declare the node, because
-    it is autoscaled, was removed from the settings, or belongs to another stack.
-    """
+    """None if the node is autoscaled, was removed, or belongs to another stack."""
     server: Any | None = None
     unhealthy: str | None = None
-    """
-    The reason why the node fails the health check that rolling updates use. None if it passes or
-    was not checked.
-    """
+    """The reason that the node fails the health check. None if it passes or was not checked."""
     is_healthy: bool | None = None
     member: etcd.MemberStatus | None = None
     given_up: dict[str, str] = field(default_factory=dict)
-    """
-    The Talos services on the node that have failed and that Talos no longer restarts. Maps each
-    service name to the service's last event message.
-    """
+    """The last event of each failed service that Talos no longer restarts, by service name."""
 
     @property
     def name(self) -> str:
@@ -74,10 +62,7 @@ class NodeReport:
 
     @cached_property
     def steps(self) -> list[Do] | None:
-        """
-        The actions, such as a Talos upgrade, that `pulumi up --refresh` would perform on this node.
-        None if unknown.
-        """
+        """The actions that `pulumi up --refresh` would take on this node. None if unknown."""
         wanted = self.recorded and self.recorded.wanted
         if not wanted or self.observed.config is None:
             return None
@@ -86,10 +71,7 @@ class NodeReport:
 
     @cached_property
     def drift(self) -> dict[str, str]:
-        """
-        The known differences between the node and its desired state. Maps the kind of difference,
-        such as "Talos" or "config", to a description for the user.
-        """
+        """A description of each known drift, by its kind, such as "Talos" or "config"."""
         seen, wanted, found = self.observed, self.recorded and self.recorded.wanted, {}
         if not (self.recorded and wanted):
             return {}
@@ -114,35 +96,18 @@ class NodeReport:
 
 @dataclass(frozen=True, kw_only=True)
 class NodeSurvey:
-    """
-    Queries Talos and etcd on the nodes, and adds the results to their `NodeReport` objects. It uses
-    three talosctl clients with different deadlines.
-    """
+    """Adds the answers of Talos and etcd to the reports. The clients have different deadlines."""
 
     quick: Talosctl
-    """
-    The client with the shortest deadline. It makes the first call to each node, which may be down
-    or blocked by a firewall.
-    """
+    """For the first call to a node, which may be down or behind a firewall."""
     retry: Talosctl
-    """
-    The client with a longer deadline that queries Ready nodes one by one, after a single call to a
-    group of them has failed.
-    """
+    """For each Ready node alone, after the call to its group has failed."""
     patient: Talosctl
-    """
-    The client for further calls to a node that has already responded. Its deadline leaves extra
-    time for these calls.
-    """
+    """For further calls to a node that has responded."""
     control_planes: Sequence[Endpoint]
 
     def ask_talos(self, reports: Sequence[NodeReport], *, is_reachable: bool) -> None:
-        """
-        Query the Talos API of the running nodes, and update their `reports` in place.
-
-        Pass `is_reachable=True` if the firewall is known to allow this machine. One talosctl call
-        then queries several Ready nodes at once.
-        """
+        """Update the reports in place. If `is_reachable`, one call queries several Ready nodes."""
         asked = [one for one in reports if one.address and not one.is_stopped]
         ready = [one for one in asked if one.is_ready and one.recorded and is_reachable]
         groups = [ready[start : start + _GROUP] for start in range(0, len(ready), _GROUP)]
@@ -200,12 +165,7 @@ class NodeSurvey:
 
 
 def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collection[str]) -> None:
-    """
-    Check each node's health as a rolling update does, and store the result in the node's report.
-
-    `skipped` names the control planes whose API server is failing. Their health check is skipped,
-    unless Kubernetes also reports the node as NotReady.
-    """
+    """Add the result of the health check to each report. `skipped` have a failing API server."""
 
     def check(report: NodeReport) -> None:
         seen = report.observed

@@ -23,12 +23,7 @@ from .inputs import NodeInputs
 
 
 def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: str) -> None:
-    """
-    Raise if `config` has parts that Talos `talos_version` cannot read.
-
-    Call this for a node that stays on `talos_version` because its Talos upgrade is paused. `held`
-    is the name of the setting that pauses the upgrade, for the error message.
-    """
+    """Raise if Talos cannot read the config. `held` is the setting that pauses its upgrade."""
     if parts := unreadable_parts(config, talos_version):
         raise OxideError(
             f"{node.node_name} stays on Talos {talos_version} because of {held}, and that version "
@@ -38,12 +33,7 @@ def refuse_unreadable(node: NodeInputs, config: str, talos_version: str, held: s
 
 
 def refuse(node: NodeInputs, live: str, wanted: str) -> None:
-    """
-    Raise if it is unsafe to replace the node's current machine config (`live`) with `wanted`.
-
-    It is unsafe if `wanted` has outdated or different CAs or tokens, for example from before a
-    rotation. It is also unsafe if `wanted` would make the data on the node's disk unusable.
-    """
+    """Raise if `wanted` has outdated or different secrets, or would make the disk unusable."""
     if reason := outdated_reason(live, wanted):
         raise OxideError(f"{node.node_name} {reason}")
     _refuse_other_secrets(node, live, wanted)
@@ -51,10 +41,7 @@ def refuse(node: NodeInputs, live: str, wanted: str) -> None:
 
 
 def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
-    """
-    Raise if the new config changes disk settings that cannot change on an existing server, or
-    replaces all encryption keys of a volume.
-    """
+    """Raise if the config changes the disk layout, or replaces all encryption keys of a volume."""
     fix = "put the patch in the configPatches of a new pool, or increase the pool's generation"
     if node.is_control_plane:
         fix = "revert the patch: a control plane's disk layout is set when its server is created"
@@ -70,12 +57,7 @@ def refuse_fixed_changes(node: NodeInputs, before: str, after: str) -> None:
 
 
 def foresee_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None:
-    """
-    In a preview, raise if the cluster secrets (CAs, keys and tokens) in the node's running machine
-    config differ from those in `config`.
-
-    Only control planes are checked, because their machine configs contain all the secrets.
-    """
+    """In a preview, raise if a control plane runs with different secrets than `config` has."""
     run = node.run.cluster(node.cluster_name)
     has_access = node.talosconfig and is_known(node.talosconfig) and recorded.control_planes
     me = [one for one in recorded.control_planes if one.name == recorded.node_name]
@@ -103,12 +85,7 @@ def _refuse_other_secrets(node: NodeInputs, live: str, wanted: str) -> None:
 def ineffective_settings(
     name: str, config: str, accepted: str, *, is_worker: bool
 ) -> Iterator[str]:
-    """
-    Yield an error message for each field in `config` that the node would ignore or fail on.
-
-    `accepted` is a machine config that is already in use. A field that is also a problem in
-    `accepted` is not reported.
-    """
+    """Yield an error for each field not in `accepted` that the node would ignore or fail on."""
     if wrong := _ineffective(config, is_worker=is_worker):
         had = _ineffective(accepted, is_worker=is_worker)
         for path, (reason, fix) in wrong.items():
@@ -117,23 +94,14 @@ def ineffective_settings(
 
 
 def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
-    """
-    Yield a message for each config field that a new node would ignore or fail on.
-
-    Fields that an existing node of the same pool already uses are not reported.
-    """
+    """Like `ineffective_settings`, but accept the fields that a node of the same pool uses."""
     is_worker = not node.is_control_plane
     if _ineffective(config, is_worker=is_worker) and (known := _config_of_pool(node)) is not None:
         yield from ineffective_settings(node.node_name, config, known, is_worker=is_worker)
 
 
 def _ineffective(config: str, *, is_worker: bool) -> dict[str, tuple[str, str]]:
-    """
-    Find the fields of a machine config that the node would ignore or fail on.
-
-    Return a mapping from each field's path to the reason and the suggested fix. These texts quote
-    no values from the config, because values can be secrets.
-    """
+    """Return the reason and the fix by field. They quote no values, which can be secrets."""
     documents = documents_by_name(config).values()
     problems = [problem for one in documents for problem in ineffective(one, worker=is_worker)]
     problems += finished_config_problems(config, is_worker=is_worker)
@@ -141,10 +109,7 @@ def _ineffective(config: str, *, is_worker: bool) -> dict[str, tuple[str, str]]:
 
 
 def _config_of_pool(node: NodeInputs) -> str | None:
-    """Return the config of an existing node in the same pool.
-
-    Return an empty string if the pool has no nodes, and None if the cluster cannot be queried.
-    """
+    """Return the config of a node in the same pool: "" if it has no nodes, None if unknown."""
     names = re.compile(rf"{re.escape(node.cluster_name)}-{re.escape(node.pool)}(-g\d+)?-\d+")
     try:
         for one in KubernetesApi(node.kubeconfig, LOOK_UP_TIMEOUT).list_nodes():

@@ -6,13 +6,9 @@ from oxide_components.talos.config_diff import reboot_keys
 from oxide_components.talos.volume_changes import waits_for_boot
 
 _OF_THE_INSTALLER = "machine.install"
-"""
-The machine config section that only the Talos installer reads. Changing it affects no running
-service.
-"""
 
 _OF_THE_NODE_OBJECT = ("machine.nodeLabels", "machine.nodeAnnotations", "machine.nodeTaints")
-"""Machine config keys whose only effect is that Talos copies their values to the Node object."""
+"""Talos only copies these values to the Node object."""
 
 _OF_THE_KUBELET = (
     "machine.kubelet",

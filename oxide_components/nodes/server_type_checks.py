@@ -26,13 +26,7 @@ _SKIP_CHECKS_FOR = 300.0
 
 
 def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | None:
-    """
-    Return an error message if a change to the server type `wanted` would change the server's CPU
-    architecture, otherwise None.
-
-    `made_as` is the type with which the server was created. Each architecture is derived from the
-    type's name. The result is None if the server does not exist yet.
-    """
+    """Return an error if `wanted` has a different CPU architecture than the server's first type."""
     if not (made_as and is_known(made_as) and is_known(wanted)):
         return None
     before, after = server_type_architecture(made_as), server_type_architecture(wanted)
@@ -56,22 +50,12 @@ def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | N
 
 
 def _generation(node: NodeInputs) -> str:
-    """
-    Return the name of the generation setting of the node's pool, for use in messages.
-
-    Increasing that number replaces all workers of the pool with new servers.
-    """
     is_default = node.pool == naming.DEFAULT_WORKER_POOL
     return "rollout.workersGeneration" if is_default else "the pool's generation"
 
 
 def preview(client: Client, node: NodeInputs, wanted: str) -> None:
-    """
-    In a preview, check at Hetzner whether the node's server can change to the type `wanted`.
-
-    Raise if the change is impossible, for example because the type's disk is too small. Warn if the
-    type is only sold out.
-    """
+    """Raise if the server cannot change to the type, and warn if the type is only sold out."""
     cluster = node.run.cluster(node.cluster_name)
     if time.monotonic() < cluster.skip_type_checks_until:
         return
@@ -89,10 +73,7 @@ def preview(client: Client, node: NodeInputs, wanted: str) -> None:
 
 
 def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
-    """
-    Warn if the change of the server type may switch the firmware between BIOS and UEFI, which can
-    leave the server unable to boot.
-    """
+    """Warn if the new type may switch between BIOS and UEFI, so that the server cannot boot."""
     generation = None if node.is_control_plane else _generation(node)
     if risk := firmware_warning(old, new, generation):
         log_warning(node.urn, f"{node.node_name}: {risk}")
@@ -101,12 +82,7 @@ def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
 def obstacles(
     client: Client, server: BoundServer, wanted: str, node: NodeInputs
 ) -> tuple[str, str]:
-    """
-    Check whether the server can change to the type `wanted`, and return two messages.
-
-    The first is an error that says why the change is impossible. The second is a warning that the
-    type is currently sold out. Each is an empty string if it does not apply.
-    """
+    """Return an error if the change is impossible, and a warning if the type is sold out."""
     kind = client.server_types.get_by_name(wanted)
     if kind is None:
         return f"Hetzner has no server type {wanted}; choose a different type", ""

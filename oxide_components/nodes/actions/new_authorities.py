@@ -20,15 +20,7 @@ SETTLE = 1.5
 
 
 def follow_up(node: ManagedNode) -> None:
-    """
-    If a CA rotation has changed the node's machine config, run the steps that must follow.
-
-    A new worker, or one whose update is being resumed, requests a new Talos certificate. Once the
-    last control plane issues certificates with the new CAs, the kube-system workloads are
-    restarted.
-
-    The steps are safe to repeat after an interruption.
-    """
+    """Run the steps that follow a config change of a CA rotation. They are safe to repeat."""
     view, config = node.view, node.wanted.config
     if (stage := stage_of(config)) == Stage():
         return
@@ -46,14 +38,10 @@ def _is_last_control_plane(node: ManagedNode) -> bool:
 
 def _request_certificate(node: ManagedNode) -> None:
     """
-    Make a worker request a new Talos certificate and list of trusted CAs from the control planes.
+    Make a worker request a new Talos certificate and list of trusted CAs.
 
-    During a CA rotation, a new or repaired worker is updated before the control planes. It
-    therefore gets a certificate and CA list from the rotation's previous step, and caches them for
-    12 hours. Without a new request, the control planes could not connect to it after the next step.
-
-    Talos sends a new request only after a config change, so this function adds a dummy certificate
-    SAN and removes it again.
+    A new or repaired worker is updated before the control planes, and caches their answer from the
+    previous step for 12 hours. Talos asks again only after a config change, hence the dummy SAN.
     """
     node.say("renews its Talos certificate")
     live, extra = node.machine.config(), "renewal.invalid"
@@ -67,13 +55,7 @@ def _request_certificate(node: ManagedNode) -> None:
 
 
 def _restart_system_pods(node: ManagedNode, config: str) -> None:
-    """
-    Wait until the API server of this node, the last control plane to be updated, uses the new CA.
-    Then restart the workloads in kube-system.
-
-    The restart cannot be left until the end of the run: the workers are updated next, and they need
-    a working Cilium and CSR approver.
-    """
+    """Restart kube-system now, because the workers' updates need Cilium and the CSR approver."""
     api, timeout = node.api, node.props.node_timeout
     authority = value_at(documents_by_name(config)[""], "cluster.ca.crt")
     pem = base64.b64decode(str(authority)).decode()

@@ -70,12 +70,7 @@ def _config_text(node: NodeInputs, recorded: NodeView, wanted: WantedNode, keys:
 
 
 def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
-    """
-    Warn if the `wanted` config changes the encryption of the system disk, and return whether it
-    does.
-
-    The user is warned because such a change takes effect only when the disk is erased.
-    """
+    """Warn if the encryption of the system disk changes, and return whether it does."""
     if encrypted_volumes(applied) == encrypted_volumes(wanted):
         return False
     log_warning(
@@ -88,11 +83,7 @@ def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
 
 
 def warn_of_type_change(node: NodeInputs, config: str) -> None:
-    """
-    Warn before a server type change if the disk's encryption key depends on the server's UUID.
-
-    Hetzner may assign a new UUID with the new type, and the node could then not unlock its disk.
-    """
+    """Warn if the disk's key depends on the server's UUID, which may change with the type."""
     if "nodeID" in config and encrypted_volumes(config):
         log_warning(
             node.urn,

@@ -19,11 +19,7 @@ from .announcement import MAY_RESTART
 
 
 def foresee_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
-    """
-    In a preview, name the nodes that the update may restart although their settings are unchanged.
-
-    Each node is reported once in a run.
-    """
+    """Name, once in a run, the nodes that may restart although their settings are unchanged."""
     run = cluster.run.cluster(cluster.cluster_name)
     if not (names := sorted({*names} - run.foreseen.keys() - {*cluster.skip_nodes})):
         return
@@ -65,12 +61,9 @@ def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode],
 
 def foresee_restart(node: NodeInputs) -> None:
     """
-    In a preview, report pods that cannot be moved off a node that will restart, because all other
-    nodes that could run them are unavailable.
+    Warn of pods that fit only on nodes that are unavailable now.
 
-    Usually this logs a warning, because the update may repair or uncordon the unavailable nodes
-    first. It raises an error if these nodes are in `rollout.skipNodes` or were cordoned by a user,
-    because Oxide does not return such nodes to service.
+    Raise if a user has skipped or cordoned these nodes, because no update returns them to service.
     """
     run = node.run.cluster(node.cluster_name)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or run.is_api_silent:
@@ -101,9 +94,6 @@ def foresee_restart(node: NodeInputs) -> None:
 
 
 def _was_uncordoned(node: KubeNode) -> bool:
-    """
-    Return whether the node was uncordoned so recently that Kubernetes has not yet removed its
-    `node.kubernetes.io/unschedulable` taint.
-    """
+    """Kubernetes removes the taint of a cordon a moment after the cordon itself."""
     has_taint = any(taint["key"] == CORDON["key"] for taint in node.taints)
     return has_taint and node.is_ready and not node.is_cordoned

@@ -29,10 +29,7 @@ from oxide_components.settings.checks.upgrade_steps import (
 )
 
 UPGRADE_TIMEOUT_PER_NODE = 600
-"""
-Timeout in seconds for the Kubernetes upgrade, per node. talosctl itself allows five minutes per
-control plane component and three per kubelet.
-"""
+"""Seconds. talosctl allows five minutes per control plane component and three per kubelet."""
 
 
 @record
@@ -46,31 +43,17 @@ class KubernetesVersionProps(ChangeInputs):
     held: str = ""
     """Name of the setting that pauses the upgrade. Empty if not paused."""
     is_chosen: bool = True
-    """
-    Whether the user set the Kubernetes version explicitly.
-
-    If not, `version` is taken from the Pulumi state, and it never starts an upgrade.
-    """
+    """Whether the user set the version. If not, it comes from the state and starts no upgrade."""
     pending: bool | None = None
     """Whether the upgrade is unfinished."""
     left_out: Sequence[str] | None = None
     """Names of the nodes in `rollout.skipNodes` that still run an older kubelet."""
     has_failed: bool | None = None
-    """
-    Whether `talosctl upgrade-k8s` failed in its last step, which updates the bootstrap manifests.
-
-    By that step, all components already report the new version. Without this flag, the next run
-    would consider the upgrade complete and would not retry it.
-    """
+    """Whether talosctl failed to update the manifests, after all components had the new version."""
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
-    """
-    Runs `talosctl upgrade-k8s` if any kubelet or control plane component does not run the desired
-    Kubernetes version.
-
-    An interrupted upgrade resumes in the next run.
-    """
+    """Runs `talosctl upgrade-k8s` if any Kubernetes component has a different version."""
 
     tells_changes = True
 
@@ -142,12 +125,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         return replace(news, pending=False, left_out=left_out)
 
     def read(self, props: KubernetesVersionProps) -> KubernetesVersionProps:
-        """
-        Mark the upgrade as unfinished if a node does not run the recorded Kubernetes version.
-
-        That happens, for example, when a node is reinstalled with the config that its server was
-        created with, which has an older version.
-        """
+        """Mark the upgrade as unfinished if a node has a different version, as after a rebuild."""
         # A refresh must succeed even if the cluster is down.
         with suppress(Exception):
             api = KubernetesApi(props.kubeconfig, timeout=5)
@@ -162,11 +140,7 @@ class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesV
 
 
 class _ManifestsError(OxideError):
-    """
-    `talosctl upgrade-k8s` failed, but Oxide found no component on the old version.
-
-    Oxide then assumes that only talosctl's last step failed, which updates the bootstrap manifests.
-    """
+    """talosctl failed with all components upgraded, so presumably at the manifests."""
 
 
 def _unregistered(props: KubernetesVersionProps) -> list[str]:
@@ -183,11 +157,9 @@ def _unregistered(props: KubernetesVersionProps) -> list[str]:
 
 def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     """
-    Upgrade Kubernetes, and return the names of the nodes and control plane pods that still run a
-    different version.
+    Upgrade Kubernetes, and return the paused or skipped nodes and pods that are still behind.
 
-    The result is empty unless the upgrade is paused or nodes are in `rollout.skipNodes`. If
-    `is_due` is set, talosctl runs even if all components already have the desired version.
+    With `is_due`, talosctl runs even if all components already have the desired version.
     """
     version, skipped = props.version, set(props.skip_nodes)
     api = KubernetesApi(props.kubeconfig)
@@ -263,11 +235,7 @@ def _label(props: KubernetesVersionProps) -> None:
 
 
 def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
-    """
-    Return a callback that logs each line of talosctl's output as progress.
-
-    The callback stops logging when talosctl starts to print manifests, which contain secrets.
-    """
+    """Log talosctl's output as progress, up to the manifests, which contain secrets."""
     is_hidden = False
 
     def show(line: str) -> None:
@@ -299,10 +267,7 @@ def _not_at_version(
 
 
 def _control_plane(api: KubernetesApi, nodes: Sequence[KubeNode]) -> dict[str, set[str]]:
-    """Return the image tags of each static control plane pod, by pod name.
-
-    Other pods with the same label, such as a second scheduler, are excluded.
-    """
+    """Return the image tags of Talos' static pods by pod name. Other pods can have the label."""
     label = quote("tier=control-plane")
     static = COMPONENTS.union(f"{one}-{node.name}" for one in COMPONENTS for node in nodes)
     return {

@@ -151,11 +151,7 @@ class Node(
     secret_outputs=NodeLifeCycle.secret_outputs,
     keeps_dependencies=("server_id",),
 ):
-    """
-    A resource that brings one node to its desired server type, Talos version and machine config.
-
-    Creating or updating the resource completes once the node is healthy.
-    """
+    """Brings one node to its desired server type, Talos and config, and awaits its health."""
 
     @classmethod
     def of(
@@ -165,7 +161,6 @@ class Node(
         system: WantedSystem,
         opts: pulumi.ResourceOptions,
     ) -> "Node":
-        """Declare the `Node` resource for `node`."""
         lacks = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
         properties = NodeProps(
             **vars(node_inputs(node, rollout)),
@@ -212,11 +207,7 @@ def _announce_first_update(props: NodeProps) -> None:
 
 
 def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
-    """
-    Reject a `pulumi up --replace` of the node's server if its server type is sold out.
-
-    This check runs before Pulumi deletes the server.
-    """
+    """Reject `pulumi up --replace` before it deletes a server whose type is sold out."""
     if is_known(news.server_id):
         return
     reason = None
@@ -238,12 +229,7 @@ def _refuse_sold_out(olds: NodeProps, news: NodeProps) -> None:
 
 
 def _warn_if_gone(props: NodeProps) -> None:
-    """
-    Warn if the node's server no longer exists at Hetzner.
-
-    Without the warning, the user would find out only when the update waits for the node. This
-    function uses the list of servers that the run has already fetched, and sends no request.
-    """
+    """Warn if the run's list of servers lacks the node's server. This sends no request."""
     existing = is_known(props.cluster_name) and props.run.cluster(props.cluster_name).server_ids
     if existing and props.server_id not in existing:
         log_warning(
@@ -253,11 +239,7 @@ def _warn_if_gone(props: NodeProps) -> None:
 
 
 def _warn_if_unrecorded(props: NodeProps) -> None:
-    """
-    Warn if Pulumi plans to create a server that already exists at Hetzner.
-
-    This uses the list of servers that the run has already fetched, and sends no request.
-    """
+    """Warn if Pulumi plans to create a server that already exists. This sends no request."""
     if is_known(props.server_id) or not all(map(is_known, (props.cluster_name, props.node_name))):
         return
     has_server = props.node_name in props.run.cluster(props.cluster_name).with_server
@@ -313,12 +295,7 @@ def _observe(props: NodeProps) -> NodeView:
 
 
 def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
-    """
-    Raise if the node cannot move to the desired Talos version, server type or config.
-
-    This validation is called from `diff` rather than `check`, because it needs the resource's
-    recorded outputs, which Pulumi does not pass to `check`.
-    """
+    """Reject an impossible change. `check` cannot, because Pulumi passes it no outputs."""
     _check_step(olds.talos_version, news)
     if needs_type(olds.view, news.wanted) and is_known(news.server_type):
         client = hetzner_api.client(news.run.account, server_type_checks.PREVIEW_TIMEOUT)
@@ -353,11 +330,7 @@ def _check_step(before: str, news: NodeProps) -> None:
 
 
 def _changes(olds: NodeProps, news: NodeProps) -> Iterator[tuple[str, Effect]]:
-    """
-    Yield a description of each planned change, together with its impact on the node.
-
-    A change with an empty description is applied, but not shown in the preview.
-    """
+    """Yield each change with its effect. A change with an empty text is applied, but not shown."""
     if olds.server_id != news.server_id:
         yield "a new server replaces the old one", Effect.CREATED
         return

@@ -30,12 +30,7 @@ class NodeConfigProps(Properties):
     role: str
     pool: str
     machine_configuration: Secret = ""
-    """
-    The desired machine config, compressed.
-
-    In a state written by Oxide 0.3 or older, the resource also has an output
-    `machine_configuration`, which holds the config that was last applied to the node.
-    """
+    """The desired config, compressed. Oxide 0.3 and older also output the last applied config."""
     server_type: str = ""
     fallback_types: Sequence[str] = ()
     image_id: str = ""
@@ -45,10 +40,7 @@ class NodeConfigProps(Properties):
     """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
     pins_schematic: bool = False
     pending: bool | None = None
-    """
-    Whether the machine config had yet to be applied to the node. Only Oxide 0.3 and older wrote
-    this output.
-    """
+    """An output of Oxide 0.3 and older: whether the config had yet to be applied."""
 
     @property
     def id(self) -> str:
@@ -73,21 +65,12 @@ class NodeConfigProps(Properties):
 
 
 class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
-    """
-    Validates a node's machine config, and stores the node's desired state in memory, where other
-    resources of the same run read it.
-    """
+    """Validates a node's config, and shares its desired state with the run's other resources."""
 
     tells_changes = True
 
     def check(self, olds: NodeConfigProps | None, news: NodeConfigProps) -> Iterable[str]:
-        """
-        Reject newly added machine config fields that Talos would silently ignore.
-
-        Only existing nodes are checked here. The `Node` resource does the same check for new nodes.
-        If the config is valid, this method also stores the node's desired state in memory, where
-        other resources of the same run read it.
-        """
+        """Reject new fields that an existing node would ignore. `Node` checks new nodes."""
         if not (is_known(news.cluster_name) and is_known(news.node_name)):
             return []
         wanted = news.wanted
@@ -102,13 +85,7 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return problems
 
     def diff(self, olds: NodeConfigProps, news: NodeConfigProps) -> bool:
-        """
-        Always return False. This resource needs no update, because Pulumi records its new inputs
-        anyway.
-
-        Oxide 0.3 and older stored the last applied machine config in this resource's outputs. The
-        `Node` resource stores it now, so this method passes such a config on to that resource.
-        """
+        """Pass outputs of Oxide 0.3 to `Node`. Pulumi records new inputs without an update."""
         if olds.machine_configuration:
             reached = olds.machine_configuration, bool(olds.pending)
             news.run.cluster(olds.cluster_name).older_records[olds.node_name] = reached
@@ -118,12 +95,7 @@ class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):
         return replace(props, machine_configuration="")
 
     def update(self, olds: NodeConfigProps, _news: NodeConfigProps) -> NodeConfigProps:
-        """
-        Do nothing.
-
-        `diff` never requests an update, so Pulumi calls this method only to retry an update that
-        failed under an older version of Oxide.
-        """
+        """Pulumi calls this only to retry an update that failed under an older version of Oxide."""
         return olds
 
 
@@ -136,7 +108,6 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
     def of(
         cls, node: NodeInfo, cluster_name: str, system: WantedSystem, opts: pulumi.ResourceOptions
     ) -> "NodeConfig":
-        """Declare the `NodeConfig` resource for `node`."""
         properties = NodeConfigProps(
             cluster_name=cluster_name,
             node_name=as_resolved(node["name"]),
@@ -155,9 +126,6 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
 
 
 def is_whole(wanted: WantedNode) -> bool:
-    """
-    Return whether the node's desired machine config, server type, Talos version and schematic are
-    all known. In a preview, they can be unknown.
-    """
+    """Return whether the whole desired state is known, which it need not be in a preview."""
     values = wanted.config, wanted.server_type, wanted.talos_version, wanted.schematic_id
     return all(map(is_known, values))

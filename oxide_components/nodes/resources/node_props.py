@@ -25,15 +25,9 @@ class NodeProps(NodeInputs):
     """ID of the image from which the server was created."""
     server_urn: str = ""
     has_deletion: bool = False
-    """
-    Whether the node's server is deleted by Oxide's `Deletion` resource rather than by the hcloud
-    provider. False in a state from Oxide 0.3 or older, which has no such resource.
-    """
+    """Whether a `Deletion` resource deletes the server. False in a state of Oxide 0.3 or older."""
     lacks: ServerDrift = field(default_factory=ServerDrift)
-    """
-    The labels, firewalls, network attachment or name that the node's server is missing, according
-    to the Pulumi state. An update restores them.
-    """
+    """The settings that the server is missing according to the state. An update restores them."""
     talos_version: str
     schematic_id: str = ""
     is_chosen: bool = True
@@ -41,10 +35,7 @@ class NodeProps(NodeInputs):
     held: str = ""
     """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
     machine_configuration: Secret = ""
-    """
-    Output: the machine config that was last applied to the node, compressed. The desired config is
-    an input of the node's `NodeConfig` resource.
-    """
+    """Output: the last applied config, compressed. `NodeConfig` has the desired config."""
     pending: bool | None = None
     """Output: whether the other outputs are in doubt, after a failed update or a refresh."""
 
