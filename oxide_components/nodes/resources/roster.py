@@ -225,8 +225,9 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             raise
         except OxideError as error:
             # Record the started removals, so that restoring the previous node count adds these
-            # nodes back.
-            raise UnfinishedError(str(error), replace(olds, leaving=tuple(began))) from None
+            # nodes back. The engine would save the old bucket in plain text if `news` has none.
+            unfinished = replace(olds, leaving=tuple(began), etcd_snapshot_bucket=None)
+            raise UnfinishedError(str(error), unfinished) from None
         leaving = tuple(node for node in began if node.name not in news.names)
         return replace(news, superseded=tuple(superseded), leaving=leaving, pending=pending)
 
