@@ -120,6 +120,10 @@ def _remove(
     # An unhealthy etcd member leaves first: it counts towards the quorum's size, but has no vote.
     removed = sorted(removed, key=lambda one: (one.role == ROLE_CONTROL_PLANE, one.name in voting))
     turns = [_turn(cluster, one) for one in removed]
+    for turn in turns:
+        # An action that this run has already tried would count as done, even a failed drain.
+        attempts = cluster.run.cluster(cluster.cluster_name).attempts(turn.name)
+        attempts.tried[:], attempts.error = [], ""
     loop = Loop(talosctl, turns[0].props, turns, api=api, change=change)
     if first := next((one for one in turns if one.props.is_control_plane), None):
         try:
@@ -175,7 +179,7 @@ def _failures(
         tried, note = run.attempts(name).tried, ""
         # Ignore an unreachable API, so that it does not hide the original error.
         with suppress(ApiUnavailableError):
-            if Do.DRAIN not in tried or (isinstance(error, UnmetConditionError) and name == failed):
+            if Do.DRAIN not in tried:
                 ClusterNode(api, cluster, name).put_back()
             elif name == failed and (node := api.node(name)) and node.is_cordoned:
                 note = "; the node stays cordoned"

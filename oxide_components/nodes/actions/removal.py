@@ -18,7 +18,7 @@ from oxide_components.nodes.servers import Servers
 from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
-from .cluster_node import ClusterNode
+from .cluster_node import ClusterNode, back_on_failure
 from .etcd_membership import Membership, power_off
 
 DEAD_AFTER = 20.0
@@ -45,7 +45,9 @@ class RemovedNode(ClusterNode):
 
     def empty(self) -> None:
         """Find out whether the node lives, and drain it if it may run pods."""
-        wait_for_conditions(self.api, self.cluster, self.name)
+        with back_on_failure(self.urn, self.name, self.put_back):
+            stop_if_interrupted(f"draining {self.name}")
+            wait_for_conditions(self.api, self.cluster, self.name)
         node = self.api.node(self.name)
         if node is None and not (self._etcd and (self._etcd.member() or self._answers())):
             self._has_left = True
