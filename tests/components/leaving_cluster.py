@@ -12,14 +12,18 @@ from requests import ConnectTimeout
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
 from oxide_components.facts import naming
+from oxide_components.facts.nodes import WantedNode
 from oxide_components.hetzner import api as hetzner_api
-from oxide_components.nodes import reaching
-from oxide_components.nodes.actions import etcd_membership, removal
+from oxide_components.nodes import loop, reaching
+from oxide_components.nodes.actions import etcd_membership, executor, removal
+from oxide_components.nodes.actions.managed_node import ManagedNode
+from oxide_components.nodes.journal import Do
 from oxide_components.nodes.preview import removals as foresight
-from oxide_components.nodes.resources import roster
+from oxide_components.nodes.preview import restarts
+from oxide_components.nodes.resources import roster, roster_repairs
 from oxide_components.nodes.resources.roster import RosterLifeCycle
 from oxide_components.talos import cluster_access
-from tests.by_text import ByText
+from tests.by_text import ByText, new_run
 
 from .fake_cluster import FakeCluster, address_of
 
@@ -50,7 +54,10 @@ class LeavingCluster(FakeCluster):
             kind: SimpleNamespace(get_all=lambda kind=kind, **_: self.others.get(kind, []))
             for kind in kinds
         }
-        return SimpleNamespace(servers=SimpleNamespace(get_all=self._servers), **lists)
+        servers = SimpleNamespace(
+            get_all=self._servers, get_by_id=lambda id_: self._servers()[int(id_) - 1]
+        )
+        return SimpleNamespace(servers=servers, **lists)
 
     def _servers(self, **_selector: Any) -> list[Any]:
         if self.hetzner_is_silent:
@@ -82,6 +89,8 @@ class LeavingCluster(FakeCluster):
             labels=self.labels.get(name) or labels_of(name),
             update=update,
             protection={"delete": name in self.protected},
+            server_type=SimpleNamespace(name="cpx21"),
+            public_net=SimpleNamespace(ipv4=SimpleNamespace(ip=f"192.0.2.{id_}"), ipv6=None),
             status="running" if name in self.alive.values() else "off",
             STATUS_OFF="off",
             private_net=[SimpleNamespace(ip=self.addresses[name], network=SimpleNamespace(id=1))],
@@ -114,11 +123,38 @@ def leaving_cluster(
         return UnfinishedError(reason, recorded)
 
     monkeypatch.setattr(roster, "UnfinishedError", unfinished)
-    monkeypatch.setattr(foresight, "Talosctl", lambda _talosconfig: cluster)
+    for module in (foresight, roster_repairs):
+        monkeypatch.setattr(module, "Talosctl", lambda _talosconfig: cluster)
     monkeypatch.setattr(reaching, "external_kubeconfig", lambda *_: "kubeconfig")
-    for module in (reaching, foresight):
+    for module in (reaching, foresight, loop, restarts, roster_repairs):
         monkeypatch.setattr(module, "KubernetesApi", lambda *_: cluster)
     return cluster
+
+
+def fake_rebuilds(monkeypatch: pytest.MonkeyPatch, cluster: FakeCluster) -> None:
+    """Only log rebuilds. tests/model/test_readmission.py runs the real action."""
+
+    def rebuild(node: ManagedNode) -> None:
+        node.record(Do.REBUILD)
+        cluster.power("demo", node.name, on=True)
+        cluster.done[-1] = f"rebuild {node.name}"
+
+    monkeypatch.setitem(executor._ACTIONS, Do.REBUILD, rebuild)
+
+
+def start_run(props: Mapping[str, Any], **changes: Any) -> None:
+    """Start a new run, and declare the nodes of a roster as their `NodeConfig` resources do."""
+    run = new_run()
+    run.has_program = True
+    for node in props["nodes"]:
+        wanted = {
+            **{key: node[key] for key in ("name", "role", "pool")},
+            "server_type": "cpx21",
+            "config": "machine: {}\n",
+            "talos_version": "v1.13.9",
+            "schematic_id": "abc",
+        }
+        run.cluster("demo").wanted[node["name"]] = WantedNode(**wanted | changes)
 
 
 def roster_props(control_planes: int, workers: int) -> dict[str, Any]:

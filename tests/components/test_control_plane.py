@@ -108,12 +108,16 @@ def test_only_the_first_address_is_protected(built: _Built) -> None:
     assert protected == ["cp-1-ipv4"]
 
 
-def test_every_server_waits_for_the_roster_which_waits_for_none(built: _Built) -> None:
-    roster = built.recorder.named("cp-roster")
+def test_every_server_waits_for_the_roster_which_waits_for_the_configs(built: _Built) -> None:
+    roster, order = built.recorder.named("cp-roster"), built.recorder.registrations.index
 
-    assert not {"cp-1", "cp-2", "cp-3"} & set(roster.dependencies)
-    for index in (1, 2, 3):
-        assert "cp-roster" in built.recorder.named(f"cp-{index}", SERVER).dependencies
+    for name in ("cp-1", "cp-2", "cp-3"):
+        # A server and its `NodeConfig` have the same name.
+        server = built.recorder.named(name, SERVER)
+        config = built.recorder.named(name, "oxide:index:NodeConfig")
+        assert roster.dependencies.count(name) == 1
+        assert "cp-roster" in server.dependencies
+        assert order(config) < order(roster) < order(server)
 
 
 def test_the_bootstrap_knows_every_control_plane_and_waits_for_its_server(built: _Built) -> None:

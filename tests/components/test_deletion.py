@@ -18,7 +18,8 @@ from oxide_components.hetzner import deletion_resource as deletion
 from oxide_components.hetzner.api import PLACEMENT_GROUP, SERVER
 from oxide_components.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.hetzner_client.account import Account
-from oxide_components.nodes.resources import departures, node
+from oxide_components.nodes import departures
+from oxide_components.nodes.resources import node
 from tests.by_text import ByText, new_run, this_run
 from tests.lab.hetzner_support import client, finish, new_network, new_server
 

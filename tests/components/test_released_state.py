@@ -7,6 +7,7 @@ releases themselves to check the effect on nodes.
 
 import json
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 import pulumi
@@ -14,12 +15,16 @@ import pytest
 
 from oxide_components import Cluster, WorkerPool
 from oxide_components.identity import cluster_identity as identity
+from oxide_components.nodes.resources.roster import Roster, RosterLifeCycle, RosterProps
 from oxide_components.resource_types import RESOURCES
+from oxide_components.settings.etcd_snapshots import Bucket
+from tests.by_text import ByText
 from tests.recorded import cluster, merged, missing, shape
 from tests.released import MOVED_TO_NODE, VERSIONS, golden
 
 from . import recording
 from .engine import Engine
+from .leaving_cluster import leaving_cluster, roster_props, start_run
 from .recording import JOIN, Recorder, Registration, record, resolve
 
 THEN: Mapping[str, dict[str, Any]] = {
@@ -27,8 +32,13 @@ THEN: Mapping[str, dict[str, Any]] = {
 }
 """Each release's state, by resource type."""
 
+RETIRED = frozenset({"oxide:index:Repairs"})
+"""Types that no program declares any more, so that Pulumi deletes them from a release's state."""
+
 RECORDED = [
-    (version, kind) for version, then in THEN.items() for kind in sorted(then.keys() - {"outputs"})
+    (version, kind)
+    for version, then in THEN.items()
+    for kind in sorted(then.keys() - RETIRED - {"outputs"})
 ]
 
 NO_LONGER = frozenset(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE)
@@ -43,16 +53,9 @@ SENDS_REQUESTS = frozenset(
 
 CHANGES_NODES = frozenset(
     f"oxide:index:{name}"
-    for name in (
-        "Bootstrap",
-        "KubernetesVersion",
-        "Node",
-        "NodeConfig",
-        "ReplacedWorkers",
-        "Roster",
-    )
+    for name in ("Bootstrap", "KubernetesVersion", "Node", "NodeConfig", "ReplacedWorkers")
 )
-"""Types whose updates reach nodes. Others may record more than they did."""
+"""Types whose updates reach nodes. Others may record more. `Roster` has its own test."""
 
 TYPES = {one.type_token: one for one in RESOURCES}
 
@@ -62,7 +65,7 @@ ALONE = frozenset({"oxide:index:ClusterIdentity"})
 NEVER_GIVEN = frozenset(
     f"oxide:index:{name}"
     for name in (
-        *(f"{kind}.kubeconfig" for kind in ("Bootstrap", "Repairs", "Roster", "RunningKubernetes")),
+        *(f"{kind}.kubeconfig" for kind in ("Bootstrap", "Roster", "RunningKubernetes")),
         "Node.machine_configuration",
         "RunningVersions.running",
     )
@@ -143,6 +146,59 @@ def test_a_preview_refuses_nothing_that_a_release_has_made_and_touches_no_node(
 
         changes = engine.previewed(one.inputs)
         assert not (changes and kind in CHANGES_NODES), one.name
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_roster_of_a_release_is_updated_once_and_touches_no_node(
+    version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    nodes = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=2)
+    nodes.keeps_cordons = True
+    roster, wanted = ByText(RosterLifeCycle()), roster_props(3, 2)
+    recorded = _then(wanted, THEN[version]["oxide:index:Roster"]["outputs"])
+
+    def inputs() -> Any:
+        # Any turn would change these nodes, which differ from their desired state.
+        start_run(wanted, talos_version="v1.13.10", server_type="cpx31")
+        checked = roster.check(recorded, wanted)
+        assert checked.failures == []
+        return checked.inputs
+
+    assert roster.diff("demo", recorded, inputs()).changes
+    recorded = roster.update("demo", recorded, inputs()).outs
+    assert (nodes.done, nodes.labels) == ([], {})
+
+    nodes.calls.clear()
+    assert not roster.diff("demo", recorded, inputs()).changes
+    assert nodes.calls == []
+
+
+def test_the_new_inputs_of_the_roster_keep_their_secrets() -> None:
+    keys = {"access_key": "planted-access-key", "secret_key": "planted-secret-key"}
+    bucket = Bucket(endpoint="https://s3.invalid", name="backups", region="fsn1", prefix="", **keys)
+    props = RosterProps(cluster_name="demo", talosconfig="planted", etcd_snapshot_bucket=bucket)
+
+    (made,) = record(lambda: Roster("roster", props)).of_type("oxide:index:Roster")
+
+    assert {key for key, value in made.inputs.items() if "planted" in str(value)} == {
+        *("talosconfig", "etcd_snapshot_bucket")
+    }
+    assert {"talosconfig", "etcd_snapshot_bucket"} <= made.secret_inputs
+
+
+@pytest.mark.parametrize(
+    ("version", "kind"), [(one, kind) for one in VERSIONS for kind in RETIRED & THEN[one].keys()]
+)
+def test_a_retired_resource_is_refreshed_and_deleted(
+    today: tuple[Recorder, Cluster], version: str, kind: str
+) -> None:
+    then, engine = THEN[version][kind], Engine(TYPES[kind])
+    engine.recorded(_then({}, then["inputs"]), _then({}, then["outputs"]))
+
+    engine.refresh()
+    engine.delete()
+
+    assert not today[0].of_type(kind)
 
 
 @pytest.mark.parametrize("version", VERSIONS)

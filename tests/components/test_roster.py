@@ -12,6 +12,7 @@ from oxide_components.engine import progress
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts import naming
 from oxide_components.hetzner.project import Project
+from oxide_components.nodes import leaving
 from oxide_components.nodes.actions import cluster_node, etcd_membership, removal
 from oxide_components.nodes.resources import roster
 from oxide_components.nodes.resources.roster import RosterLifeCycle
@@ -48,7 +49,7 @@ def test_nodes_leave_one_by_one_workers_first_and_the_highest_index_first(
     outs = update_roster(roster_props(3, 3), roster_props(1, 1))
     left = {node["name"] for node in outs.pop("leaving")}
 
-    assert outs == {**roster_props(1, 1), "superseded": []}
+    assert outs == {**roster_props(1, 1), "superseded": [], "pending": False}
     assert left == {"demo-worker-2", "demo-worker-3", "demo-cp-2", "demo-cp-3"}
     assert cluster.done == [
         *("reset demo-worker-3 graceful", "delete demo-worker-3"),
@@ -64,29 +65,47 @@ def test_a_larger_cluster_is_recorded_without_a_call(cluster: FakeCluster) -> No
         **roster_props(3, 3),
         "superseded": [],
         "leaving": [],
+        "pending": False,
     }
     assert cluster.done == []
 
 
-def test_a_blocked_worker_is_named_with_its_pod_and_the_others_leave(cluster: FakeCluster) -> None:
+def test_a_blocked_worker_is_named_with_its_pod_and_stops_the_removal(cluster: FakeCluster) -> None:
     cluster.blocked = {"demo-worker-3"}
 
     with pytest.raises(OxideError) as caught:
         update_roster(roster_props(3, 3), roster_props(3, 1))
 
     text = str(caught.value)
-    assert "1 of 2 nodes could not be removed; no server was deleted" in text
+    assert "2 of 2 nodes could not be removed; no server was deleted" in text
     assert "demo-worker-3: timed out waiting for the drain" in text
     assert "pod default/pod-on-demo-worker-3 (The disruption budget web needs 3" in text
     assert "stays cordoned" in text
+    assert "demo-worker-2: not tried, because demo-worker-3 could not be removed" in text
     assert "planted" not in text
-    assert cluster.done == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
+    assert cluster.done == []
+    assert cluster.cordoned() == ["demo-worker-3"]
+
+
+def test_a_failed_removal_records_no_bucket_that_the_settings_no_longer_have(
+    cluster: FakeCluster,
+) -> None:
+    """The engine keeps an output secret only while the input with the same name is secret."""
+    bucket = {"endpoint": "https://s3.invalid", "name": "backups", "region": "fsn1", "prefix": ""}
+    bucket |= {"access_key": "planted-access-key", "secret_key": "planted-secret-key"}
+    cluster.blocked = {"demo-worker-3"}
+
+    with pytest.raises(OxideError, match="could not be removed"):
+        update_roster({**roster_props(3, 3), "etcd_snapshot_bucket": bucket}, roster_props(3, 2))
+
+    assert "planted-secret-key" not in str(cluster.recorded[-1])
 
 
 def test_after_ctrl_c_no_further_node_leaves(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(removal, "is_interrupted", lambda: bool(cluster.done))
+    for module in (progress, leaving):
+        monkeypatch.setattr(module, "is_interrupted", lambda: "demo-worker-3" not in cluster.nodes)
 
     with pytest.raises(OxideError) as caught:
         update_roster(roster_props(3, 3), roster_props(2, 0))
@@ -114,13 +133,13 @@ def test_ctrl_c_ends_a_drain_and_the_node_lives_on(
 
 
 def test_the_next_run_goes_on_where_a_failed_one_stopped(cluster: FakeCluster) -> None:
-    cluster.blocked = {"demo-worker-3"}
+    cluster.blocked = {"demo-worker-2"}
     with pytest.raises(OxideError):
         update_roster(roster_props(3, 3), roster_props(3, 1))
     cluster.blocked, cluster.done = set(), []
     update_roster(roster_props(3, 3), roster_props(3, 1))
 
-    assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
+    assert cluster.done == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
 
 
 @pytest.mark.parametrize("steps", range(10))
@@ -634,7 +653,7 @@ def test_an_empty_list_of_members_does_not_prove_that_a_member_has_left(
 
     monkeypatch.setattr(cluster, "run", without_members)
 
-    with pytest.raises(OxideError, match="has not listed any etcd member"):
+    with pytest.raises(OxideError, match="etcd lists no members"):
         update_roster(roster_props(3, 3), roster_props(2, 3))
     assert cluster.done == []
 

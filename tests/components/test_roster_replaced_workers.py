@@ -19,7 +19,15 @@ from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText
 
 from .fake_cluster import FakeCluster
-from .leaving_cluster import labels_of, leaving_cluster, roster_props, update_roster
+from .leaving_cluster import (
+    LeavingCluster,
+    fake_rebuilds,
+    labels_of,
+    leaving_cluster,
+    roster_props,
+    start_run,
+    update_roster,
+)
 
 
 @pytest.fixture
@@ -30,8 +38,10 @@ def announced(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeCluster:
-    return leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
+def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> LeavingCluster:
+    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
+    fake_rebuilds(monkeypatch, cluster)
+    return cluster
 
 
 def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
@@ -46,6 +56,10 @@ def _generation(props: dict[str, Any], generation: int, location: str = "fsn1") 
         if node["role"] == "worker" and generation > 1:
             node["name"] = node["name"].replace("worker", f"worker-g{generation}")
     return dict(changed)
+
+
+def _began_removal(cluster: LeavingCluster, name: str) -> None:
+    cluster.labels[name] = {**labels_of(name), journal.LABEL: journal.Do.REMOVE}
 
 
 def _names(nodes: list[dict[str, Any]]) -> list[str]:
@@ -209,6 +223,7 @@ def test_workers_that_are_wanted_again_take_pods_again(cluster: FakeCluster) -> 
     cluster.set_unschedulable("demo-worker-1", True)
     cluster.nodes["demo-worker-2"]["spec"]["unschedulable"] = True
 
+    start_run(first)
     outs = update_roster(second, first)
 
     # The second worker was cordoned by a user.
@@ -232,6 +247,7 @@ def test_nodes_that_have_left_come_back_where_the_old_number_is_set_back(
 ) -> None:
     before = roster_props(3, 3)
     recorded = _failed(before, roster_props(3, 0), cluster)
+    start_run(before)
     ByText(RosterLifeCycle()).diff("demo", recorded, before)
     assert sorted(text.split(" stays")[0] for text in announced) == [
         f"demo-worker-{i}" for i in (1, 2, 3)
@@ -245,22 +261,23 @@ def test_nodes_that_have_left_come_back_where_the_old_number_is_set_back(
     assert outs["leaving"] == []
 
 
-def test_a_silent_worker_with_a_local_volume_is_not_rebuilt(cluster: FakeCluster) -> None:
+def test_a_silent_worker_with_a_local_volume_is_not_rebuilt(cluster: LeavingCluster) -> None:
     first = _generation(roster_props(3, 2), 1)
     second = update_roster(first, _generation(roster_props(3, 2), 2))
     cluster.local_volumes = {"demo-worker-1"}
     cluster.kill("demo-worker-1")
     cluster.kill("demo-worker-2")
     for name in ("demo-worker-1", "demo-worker-2"):
-        cluster.labels[name] = {**labels_of(name), journal.LABEL: journal.Action.REMOVAL}
+        _began_removal(cluster, name)
 
+    start_run(first)
     update_roster(second, first)
 
     assert cluster.done == ["power on demo-worker-1", "rebuild demo-worker-2"]
 
 
 def test_a_control_plane_that_is_taken_back_serves_behind_the_load_balancer_again(
-    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: LeavingCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     served: list[tuple[str, int, bool]] = []
     monkeypatch.setattr(
@@ -269,6 +286,9 @@ def test_a_control_plane_that_is_taken_back_serves_behind_the_load_balancer_agai
     before = {**roster_props(3, 3), "load_balancer": "demo-api"}
     stuck = next(node for node in before["nodes"] if node["name"] == "demo-cp-3")
     recorded = {**before, "nodes": roster_props(2, 3)["nodes"], "leaving": [stuck]}
+    _began_removal(cluster, "demo-cp-3")
+
+    start_run(before)
     update_roster(recorded, before)
 
     assert served == [("demo-api", 3, True)]
@@ -289,6 +309,7 @@ def test_a_disk_is_wiped_although_the_first_call_is_lost(cluster: FakeCluster) -
 
 def test_only_those_that_stay_come_back(cluster: FakeCluster) -> None:
     recorded = _failed(roster_props(3, 3), roster_props(3, 0), cluster)
+    start_run(roster_props(3, 2))
     update_roster(recorded, roster_props(3, 2))
 
     assert cluster.done == ["rebuild demo-worker-2"]
@@ -313,6 +334,7 @@ def test_nodes_come_back_that_have_left_in_a_run_which_failed_before_it_deleted_
     cluster.done.clear()
     announced.clear()
 
+    start_run(before)
     ByText(RosterLifeCycle()).diff("demo", fewest, before)
     outs = update_roster(fewest, before)
 

@@ -110,7 +110,7 @@ def test_scaling_workers_adds_resources_and_changes_only_the_roster() -> None:
 
     changed = {urn.rsplit("::", 1)[-1] for urn in two if five[urn] != two[urn]}
     # These have the list of nodes, which is needed to remove the new nodes cleanly later.
-    assert changed == {"cluster-cp-roster", "cluster-repairs", "cluster-running-versions"}
+    assert changed == {"cluster-cp-roster", "cluster-running-versions"}
     # A server, its deletion, the node on it and the node's config, three times.
     assert len(five.keys() - two.keys()) == 12
 
@@ -244,7 +244,6 @@ def test_a_pool_of_another_program_joins_with_what_the_stack_exports() -> None:
         "oxide:index:Deletion",
         "oxide:index:Roster",
         "oxide:index:RunningKubernetes",
-        "oxide:index:Repairs",
         "oxide:index:ReplacedWorkers",
         "oxide:index:Node",
         "oxide:index:NodeConfig",
