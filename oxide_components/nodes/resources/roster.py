@@ -7,114 +7,44 @@ no longer declares them. The `departures` module blocks the deletion of each ser
 has been removed.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Self
+from typing import Any
 
 import pulumi
 
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.progress import log_info, stop_if_interrupted
-from oxide_components.engine.properties import is_known, record
+from oxide_components.engine.progress import log_info
+from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
-from oxide_components.facts.naming import LABEL_UID, ROLE_CONTROL_PLANE, ROLE_WORKER, node_name
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.facts.nodes import PlannedNode
-from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, explained, unless_gone
-from oxide_components.hetzner.conflicts import conflicts
-from oxide_components.hetzner.deletion_refusals import deletion_refusal, is_protected
-from oxide_components.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
+from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT
 from oxide_components.nodes import departures
-from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.nodes.journal import Do
 from oxide_components.nodes.leaving import leaving_order, remove_nodes
 from oxide_components.nodes.preview.removals import foresee
 from oxide_components.nodes.reaching import answering, working_api
 
 from . import roster_repairs
-from .roster_refusals import kind_refusal, move_refusal, quorum_refusal, taken_refusal
+from .roster_props import RosterProps, new_nodes
+from .roster_quota import make_room, needs_room
+from .roster_refusals import (
+    bound_to_location,
+    kind_refusal,
+    move_refusal,
+    name_refusal,
+    project_refusal,
+    protection_refusal,
+    quorum_refusal,
+    taken_refusal,
+)
+
+__all__ = ["Roster", "RosterLifeCycle", "RosterProps", "nodes_to_remove"]
 
 _STEPS = "reset and removed from Kubernetes. Then its server is deleted"
-
-
-@record
-class RosterProps(ChangeInputs):
-    """
-    The desired nodes of a cluster, or of one `WorkerPool` that is declared separately from its
-    cluster.
-    """
-
-    nodes: Sequence[PlannedNode] = ()
-    """All nodes of all pools."""
-    taken_pools: Sequence[str] = ()
-    """
-    For a `WorkerPool` that is declared separately from its cluster: the names of the cluster's own
-    pools, which this pool must not reuse.
-    """
-    subnet_id: str | None = None
-    """
-    ID of the workers' subnet. Set only for a `WorkerPool` that is declared separately from its
-    cluster, to check that the pool's Hetzner token can access the cluster's network.
-    """
-    autoscaled_pools: Sequence[str] = ()
-    """Names of the cluster's autoscaled pools."""
-    superseded: Sequence[PlannedNode] | None = None
-    """
-    Workers that are no longer desired, but whose removal is deferred because new workers replace
-    them. The `ReplacedWorkers` resource removes them once the new workers are Ready.
-    """
-    leaving: Sequence[PlannedNode] | None = None
-    """Nodes whose removal has started or finished. Their servers are deleted at the end of a
-    successful run, and until then the user can add them back.
-    """
-    wanted: str = ""
-    """A hash of the nodes' desired state, so that a change to any node updates this resource."""
-    pending: bool | None = None
-    """Output: whether a control plane may still be down, so that later runs have to check."""
-
-    @property
-    def planned(self) -> Sequence[PlannedNode]:
-        """All desired nodes. Empty if they are unknown in a preview."""
-        return self.nodes if is_known(self.nodes) else ()
-
-    @property
-    def names(self) -> set[str]:
-        return {node.name for node in self.planned}
-
-    @property
-    def departing(self) -> list[PlannedNode]:
-        """
-        The nodes in `superseded` and `leaving`: an earlier run has removed them or scheduled their
-        removal, but their servers may still exist.
-        """
-        return [*(self.superseded or ()), *(self.leaving or ())]
-
-    def project(self, timeout: float = LOOKUP_TIMEOUT) -> Project:
-        return Project.of(self.run, self.cluster_name, timeout)
-
-    def with_server(self, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
-        """
-        Return those of `nodes` that have a server at Hetzner. If Hetzner is unreachable, return all
-        of `nodes`.
-        """
-        names = {node.name for node in nodes}
-        with suppress(OxideError):
-            names = self.project().with_server(names)
-        return [node for node in nodes if node.name in names]
-
-    def without_deleted(self, timeout: float) -> Self:
-        """
-        Return a copy in which `superseded` and `leaving` list only nodes that still have a server.
-        """
-        if not self.departing:
-            return self
-        there = self.project(timeout).with_server({node.name for node in self.departing})
-        superseded, leaving = (
-            tuple(node for node in nodes or () if node.name in there)
-            for nodes in (self.superseded, self.leaving)
-        )
-        return replace(self, superseded=superseded, leaving=leaving)
 
 
 class RosterLifeCycle(LifeCycle[RosterProps]):
@@ -142,12 +72,12 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         departures.block_deletion(news.run)
         refusal = (
             taken_refusal(after, news.taken_pools)
-            or _project_refusal(olds, news)
+            or project_refusal(olds, news)
             or kind_refusal(before, after, olds.autoscaled_pools, news.autoscaled_pools)
             or quorum_refusal(before, after, olds.with_server)
-            or move_refusal(_bound_to_location(olds, news), after)
-            or _protection_refusal(olds, news)
-            or _name_refusal(olds, news)
+            or move_refusal(bound_to_location(olds, news), after)
+            or protection_refusal(olds, news)
+            or name_refusal(olds, news)
         )
         return [refusal] if refusal else []
 
@@ -182,7 +112,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # Record new credentials, because removals use the ones in the state.
             and olds.talosconfig == news.talosconfig
             and not _readmitted(olds, news)
-            and not _needs_room(olds, news)
+            and not needs_room(olds, news)
             and not _needs_repairs(olds, news)
         ):
             return False
@@ -198,7 +128,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         """Record the desired nodes of a new cluster or pool."""
         pending = roster_repairs.repair_first(props, props.names, props.control_planes)
         if props.run.cluster(props.cluster_name).uid:
-            _make_room(props, (), props.names)
+            make_room(props, (), props.names)
         return replace(props, superseded=(), leaving=(), pending=pending)
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
@@ -218,7 +148,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         try:
             remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             if left:
-                _make_room(news, left, [node.name for node in _staying(olds, news)])
+                make_room(news, left, [node.name for node in _staying(olds, news)])
         except UntouchedError:
             # Leave the state unchanged. No removal has started, so the user must be able to restore
             # the previous node count even if the cluster is unreachable.
@@ -262,7 +192,7 @@ def nodes_to_remove(
         for node in olds.planned
         if node.name not in wanted
     ]
-    is_relieved = any(node.role == ROLE_WORKER for node in _new(olds, news))
+    is_relieved = any(node.role == ROLE_WORKER for node in new_nodes(olds, news))
     superseded = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
     return [node for node in removed if node not in superseded], [*earlier, *superseded]
 
@@ -304,11 +234,6 @@ def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> Ros
     return replace(olds, nodes=[*olds.planned, *(node for node in left if node.name in running)])
 
 
-def _new(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
-    recorded = olds.names
-    return [node for node in news.planned if is_known(node.name) and node.name not in recorded]
-
-
 def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
     wanted = news.names
     return [node for node in olds.planned if node.name in wanted]
@@ -339,7 +264,7 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
             olds,
             leaving,
             news,
-            coming=[*_new(olds, news), *readmitted],
+            coming=[*new_nodes(olds, news), *readmitted],
             staying=_staying(olds, news),
             ended_pools=ended,
             # Workers that an earlier run replaced are removed only after the new ones are healthy.
@@ -352,47 +277,6 @@ def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
     return [node.name for node in olds.departing if node.name in news.names]
 
 
-def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
-    """
-    Return the nodes whose desired location has changed, but that cannot move because they already
-    have a server or a primary IP in the old location.
-    """
-    wanted = {node.name: node.location for node in news.planned}
-    moved = [
-        node
-        for node in (*olds.planned, *olds.departing)
-        if is_known(location := wanted.get(node.name, node.location)) and location != node.location
-    ]
-    endpoints = news.control_planes if is_known(news.control_planes) else olds.control_planes
-    kept = {one.name for one in olds.control_planes if one.is_public and one in endpoints}
-    with_server = olds.with_server(moved)
-    return [node for node in moved if node in with_server or node.name in kept]
-
-
-def _make_room(news: RosterProps, left: Collection[str], staying: Collection[str]) -> None:
-    """
-    Delete the servers and primary IPs of removed nodes now, if a `staying` node has no server.
-
-    Pulumi would delete them only at the end of the run, after creating the missing server. That
-    creation fails if the Hetzner project is at one of its limits.
-    """
-    project = news.project(REMOVAL_TIMEOUT)
-    if not {*staying} - project.with_server(staying):
-        return
-    for server in _spare_servers(project, left):
-        stop_if_interrupted(f"deleting {server.name}")
-        remove_server(server)
-    for address in _spare_addresses(project, news, left):
-        stop_if_interrupted(f"deleting {address.name}")
-        with explained(f"primary IP {address.name} cannot be deleted"), unless_gone():
-            address.delete()
-        log_info(
-            news.urn,
-            f"deleted the primary IP {address.name} to free quota. If this update fails and you "
-            "add its node again, run `pulumi up --refresh`",
-        )
-
-
 def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
     if olds.wanted != news.wanted:
         return True
@@ -401,87 +285,3 @@ def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
         bool(roster_repairs.unfinished(cluster, news.names))
         or (bool(olds.pending) and roster_repairs.may_be_down(cluster, news.names))
     )
-
-
-def _needs_room(olds: RosterProps, news: RosterProps) -> bool:
-    """Return whether nodes that an earlier run removed hold quota that a new server may need."""
-    left = {node.name for node in olds.leaving or ()} - news.names
-    if left and news.run.has_program:
-        with suppress(OxideError):
-            project = olds.project()
-            spare = _spare_servers(project, left) or _spare_addresses(project, news, left)
-            return bool(spare and news.names - project.with_server(news.names))
-    return False
-
-
-def _spare_servers(project: Project, left: Collection[str]) -> list[Any]:
-    servers = project.by_node().items() if left else ()
-    return [one for name, one in servers if name in left and one.status == one.STATUS_OFF]
-
-
-def _spare_addresses(project: Project, news: RosterProps, left: Collection[str]) -> list[Any]:
-    """
-    Return the unassigned primary IPs that Oxide created for control planes that are not desired.
-
-    A run that failed before it created the `Roster` has left no record of its nodes. Their IPs are
-    recognized by the cluster's unique ID.
-    """
-    if not any(node.role == ROLE_CONTROL_PLANE for node in news.planned):
-        # The IPs belong to another stack or component.
-        return []
-    return [
-        one
-        for _, one in project.own("primary IP")
-        if (node := node_name("", one.labels)) not in news.names
-        and (node in left or (project.uid and one.labels.get(LABEL_UID) == project.uid))
-        and one.name == f"{node}-ipv4"
-        and not (one.assignee_id or is_protected(one))
-    ]
-
-
-def _protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Return an error message if deletion protection at Hetzner blocks this change, else None."""
-    # Node names are unknown if the preview does not know the cluster's name. That does not mean
-    # that any node is removed.
-    if not all(map(is_known, news.names)):
-        return None
-    removed, pools = olds.names - news.names, {*olds.autoscaled_pools} - {*news.autoscaled_pools}
-    balancer_goes = bool(olds.load_balancer) and not news.load_balancer
-    if removed or pools or balancer_goes:
-        # Ignore errors. The update checks again before it removes a node.
-        with suppress(OxideError):
-            return deletion_refusal(
-                olds.project(), removed, pools=pools, load_balancer=balancer_goes
-            )
-    return None
-
-
-def _project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """
-    Return an error message if the cluster's network is not in the Hetzner project of this pool's
-    token, else None.
-
-    This applies only to a `WorkerPool` that is declared separately from its cluster.
-    """
-    if not (news.subnet_id and is_known(news.subnet_id) and _new(olds, news)):
-        return None
-    network_id = int(news.subnet_id.partition("-")[0])
-    # Ignore errors: if Hetzner is unreachable, creating servers fails too.
-    with suppress(OxideError):
-        if news.project().network(network_id) is None:
-            return (
-                f"The network {network_id} of the cluster {news.cluster_name} is not in the "
-                "Hetzner project of this pool's API token. Use the token of the cluster's project "
-                f"({news.run.account.token_setting}), or give the pool the cluster's hcloud "
-                "provider in `opts.providers`"
-            )
-    return None
-
-
-def _name_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Return an error message if the name of a new worker is already taken at Hetzner.
-
-    Control plane names are checked elsewhere, together with their primary IPs.
-    """
-    new = {node.name: "" for node in _new(olds, news) if node.role == ROLE_WORKER}
-    return "\n  ".join(conflicts(news.run, news.cluster_name, new)) or None

@@ -5,11 +5,17 @@ These checks run before anything is changed.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import set_command
+from oxide_components.errors import OxideError, set_command
 from oxide_components.facts import naming
+from oxide_components.facts.naming import ROLE_WORKER
 from oxide_components.facts.nodes import PlannedNode
+from oxide_components.hetzner.conflicts import conflicts
+from oxide_components.hetzner.deletion_refusals import deletion_refusal
+
+from .roster_props import RosterProps, new_nodes
 
 _MOST_AT_ONCE = 2
 
@@ -117,3 +123,68 @@ def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> s
             f"{there} first, then the old ones are removed. Otherwise, revert the location."
         )
     return None
+
+
+def bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
+    """
+    Return the nodes whose desired location has changed, but that cannot move because they already
+    have a server or a primary IP in the old location.
+    """
+    wanted = {node.name: node.location for node in news.planned}
+    moved = [
+        node
+        for node in (*olds.planned, *olds.departing)
+        if is_known(location := wanted.get(node.name, node.location)) and location != node.location
+    ]
+    endpoints = news.control_planes if is_known(news.control_planes) else olds.control_planes
+    kept = {one.name for one in olds.control_planes if one.is_public and one in endpoints}
+    with_server = olds.with_server(moved)
+    return [node for node in moved if node in with_server or node.name in kept]
+
+
+def protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """Return an error message if deletion protection at Hetzner blocks this change, else None."""
+    # Node names are unknown if the preview does not know the cluster's name. That does not mean
+    # that any node is removed.
+    if not all(map(is_known, news.names)):
+        return None
+    removed, pools = olds.names - news.names, {*olds.autoscaled_pools} - {*news.autoscaled_pools}
+    balancer_goes = bool(olds.load_balancer) and not news.load_balancer
+    if removed or pools or balancer_goes:
+        # Ignore errors. The update checks again before it removes a node.
+        with suppress(OxideError):
+            return deletion_refusal(
+                olds.project(), removed, pools=pools, load_balancer=balancer_goes
+            )
+    return None
+
+
+def project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """
+    Return an error message if the cluster's network is not in the Hetzner project of this pool's
+    token, else None.
+
+    This applies only to a `WorkerPool` that is declared separately from its cluster.
+    """
+    if not (news.subnet_id and is_known(news.subnet_id) and new_nodes(olds, news)):
+        return None
+    network_id = int(news.subnet_id.partition("-")[0])
+    # Ignore errors: if Hetzner is unreachable, creating servers fails too.
+    with suppress(OxideError):
+        if news.project().network(network_id) is None:
+            return (
+                f"The network {network_id} of the cluster {news.cluster_name} is not in the "
+                "Hetzner project of this pool's API token. Use the token of the cluster's project "
+                f"({news.run.account.token_setting}), or give the pool the cluster's hcloud "
+                "provider in `opts.providers`"
+            )
+    return None
+
+
+def name_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """Return an error message if the name of a new worker is already taken at Hetzner.
+
+    Control plane names are checked elsewhere, together with their primary IPs.
+    """
+    new = {node.name: "" for node in new_nodes(olds, news) if node.role == ROLE_WORKER}
+    return "\n  ".join(conflicts(news.run, news.cluster_name, new)) or None
