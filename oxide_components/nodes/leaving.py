@@ -29,11 +29,9 @@ from .view import Goal
 
 class ProtectedError(UntouchedError):
     """
-    Nodes cannot be removed, because their Hetzner resources have delete protection or are still in
-    use. Also raised if that check fails because Hetzner is unreachable.
+    Hetzner would reject the deletion, or cannot confirm that it is possible.
 
-    When a whole pool is deleted, this error always fails the run, whereas an unreachable cluster
-    may only cause a warning.
+    Unlike an unreachable cluster, this always fails the deletion of a whole pool.
     """
 
 
@@ -216,12 +214,9 @@ def _refuse_without_server(
     recorded: Sequence[Endpoint],
 ) -> None:
     """
-    Raise UntouchedError if control planes are being removed while a remaining control plane has no
-    server.
+    Raise if control planes are to be removed while a remaining control plane has no server.
 
-    Removing an etcd member requires all remaining members to be healthy. But Oxide removes nodes
-    before Pulumi creates any server, so the user has to recreate the missing server in a separate
-    run first.
+    Removals come before Pulumi creates any server, so that server needs a run of its own.
     """
     if not (names := [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]):
         return

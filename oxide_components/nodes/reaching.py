@@ -1,9 +1,4 @@
-"""
-Connect to a cluster in order to remove or repair nodes.
-
-A fresh kubeconfig is fetched from Talos, so a removal works even if the stack's kubeconfig has
-expired or is missing.
-"""
+"""Connect to a cluster with a fresh kubeconfig: the stack's may be missing or expired."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -25,10 +20,7 @@ NEVER_UP = f"If the cluster has never started, either restore the previous node 
 
 
 def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[list[Endpoint], str]:
-    """
-    Return the control planes whose Talos API responds, and one string with the error messages of
-    those that do not.
-    """
+    """Return the control planes whose Talos API responds, and the errors of the others."""
     found, reasons = [], []
     for node in control_planes:
         try:
@@ -74,12 +66,7 @@ def _with_contexts(raw: str, control_planes: Sequence[Endpoint], cluster_name: s
 def working_api(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], cluster_name: str, names: Sequence[str]
 ) -> KubernetesApi:
-    """
-    Return a Kubernetes API client, after checking that the API responds.
-
-    Raise UntouchedError if it does not. `names` are the nodes that are being removed or added back,
-    and are used only in the error message.
-    """
+    """Return a client for a Kubernetes API that responds. `names` are the nodes to remove."""
     try:
         api = KubernetesApi(fresh_kubeconfig(talosctl, control_planes, cluster_name, 30))
         api.items("/api/v1/nodes?limit=1")

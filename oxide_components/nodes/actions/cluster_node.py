@@ -21,43 +21,26 @@ DRAIN_TIMEOUT = 600
 
 @record
 class DrainInputs(ClusterAccess):
-    """The credentials and settings that are needed to drain nodes."""
-
     drain_timeout: float = DRAIN_TIMEOUT
-    """Timeout in seconds for draining one node."""
+    """Seconds for each node."""
     wait_for: Sequence[WaitCondition] = ()
     """The `rollout.waitFor` conditions that must hold before each drain."""
     load_balancer: str = ""
-    """
-    Name of the API load balancer, or empty if there is none. Oxide removes a control plane from the
-    load balancer before it restarts that node.
-    """
+    """The name of the API load balancer, or empty if there is none."""
 
 
 class ClusterNode:
-    """
-    Takes one node out of service and returns it to service: cordons, drains and uncordons it, and
-    updates the load balancer targets.
-
-    Every method is idempotent and tolerates a missing Node object.
-    """
+    """Takes a node out of service and back. Each method is idempotent and needs no Node object."""
 
     went_down = False
-    """
-    Whether the node has been shut down or rebooted, or that step has begun. If so, `out_of_service`
-    does not uncordon the node after an error.
-    """
+    """Whether a shutdown or reboot has begun, after which a failure leaves the node cordoned."""
 
     def __init__(self, api: KubernetesApi, cluster: DrainInputs, name: str) -> None:
         self.api, self.cluster, self.name, self.urn = api, cluster, name, cluster.urn
 
     @contextmanager
     def out_of_service(self) -> Iterator[None]:
-        """
-        Cordon the node, then run the `with` block.
-
-        If the block raises, uncordon the node, unless it has already been shut down or rebooted.
-        """
+        """Cordon the node, and uncordon it if the block raises before the node went down."""
 
         def undo() -> None:
             if not self.went_down:
@@ -76,17 +59,10 @@ class ClusterNode:
 
     def drain(self, found: Placement | None = None, *, comes_back: bool = False) -> bool:
         """
-        Evict the pods of the cordoned node, and return whether all were evicted.
+        Evict the pods, except `found.staying`, and return whether all were evicted.
 
-        Before the eviction, the node is labelled to exclude it from the load balancers of Services.
-        Cordoning does not do that: the cloud controller manager keeps a cordoned node as a target,
-        and the load balancer's health checks take seconds to notice a reboot.
-
-        Args:
-            found: The prediction of which pods can run on other nodes. Pods that it lists as
-                `staying` are not evicted. If None, all pods are evicted.
-            comes_back: Whether the node only restarts instead of being removed. If so, pods without
-                a controller are not evicted.
+        The node is first excluded from the load balancers of Services, which keep a cordoned node
+        as a target. If the node `comes_back`, pods without a controller are not evicted.
         """
         api, name, urn = self.api, self.name, self.urn
         found = found or Placement()
@@ -116,12 +92,7 @@ class ClusterNode:
         return not staying
 
     def put_back(self) -> None:
-        """
-        Uncordon the node and include it in the load balancers of Services again.
-
-        Only a cordon or exclusion that Oxide has set is undone, whether in this run or in an
-        earlier, interrupted one. Those set by a user stay.
-        """
+        """Undo the cordon and the exclusion from load balancers, unless a user has set them."""
         node = self._include_in_services()
         if node and node.has_cordon_annotation:
             self.api.set_unschedulable(self.name, False)
@@ -136,11 +107,9 @@ class ClusterNode:
 
     @property
     def project(self) -> Project:
-        """A `Project` for querying and changing the cluster's resources at Hetzner."""
         return Project.of(self.cluster.run, self.cluster.cluster_name)
 
     def server_id(self) -> int | None:
-        """Return the ID of the node's server, or None if it has no server."""
         server = self.project.by_node().get(self.name)
         return None if server is None else int(server.id)
 
@@ -161,10 +130,7 @@ def back_on_failure(
     undo: Callable[[], object],
     after: tuple[type[Exception], ...] = (Exception,),
 ) -> Iterator[None]:
-    """Call `undo` if the `with` block raises one of the `after` exceptions, then re-raise.
-
-    If `undo` fails too, that is logged as a warning and the original error is raised.
-    """
+    """Call `undo` if the block raises, and raise again. A failure of `undo` is a warning."""
     try:
         yield
     except after:

@@ -14,10 +14,7 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl
 
 ETCD_TIMEOUT = 120.0
-"""
-Seconds to keep trying to remove an etcd member. etcd rejects the removal while another member is
-unhealthy.
-"""
+"""Seconds to retry a member's removal, which etcd rejects while another member is unhealthy."""
 
 JOIN_TIMEOUT = 180.0
 """Seconds after which an etcd member that has never started counts as the previous server's."""
@@ -25,11 +22,7 @@ JOIN_TIMEOUT = 180.0
 
 @dataclass(frozen=True)
 class Membership:
-    """
-    Queries and removes the etcd member of one control plane.
-
-    All requests go through the control planes that remain in the cluster (`staying`).
-    """
+    """The etcd member of one control plane, reached through the control planes that stay."""
 
     talosctl: Talosctl
     node: Endpoint
@@ -37,7 +30,6 @@ class Membership:
     urn: str | None
 
     def member(self) -> etcd.Member | None:
-        """Return the node's etcd member, or None if it has none."""
         return etcd.member_of(etcd.members_of_any(self.talosctl, self.staying), self.node)
 
     def is_healthy(self) -> bool:
@@ -48,13 +40,7 @@ class Membership:
         return not etcd.unhealthy_reasons(self.talosctl, [me])
 
     def end(self, *, by_itself: bool) -> None:
-        """
-        Remove the node's etcd member, if it has one.
-
-        If `by_itself` is true, first try `talosctl etcd leave` on the node itself, which lets the
-        member hand over etcd's leadership. Otherwise, or if that fails, remove the member through
-        one of the remaining control planes.
-        """
+        """Remove the member. `by_itself` first tries `etcd leave`, which hands over leadership."""
         name = self.node.name
 
         def reason() -> str | None:
@@ -73,11 +59,7 @@ class Membership:
 
 
 def power_off(project: Project, name: str, membership: Membership | None) -> None:
-    """
-    Power off a node's server, and remove its etcd member if `membership` is given.
-
-    The power-off is needed because a node that keeps running could rejoin the cluster.
-    """
+    """Power off a node's server, so that it cannot rejoin, and remove its etcd member."""
     if membership:
         # Remove the member before the power-off: if it has rejoined, etcd may need its vote.
         membership.end(by_itself=False)

@@ -95,12 +95,9 @@ class RemovedNode(ClusterNode):
 
     def _lives(self) -> bool:
         """
-        Return whether the Talos API at the node's private IP address responds and belongs to this
-        node.
+        Return whether the node itself answers at its private IP address.
 
-        Hetzner reassigns the IP addresses of deleted servers, so a different machine may respond at
-        a worker's address. For a worker, the machine's boot ID must therefore match the one in the
-        Node object.
+        Hetzner reuses the addresses of deleted servers, so a worker's boot ID must match too.
         """
         log_progress(self.urn, f"waiting for {self.name} to respond")
         if not comes_true(self._answers, DEAD_AFTER):
@@ -152,11 +149,10 @@ class RemovedNode(ClusterNode):
 
     def _wait_off(self) -> None:
         """
-        Wait until Hetzner reports the server as off. Log a warning if the wait times out, or if the
-        node rejoins etcd, which shows that the reset has failed.
+        Wait until Hetzner reports the server as off, and only warn if it stays on.
 
-        An unreachable Talos API does not prove that the reset has finished: Talos stops the API
-        before it wipes the disk, and reboots if the wipe fails.
+        An unreachable Talos API proves nothing: Talos stops the API before it wipes the disk, and
+        reboots if the wipe fails.
         """
         has_rejoined = False
 

@@ -1,8 +1,4 @@
-"""
-Report in a preview how the removal of nodes would affect their pods.
-
-The update repeats these checks before it removes each node.
-"""
+"""Report in a preview how removals would affect pods. The update checks again for each node."""
 
 import time
 from collections.abc import Collection, Iterable
@@ -40,17 +36,13 @@ def foresee(
     after_repairs: bool = False,
 ) -> None:
     """
-    In a preview, warn about the pods that are affected by removing the `leaving` nodes. Raise
-    LeftBehindError if pods cannot be rescheduled or would lose their data.
+    Warn about the pods of the `leaving` nodes. Raise if they cannot move or would lose data.
 
     Args:
-        recorded: The cluster's endpoints and credentials from the state.
-        wanted: This run's drain settings. Unmet `rollout.waitFor` conditions cause a warning.
         coming: Nodes that are created or restarted before the removal.
-        staying: Existing nodes that remain.
-        ended_pools: Names of the autoscaled pools that this run removes.
-        after_repairs: Whether the update repairs the other nodes before the removal. If so, pods
-            that cannot be rescheduled yet only cause a warning.
+        ended_pools: The autoscaled pools that this run removes.
+        after_repairs: Whether the other nodes are repaired first, so that a lack of room is only a
+            warning.
     """
     urn, cluster = recorded.urn, recorded.cluster_name
     change = Change(

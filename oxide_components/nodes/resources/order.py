@@ -1,4 +1,4 @@
-"""Declare the order of a rolling update: broken nodes, control planes one by one, then workers."""
+"""Declare the order of a rolling update: control planes one by one, then workers."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -59,20 +59,14 @@ def nodes_as_wanted(
     leaves_with: tuple[Sequence[PlannedNode], pulumi.Resource] | None = None,
 ) -> list[pulumi.Resource]:
     """
-    Declare the resources for the rolling update of all nodes, and return the one that finishes
-    last.
+    Declare the node updates, the removal of replaced workers and the Kubernetes upgrade, in order.
 
-    First each node gets its desired server type, Talos version and machine config. Then old workers
-    that new workers have replaced are removed. Finally, Kubernetes is upgraded.
+    Return the resource that finishes last.
 
     Args:
-        stages: The nodes in update order: the list of control planes, then one list of workers for
-            each pool.
-        after: Resources that must be complete before the first node is updated.
-        leaves_with: Pass this only for a worker pool that can be deleted while its cluster remains.
-            The first item lists the pool's workers, which are drained and removed when the pool is
-            deleted. The second is a resource that belongs to the cluster. If that resource is
-            deleted in the same run, the workers are not drained.
+        stages: The control planes, then the workers of each pool.
+        leaves_with: For a standalone pool: its workers, which are drained when it is deleted, and
+            a resource of the cluster, whose deletion in the same run skips the drain.
     """
     turns = _turns(stages, rollout.max_unavailable)
     nodes: dict[str, Node] = {}
@@ -122,9 +116,7 @@ def kubernetes_upgrade(
 
 
 _Link = tuple[NodeInfo, str | None]
-"""
-A node, and the resource name of the node that must be updated before it, or None if there is none.
-"""
+"""A node, and the resource name of the node that is updated before it."""
 
 
 def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Link]) -> list[pulumi.Resource]:
@@ -134,13 +126,7 @@ def _ends(made: Mapping[str, pulumi.Resource], turns: Sequence[_Link]) -> list[p
 
 
 def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Link]:
-    """
-    Return all nodes in update order, each with the node whose update it waits for.
-
-    Control planes are updated one at a time, and workers N at a time, where N is `workers_at_once`.
-    The first N workers wait for the last control plane, and each later worker waits for the worker
-    N positions before it.
-    """
+    """Chain the control planes. Each worker waits for the one `workers_at_once` before it."""
     control_planes, *pools = stages
     workers = [node for pool in pools for node in pool]
     names = [None, *(node["resource_name"] for node in control_planes)]

@@ -1,9 +1,4 @@
-"""
-The `ReplacedWorkers` resource, which removes old workers once the new workers are Ready.
-
-If one run both adds and removes workers, the removal of the old ones is deferred to this resource,
-so that their pods can move to the new ones.
-"""
+"""The `ReplacedWorkers` resource, which removes old workers once the new workers are Ready."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -27,30 +22,15 @@ from oxide_components.nodes.preview.removals import foresee
 
 @record
 class ReplacedWorkersProps(DrainInputs):
-    """
-    The old workers to remove once the new workers are Ready, and the credentials to do so.
-
-    The credentials have a second use. Oxide's per-node `Node` resources do not store credentials in
-    their own state, so during a refresh they use the ones that are stored here.
-    """
+    """A refresh of the `Node` resources, which store no credentials, uses the ones stored here."""
 
     nodes: Sequence[PlannedNode] = ()
-    """
-    The old workers to remove. The list comes from the `superseded` output of the `Roster` resource.
-    """
+    """The old workers to remove: the `superseded` output of `Roster`."""
     pool: Sequence[PlannedNode] = ()
-    """
-    All workers of the pool. Deleting this resource removes them from the cluster. Empty unless this
-    resource belongs to a `WorkerPool` that a user can delete while its cluster keeps running.
-    """
+    """All workers of a standalone `WorkerPool`. Deleting this resource removes them."""
 
 
 class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
-    """
-    Drains and removes old workers after new ones have replaced them. Pulumi deletes the old
-    workers' servers at the end of a successful run.
-    """
-
     tells_changes = True
 
     def check(
@@ -63,12 +43,6 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         return ()
 
     def diff(self, olds: ReplacedWorkersProps, news: ReplacedWorkersProps) -> bool:
-        """
-        Return True if there are old workers to remove, or if the list of the pool's workers
-        changed.
-
-        If workers will be removed, also report how that affects their pods.
-        """
         names = {node.name for node in news.nodes} if is_known(news.nodes) else set()
         # An unchanged list does not prove that there is nothing to do: workers with the same names
         # can be added back and replaced again. In that case, `Roster` has blocked the deletion of
@@ -81,23 +55,14 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         return True
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:
-        """
-        Remove the old workers in `props.nodes` from the cluster.
-
-        When the resource is first created, the list is usually empty. It can have entries if the
-        stack's first run was interrupted.
-        """
         remove_nodes(props.nodes, props, recorded=props.control_planes)
         return props
 
     def delete(self, props: ReplacedWorkersProps) -> None:
         """
-        When a `WorkerPool` is deleted without its cluster, remove all its workers from the cluster
-        before Pulumi deletes their servers.
+        Remove the workers of a `WorkerPool` that is deleted without its cluster.
 
-        If the cluster is unreachable, the deletion fails. In `pulumi destroy`, or if no control
-        plane's server is running, it only logs a warning, and the servers are deleted without a
-        drain.
+        An unreachable cluster is an error, except in a destroy or if no control plane is running.
         """
         if not props.pool:
             return
@@ -123,11 +88,7 @@ def _has_running_control_plane(props: ReplacedWorkersProps) -> bool:
 
 
 def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:
-    """
-    Return the pool's workers in the state, plus any other Kubernetes nodes with the pool's label.
-
-    A failed run can have created workers without recording them in this resource.
-    """
+    """Also return the nodes that only have the pool's label: a failed run records none."""
     found, pools = {node.name: node for node in props.pool}, {node.pool for node in props.pool}
     # If the API is unreachable, use only the workers in the state.
     with suppress(OxideError):

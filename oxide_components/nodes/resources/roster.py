@@ -1,10 +1,8 @@
 """
-The `Roster` resource, which records the list of desired nodes.
+The `Roster` resource: the list of desired nodes.
 
 Before any server is changed, its update repairs the nodes that are down, and removes those that are
-no longer listed. Pulumi deletes their servers at the end of a successful run, because the program
-no longer declares them. The `departures` module blocks the deletion of each server until its node
-has been removed.
+no longer listed. Pulumi deletes their servers at the end of a successful run.
 """
 
 from collections.abc import Iterable, Sequence
@@ -48,23 +46,12 @@ _STEPS = "reset and removed from Kubernetes. Then its server is deleted"
 
 
 class RosterLifeCycle(LifeCycle[RosterProps]):
-    """
-    Records the desired nodes, and removes nodes that are no longer desired, one at a time.
-
-    If the same update also adds workers, the removal of the old workers is deferred. The
-    `ReplacedWorkers` resource removes them once the new ones are Ready.
-    """
-
     tells_changes = True
 
     def filled(self, _olds: RosterProps | None, news: RosterProps) -> RosterProps:
         return replace(news, wanted=roster_repairs.wanted_digest(news, news.names))
 
     def check(self, olds: RosterProps | None, news: RosterProps) -> Iterable[str]:
-        """
-        Reject changes to the list of nodes that are impossible or unsafe, for example because etcd
-        would lose its quorum.
-        """
         olds = olds or RosterProps(cluster_name=news.cluster_name, run=news.run)
         before, after = olds.planned, news.planned
         # Record that `Roster` is part of this run. If `--target` excludes it, this call never
@@ -82,11 +69,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return [refusal] if refusal else []
 
     def diff(self, olds: RosterProps, news: RosterProps) -> bool:
-        """
-        Return whether a node may need a repair or a removal, or the ways into the cluster changed.
-
-        Also log which nodes will be removed, and block the deletion of their servers until then.
-        """
+        """Also announce the removals, and block the deletion of those servers."""
         if not all(is_known(node.name) for node in news.planned):
             # Node names are unknown if the preview does not know the cluster's name. That does not
             # mean that any node is removed.
@@ -125,7 +108,6 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return True
 
     def create(self, props: RosterProps) -> RosterProps:
-        """Record the desired nodes of a new cluster or pool."""
         pending = roster_repairs.repair_first(props, props.names, props.control_planes)
         if props.run.cluster(props.cluster_name).uid:
             make_room(props, (), props.names)
@@ -163,11 +145,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
 
 
 class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
-    """
-    The list of a cluster's desired nodes. Its update removes nodes that are no longer listed.
-
-    Every server depends on this resource, so nodes are removed before new servers are created.
-    """
+    """Every server depends on this resource, so nodes are removed before servers are created."""
 
     superseded: pulumi.Output[Sequence[Any]]
     """Old workers whose removal is deferred until the new workers that replace them are Ready."""
@@ -177,11 +155,9 @@ def nodes_to_remove(
     olds: RosterProps, news: RosterProps
 ) -> tuple[list[PlannedNode], list[PlannedNode]]:
     """
-    Return two lists: the nodes to remove now, and the workers whose removal is deferred until the
-    new workers are Ready.
+    Return the nodes to remove now, and the workers that `ReplacedWorkers` removes later.
 
-    If this run adds any worker, the removal of every worker that is no longer desired is deferred.
-    Removals that an earlier run deferred stay deferred in any case.
+    If this run adds any worker, the removal of every worker waits until the new ones are Ready.
     """
     wanted = news.names
     # Keep deferring these: the run that should have created their replacements may have failed.
@@ -199,12 +175,9 @@ def nodes_to_remove(
 
 def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
     """
-    Return a copy of `olds` whose `superseded` and `leaving` lists omit the nodes that are
-    completely gone.
+    Drop the nodes without a server from `leaving` and `superseded`.
 
-    A node is gone once its server is deleted. A worker in `superseded` must also have no Node
-    object: if a user has deleted only its server, `ReplacedWorkers` still has to remove it from
-    Kubernetes.
+    A superseded worker stays while it has a Node object, which `ReplacedWorkers` has to delete.
     """
     left = olds.without_deleted(REQUEST_TIMEOUT)
     known = news.names.union(node.name for node in left.departing)
@@ -218,13 +191,7 @@ def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:
 
 
 def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> RosterProps:
-    """
-    Return a copy of `olds` in which `nodes` also lists the already removed nodes whose servers are
-    running again.
-
-    A node that is powered back on rejoins Kubernetes and etcd. Listing it makes the update remove
-    it again before its server is deleted.
-    """
+    """List removed nodes again if their servers run: they rejoin, and need another removal."""
     listed = olds.names | news.names
     left = [node for node in olds.leaving or () if node.name not in listed]
     if not (left and news.run.has_program):

@@ -15,34 +15,19 @@ from oxide_components.nodes.inputs import ChangeInputs
 
 @record
 class RosterProps(ChangeInputs):
-    """
-    The desired nodes of a cluster, or of one `WorkerPool` that is declared separately from its
-    cluster.
-    """
+    """The desired nodes of a cluster, or of a standalone `WorkerPool`."""
 
     nodes: Sequence[PlannedNode] = ()
     """All nodes of all pools."""
     taken_pools: Sequence[str] = ()
-    """
-    For a `WorkerPool` that is declared separately from its cluster: the names of the cluster's own
-    pools, which this pool must not reuse.
-    """
+    """For a standalone pool: the names of the cluster's own pools, which it must not reuse."""
     subnet_id: str | None = None
-    """
-    ID of the workers' subnet. Set only for a `WorkerPool` that is declared separately from its
-    cluster, to check that the pool's Hetzner token can access the cluster's network.
-    """
+    """For a standalone pool: the workers' subnet, to check that the pool's token can access it."""
     autoscaled_pools: Sequence[str] = ()
-    """Names of the cluster's autoscaled pools."""
     superseded: Sequence[PlannedNode] | None = None
-    """
-    Workers that are no longer desired, but whose removal is deferred because new workers replace
-    them. The `ReplacedWorkers` resource removes them once the new workers are Ready.
-    """
+    """Output: old workers, which `ReplacedWorkers` removes once the new workers are Ready."""
     leaving: Sequence[PlannedNode] | None = None
-    """Nodes whose removal has started or finished. Their servers are deleted at the end of a
-    successful run, and until then the user can add them back.
-    """
+    """Output: nodes whose removal has begun. They can be added back while their servers exist."""
     wanted: str = ""
     """A hash of the nodes' desired state, so that a change to any node updates this resource."""
     pending: bool | None = None
@@ -59,29 +44,21 @@ class RosterProps(ChangeInputs):
 
     @property
     def departing(self) -> list[PlannedNode]:
-        """
-        The nodes in `superseded` and `leaving`: an earlier run has removed them or scheduled their
-        removal, but their servers may still exist.
-        """
+        """The nodes whose removal is planned or begun, and whose servers may still exist."""
         return [*(self.superseded or ()), *(self.leaving or ())]
 
     def project(self, timeout: float = LOOKUP_TIMEOUT) -> Project:
         return Project.of(self.run, self.cluster_name, timeout)
 
     def with_server(self, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
-        """
-        Return those of `nodes` that have a server at Hetzner. If Hetzner is unreachable, return all
-        of `nodes`.
-        """
+        """Return the nodes that have a server, or all of them if Hetzner is unreachable."""
         names = {node.name for node in nodes}
         with suppress(OxideError):
             names = self.project().with_server(names)
         return [node for node in nodes if node.name in names]
 
     def without_deleted(self, timeout: float) -> Self:
-        """
-        Return a copy in which `superseded` and `leaving` list only nodes that still have a server.
-        """
+        """Drop the nodes without a server from `superseded` and `leaving`."""
         if not self.departing:
             return self
         there = self.project(timeout).with_server({node.name for node in self.departing})

@@ -1,8 +1,4 @@
-"""
-Reject changes to the list of nodes that a running cluster cannot handle.
-
-These checks run before anything is changed.
-"""
+"""Reject changes to the list of nodes before anything is changed. Each check returns a message."""
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -21,12 +17,7 @@ _MOST_AT_ONCE = 2
 
 
 def taken_refusal(nodes: Iterable[PlannedNode], taken_pools: Sequence[str]) -> str | None:
-    """
-    Return an error message if a node's pool name is in `taken_pools`, else None.
-
-    This keeps a `WorkerPool` that is declared separately from its cluster from reusing the name of
-    one of the cluster's own pools.
-    """
+    """Reject a standalone `WorkerPool` that has the name of one of the cluster's own pools."""
     taken = taken_pools if is_known(taken_pools) else ()
     both = sorted({node.pool for node in nodes}.intersection(taken))
     if not both:
@@ -43,7 +34,7 @@ def kind_refusal(
     scaled_before: Iterable[str],
     scaled_after: Iterable[str],
 ) -> str | None:
-    """Return an error message if a fixed-size pool becomes autoscaled or vice versa, else None."""
+    """Reject the conversion of a pool between fixed-size and autoscaled."""
     was_fixed, is_fixed = ({node.pool for node in nodes} for nodes in (before, after))
     changed = sorted((was_fixed & {*scaled_after}) | ({*scaled_before} & is_fixed))
     if not changed:
@@ -62,11 +53,10 @@ def quorum_refusal(
     with_server: Callable[[Sequence[PlannedNode]], Sequence[PlannedNode]],
 ) -> str | None:
     """
-    Return an error message if one run would remove all control planes, or more than two of them.
-    Otherwise return None.
+    Reject the removal of all control planes, or of more than two in one run.
 
-    More than two are allowed if one of them has no server, for example after a failed scale-up.
-    Scaling down in steps could then be impossible, because each step needs all remaining servers.
+    More are allowed if one has no server, as after a failed scale-up: each smaller step would need
+    all remaining servers.
     """
     before, after = (
         {node.name for node in nodes if node.role == naming.ROLE_CONTROL_PLANE}
@@ -94,10 +84,7 @@ def quorum_refusal(
 
 
 def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> str | None:
-    """Return an error message if a node in `bound` would change its location, else None.
-
-    `bound` lists the nodes whose server or primary IP ties them to their current location.
-    """
+    """Reject a new location for a node that is `bound_to_location`."""
     before = {node.name: node.location for node in bound}
     for node in news:
         here, there = before.get(node.name), node.location
@@ -126,10 +113,7 @@ def move_refusal(bound: Iterable[PlannedNode], news: Sequence[PlannedNode]) -> s
 
 
 def bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
-    """
-    Return the nodes whose desired location has changed, but that cannot move because they already
-    have a server or a primary IP in the old location.
-    """
+    """Return the nodes that would move, but have a server or primary IP in the old location."""
     wanted = {node.name: node.location for node in news.planned}
     moved = [
         node
@@ -143,7 +127,6 @@ def bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode]
 
 
 def protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Return an error message if deletion protection at Hetzner blocks this change, else None."""
     # Node names are unknown if the preview does not know the cluster's name. That does not mean
     # that any node is removed.
     if not all(map(is_known, news.names)):
@@ -160,12 +143,7 @@ def protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
 
 
 def project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """
-    Return an error message if the cluster's network is not in the Hetzner project of this pool's
-    token, else None.
-
-    This applies only to a `WorkerPool` that is declared separately from its cluster.
-    """
+    """Reject a standalone `WorkerPool` whose token cannot access the cluster's network."""
     if not (news.subnet_id and is_known(news.subnet_id) and new_nodes(olds, news)):
         return None
     network_id = int(news.subnet_id.partition("-")[0])
@@ -182,9 +160,6 @@ def project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
 
 
 def name_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Return an error message if the name of a new worker is already taken at Hetzner.
-
-    Control plane names are checked elsewhere, together with their primary IPs.
-    """
+    """Reject a new worker whose name is taken. Control planes are checked with their IPs."""
     new = {node.name: "" for node in new_nodes(olds, news) if node.role == ROLE_WORKER}
     return "\n  ".join(conflicts(news.run, news.cluster_name, new)) or None
