@@ -72,8 +72,8 @@ def working_api(
         api.items("/api/v1/nodes?limit=1")
     except (ApiUnavailableError, TalosError) as error:
         raise UntouchedError(
-            f"{', '.join(names)} cannot be removed or added back, because the Kubernetes API does "
-            f"not answer: {error}. Nothing was touched. Check the control planes (`talosctl "
-            f"service`, `talosctl etcd status`), then run `pulumi up` again. {NEVER_UP}"
+            f"{', '.join(names)} cannot be removed, because the Kubernetes API does not answer: "
+            f"{error}. Nothing was touched. Check the control planes (`talosctl service`, "
+            f"`talosctl etcd status`), then run `pulumi up` again. {NEVER_UP}"
         ) from None
     return api
