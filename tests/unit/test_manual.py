@@ -1,4 +1,4 @@
-"""The error messages and security facts that the manual quotes match the code."""
+"""The error messages, security facts and paths that the manual quotes match the code."""
 
 import ast
 import re
@@ -9,10 +9,12 @@ from pathlib import Path
 import pytest
 
 from oxide_components.facts import firewall_rules, hetzner_limits
+from oxide_components.nodes import journal
 from oxide_components.servers.join import JoinArgs
 from oxide_components.settings.cluster_config import ClusterConfig
 
 ROOT = Path(__file__).parents[2]
+PACKAGE = ROOT / "oxide_components"
 SECURITY = (ROOT / "docs" / "security.md").read_text()
 TROUBLESHOOTING = (ROOT / "docs" / "troubleshooting.md").read_text()
 
@@ -92,7 +94,7 @@ NOT_CONTACTED = {"www.talos.dev", "fsn1.your-objectstorage.com"}
 def _strings() -> str:
     """Return the product's string literals and launcher scripts, without docstrings."""
     texts = [file.read_text() for file in (ROOT / "template" / "bin").iterdir()]
-    for file in (ROOT / "oxide_components").rglob("*.py"):
+    for file in PACKAGE.rglob("*.py"):
         nodes = list(ast.walk(ast.parse(file.read_text())))
         docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
         texts += [
@@ -164,3 +166,20 @@ def test_the_documented_limits_are_those_of_the_code() -> None:
     assert f"at most {hetzner_limits.MAX_SERVERS_PER_NETWORK} servers" in SECURITY
     assert f"a firewall at most {hetzner_limits.MAX_RULES_PER_FIREWALL} rules" in SECURITY
     assert f"config can be at most {hetzner_limits.USER_DATA_LIMIT // 1024} KiB" in SECURITY
+
+
+@pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/architecture.md"])
+def test_the_paths_in_the_contributors_pages_exist(page: str) -> None:
+    paths = set(re.findall(r"`([a-z_]+/[a-z_/]*(?:\.py)?)`", (ROOT / page).read_text()))
+    # A table row may name a path relative to its directory.
+    bases = [ROOT, ROOT / "lab", *(PACKAGE / one for one in ("", "commands", "nodes", "settings"))]
+
+    def exists(path: str) -> bool:
+        return any((base / f"{path}{end}").exists() for base in bases for end in ("", ".py"))
+
+    assert len(paths) > 10
+    assert sorted(path for path in paths - {journal.LABEL} if not exists(path)) == []
+
+
+def test_the_label_of_the_journal_is_explained() -> None:
+    assert f"## The server label `{journal.LABEL}`" in (ROOT / "docs" / "operations.md").read_text()
