@@ -19,7 +19,8 @@ from oxide_components.nodes.resources.kubernetes_version import (
 from oxide_components.nodes.resources.node import Node
 from oxide_components.nodes.resources.node_props import NodeProps
 from oxide_components.nodes.resources.replaced_workers import ReplacedWorkers
-from oxide_components.nodes.resources.roster import Roster, RosterProps, nodes_to_remove
+from oxide_components.nodes.resources.roster import Roster, nodes_to_remove
+from oxide_components.nodes.resources.roster_props import RosterProps
 
 from .preview import Preview, Step
 

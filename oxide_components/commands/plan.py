@@ -25,6 +25,7 @@ from oxide_components.nodes.resources.node import Node
 from oxide_components.nodes.resources.node_config import NodeConfig
 from oxide_components.nodes.resources.node_props import NodeProps
 from oxide_components.nodes.resources.retired import Repairs
+from oxide_components.nodes.resources.roster import Roster
 from oxide_components.own_command import spelled
 from oxide_components.settings.cost import Span
 
@@ -40,7 +41,9 @@ from .terminal import columns, spans
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, the same as for `terraform plan -detailed-exitcode`."""
 
-_COMPANIONS: Final = {one.type_token for one in (Deletion, NodeConfig, Repairs, ServerTypes)}
+_COMPANIONS: Final = {
+    one.type_token for one in (Deletion, NodeConfig, Repairs, Roster, ServerTypes)
+}
 """
 Oxide's helper resource types, which only change together with a node or server. The plan does not
 count their steps as changes.

@@ -18,7 +18,7 @@ from oxide_components.nodes.reaching import DESTROY, RESTORE, fetched_kubeconfig
 from oxide_components.nodes.replacement import Target
 from oxide_components.nodes.resources.node_config import NodeConfigProps
 from oxide_components.nodes.resources.node_props import NodeProps
-from oxide_components.nodes.resources.roster import RosterProps
+from oxide_components.nodes.resources.roster_props import RosterProps
 
 from .accounts import Accounts
 from .recorded_cluster import unwrapped

@@ -26,7 +26,8 @@ from oxide_components.hetzner.server import ServerPool
 from oxide_components.identity.new_secrets import refuse_in_preview
 from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.nodes.resources.order import deferred_configs
-from oxide_components.nodes.resources.roster import Roster, RosterProps
+from oxide_components.nodes.resources.roster import Roster
+from oxide_components.nodes.resources.roster_props import RosterProps
 from oxide_components.servers.cluster_args import ClusterArgs, declare_node, machine_configuration
 from oxide_components.servers.config_check import after_config_check
 from oxide_components.servers.join import JoinArgs

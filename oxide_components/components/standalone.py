@@ -30,7 +30,8 @@ from oxide_components.nodes.resources.order import (
     kubernetes_upgrade,
     nodes_as_wanted,
 )
-from oxide_components.nodes.resources.roster import Roster, RosterProps
+from oxide_components.nodes.resources.roster import Roster
+from oxide_components.nodes.resources.roster_props import RosterProps
 from oxide_components.servers.cluster_args import ClusterArgs
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.node_info import NodeInfo

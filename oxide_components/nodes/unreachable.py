@@ -8,6 +8,7 @@ from typing import Final
 from hcloud.servers import BoundServer
 
 from oxide_components.errors import OxideError
+from oxide_components.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.hetzner.project import Project
@@ -52,7 +53,12 @@ def hint(
     if not blockers:
         return ""
     names = [one.name for one in blockers]
-    gone = no_server_reason(cluster.run, cluster.cluster_name, names)
+    # The view omits a control plane without a server, although etcd still counts it.
+    wanted = cluster.run.cluster(cluster.cluster_name).wanted.copy().values()
+    voters = [
+        x.name for x in wanted if x.role == ROLE_CONTROL_PLANE and blockers[0].is_control_plane
+    ]
+    gone = no_server_reason(cluster.run, cluster.cluster_name, [*names, *voters])
     if fix := gone or advice(talosctl, api, cluster):
         return fix
     ways, health = cluster.control_planes, Health(talosctl, api, cluster.control_planes)

@@ -145,8 +145,8 @@ class NodeView:
     @property
     def is_down(self) -> bool:
         """Whether the node looks down, and that is no brief outage."""
-        is_lasting = self.power != Power.ON or Do.AWAIT in self.tried or self.was_restarted
-        return self.looks_down and is_lasting
+        is_off = self.power in (Power.OFF, Power.GONE)
+        return self.looks_down and (is_off or Do.AWAIT in self.tried or self.was_restarted)
 
     @property
     def was_configured_in_this_boot(self) -> bool:

@@ -49,7 +49,7 @@ def test_nodes_leave_one_by_one_workers_first_and_the_highest_index_first(
     outs = update_roster(roster_props(3, 3), roster_props(1, 1))
     left = {node["name"] for node in outs.pop("leaving")}
 
-    assert outs == {**roster_props(1, 1), "superseded": [], "pending": False}
+    assert outs == {**roster_props(1, 1), "superseded": []}
     assert left == {"demo-worker-2", "demo-worker-3", "demo-cp-2", "demo-cp-3"}
     assert cluster.done == [
         *("reset demo-worker-3 graceful", "delete demo-worker-3"),
@@ -65,7 +65,6 @@ def test_a_larger_cluster_is_recorded_without_a_call(cluster: FakeCluster) -> No
         **roster_props(3, 3),
         "superseded": [],
         "leaving": [],
-        "pending": False,
     }
     assert cluster.done == []
 

@@ -127,7 +127,7 @@ def _simpler(steps: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
 
 def story(number: int) -> Story:
     """The life with this number. Every second one has lockouts and local volumes."""
-    found, luck = plain_story(number), random.Random(f"hazards {number}")  # noqa: S311
+    found, luck = _plain_story(number), random.Random(f"hazards {number}")  # noqa: S311
     if luck.random() < 0.5:
         return found
     steps = []
@@ -140,7 +140,7 @@ def story(number: int) -> Story:
     return Story(number, tuple(steps))
 
 
-def plain_story(number: int) -> Story:
+def _plain_story(number: int) -> Story:
     """The life with this number, without lockouts and local volumes."""
     plan, fate = (random.Random(seed) for seed in (f"plan {number // FATES}", number))  # noqa: S311
     steps = [Step(what="change stock", value=fate.randrange(21))] * (fate.random() < 0.15)

@@ -11,17 +11,10 @@ import pytest
 
 from tests.soak import SEED, SOAK
 
-from .lives import Story, plain_story, story
+from .lives import Story, story
+from .regressions import REGRESSIONS
 
 _COUNT = int(os.environ.get("OXIDE_LIVES", "500"))
-_REGRESSIONS = (
-    *(1029, 2045, 2219, 2657, 3735),
-    *(30093, 30146, 30466, 31049),
-    *(40089, 40257, 40634, 40788, 41417, 41452, 41617, 41708),
-    *(50279, 50366, 50390, 50762),
-    *(60033, 60038, 60918, 61125),
-    70264,
-)
 _FEW = (1, 2, 3, 11, 12, 13, 21, 22, 23, 31, 32, 33)
 
 
@@ -30,9 +23,9 @@ def test_every_life_of_a_cluster_keeps_the_invariants(number: int) -> None:
     _live(story(number))
 
 
-@pytest.mark.parametrize("number", _REGRESSIONS)
-def test_a_life_that_once_failed_keeps_the_invariants(number: int) -> None:
-    _live(plain_story(number))
+@pytest.mark.parametrize("life", REGRESSIONS, ids=lambda life: str(life.seed))
+def test_a_life_that_once_failed_keeps_the_invariants(life: Story) -> None:
+    _live(life)
 
 
 def _live(life: Story) -> None:

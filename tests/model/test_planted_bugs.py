@@ -77,7 +77,10 @@ def _forget_a_new_server(patch: pytest.MonkeyPatch) -> None:
 
 BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
     "a control plane is wiped while it is a member": (
-        lambda patch: patch.setattr(etcd_membership.Membership, "end", _nothing),
+        lambda patch: [
+            patch.setattr(etcd_membership.Membership, "end", _nothing),
+            patch.setattr(gate, "_removal_refusal", _nothing),
+        ],
         _SCALE_DOWN,
         "took etcd's quorum",
     ),

@@ -76,7 +76,7 @@ def test_a_silent_node_that_no_removal_has_reached_keeps_its_disk(is_off: bool) 
     run = _up(life, wish)
 
     assert _rebuilt(life) == []
-    assert run.ok if is_off else "demo-worker-2 does not answer" in str(run.failures)
+    assert run.ok if is_off else "`oxide replace demo-worker-2`" in str(run.failures)
 
 
 def test_a_worker_is_rebuilt_in_the_run_that_removes_control_planes(

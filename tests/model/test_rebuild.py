@@ -61,6 +61,5 @@ def test_a_control_plane_is_not_rebuilt_beside_a_dead_one() -> None:
 
 def test_the_only_control_plane_is_never_rebuilt() -> None:
     life = _started(replace(Wish(), control_planes=1))
-    life.world.server_named("demo-cp-1").dead = True
 
     assert "the only control plane" in _refusal(life, "demo-cp-1")

@@ -6,7 +6,7 @@ import pytest
 
 from oxide_components.nodes.gate import ERASES, refusal
 from oxide_components.nodes.journal import Do
-from oxide_components.nodes.view import Goal
+from oxide_components.nodes.view import Goal, NodeView
 from oxide_components.talos.etcd import Alarm, MemberStatus
 
 from .node_views import (
@@ -135,6 +135,13 @@ REFUSED = {
     ),
     # A healthy control plane
     "a peer is NotReady": (cluster(CP1, node("cp3", **NOT_READY)), ANY, "node cp3 not ready"),
+    "a Kubernetes upgrade, which has no node": (
+        cluster(
+            NodeView(name="", is_control_plane=True, is_registered=False), node("cp3", **NO_VOTE)
+        ),
+        APPLY,
+        "etcd: cp3",
+    ),
     "a peer does not serve": (cluster(CP1, node("cp3", serves_api=False)), ANY, "API of cp3"),
     "a peer does not vote": (cluster(CP1, node("cp3", **NO_VOTE)), ANY, "etcd: cp3: timeout"),
     "an alarm": (cluster(CP1, node("cp3", **ALARM)), ANY, "NOSPACE"),

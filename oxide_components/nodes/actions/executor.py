@@ -51,6 +51,8 @@ class Executor:
         elif view.power != Power.GONE and "Talos" in view.silent:
             raise self._node.silent_error(action.why)
         else:
+            # A config that would harm the node is the better reason: no reboot can help.
+            machine_config.checked(self._node)
             raise OxideError(action.why)
 
     def undo(self, view: NodeView, failed: Do, error: OxideError) -> OxideError:

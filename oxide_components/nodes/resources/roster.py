@@ -40,8 +40,6 @@ from .roster_refusals import (
     taken_refusal,
 )
 
-__all__ = ["Roster", "RosterLifeCycle", "RosterProps", "nodes_to_remove"]
-
 _STEPS = "reset and removed from Kubernetes. Then its server is deleted"
 
 
@@ -108,10 +106,10 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return True
 
     def create(self, props: RosterProps) -> RosterProps:
-        pending = roster_repairs.repair_first(props, props.names, props.control_planes)
+        roster_repairs.repair_first(props, props.names, props.control_planes)
         if props.run.cluster(props.cluster_name).uid:
             make_room(props, (), props.names)
-        return replace(props, superseded=(), leaving=(), pending=pending)
+        return replace(props, superseded=(), leaving=())
 
     def update(self, olds: RosterProps, news: RosterProps) -> RosterProps:
         """Repair the nodes that are down, remove those that are no longer desired, and record."""
@@ -126,7 +124,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         left = left.union(node.name for node in began) - news.names
         roster_repairs.keep(news, _readmitted(olds, news))
-        pending = roster_repairs.repair_first(news, news.names, olds.control_planes)
+        roster_repairs.repair_first(news, news.names, olds.control_planes)
         try:
             remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             if left:
@@ -141,7 +139,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             unfinished = replace(olds, leaving=tuple(began), etcd_snapshot_bucket=None)
             raise UnfinishedError(str(error), unfinished) from None
         leaving = tuple(node for node in began if node.name not in news.names)
-        return replace(news, superseded=tuple(superseded), leaving=leaving, pending=pending)
+        return replace(news, superseded=tuple(superseded), leaving=leaving)
 
 
 class Roster(Resource[RosterProps], life_cycle=RosterLifeCycle):
@@ -248,7 +246,4 @@ def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
     if olds.wanted != news.wanted:
         return True
     cluster = replace(olds, skip_nodes=news.skip_nodes if is_known(news.skip_nodes) else ())
-    return news.run.has_program and (
-        bool(roster_repairs.unfinished(cluster, news.names))
-        or (bool(olds.pending) and roster_repairs.may_be_down(cluster, news.names))
-    )
+    return news.run.has_program and bool(roster_repairs.unfinished(cluster, news.names))

@@ -30,8 +30,6 @@ class RosterProps(ChangeInputs):
     """Output: nodes whose removal has begun. They can be added back while their servers exist."""
     wanted: str = ""
     """A hash of the nodes' desired state, so that a change to any node updates this resource."""
-    pending: bool | None = None
-    """Output: whether a control plane may still be down, so that later runs have to check."""
 
     @property
     def planned(self) -> Sequence[PlannedNode]:

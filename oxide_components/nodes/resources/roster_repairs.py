@@ -17,13 +17,11 @@ from oxide_components.facts.nodes import Endpoint
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.kubernetes.api import LOOK_UP_TIMEOUT, KubernetesApi
 from oxide_components.nodes import journal, older_releases, unreachable
-from oxide_components.nodes.health import Health
 from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.nodes.loop import repair
 from oxide_components.nodes.preview.restarts import foresee_repairs
 from oxide_components.nodes.reaching import fetched_kubeconfig, issued_kubeconfig
 from oxide_components.nodes.servers import Servers
-from oxide_components.nodes.view import NodeView
 from oxide_components.talos import etcd
 from oxide_components.talos.talosctl import Talosctl
 
@@ -53,22 +51,6 @@ def unfinished(cluster: ChangeInputs, names: Collection[str]) -> dict[str, journ
     }
 
 
-def may_be_down(cluster: ChangeInputs, names: Collection[str]) -> bool:
-    """Return whether a named control plane that is not skipped is down or unreachable."""
-    names = {*names} - {*cluster.skip_nodes}
-    if not (ways := [one for one in cluster.control_planes if one.name in names]):
-        return False
-    with suppress(OxideError), Talosctl(cluster.talosconfig) as talosctl:
-        if kubeconfig := fetched_kubeconfig(talosctl, cluster, Servers(cluster).by_node()):
-            api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
-            health, nodes = Health(talosctl, api, ways), {one.name: one for one in api.list_nodes()}
-            found = (NodeView(name=one.name, is_control_plane=True) for one in ways)
-            return any(
-                health.added_to(one.with_node(nodes.get(one.name))).looks_down for one in found
-            )
-    return True
-
-
 def foresee(recorded: ChangeInputs, news: ChangeInputs, names: Collection[str]) -> None:
     servers = Servers(recorded).by_node()
     with suppress(OxideError):
@@ -90,8 +72,8 @@ def keep(cluster: ChangeInputs, names: Collection[str]) -> None:
 
 def repair_first(
     cluster: ChangeInputs, names: Collection[str], recorded: Sequence[Endpoint]
-) -> bool:
-    """Repair the named nodes that are down. Return whether a control plane may still be down."""
+) -> None:
+    """Repair the named nodes that are down."""
     try:
         servers = Servers(cluster).listed(LOOKUP_TIMEOUT)
         cluster.run.cluster(cluster.cluster_name).new_servers.update({*names} - servers.keys())
@@ -100,23 +82,22 @@ def repair_first(
         leaving = [one for one in leaving if servers[one.name].status not in ("off", "deleting")]
         ways = {one.name: one for one in (*leaving, *cluster.control_planes) if one.name in servers}
         if not ways or servers.keys().isdisjoint(names):
-            return False
+            return
         is_resized = len(recorded) != len(cluster.control_planes)
         cluster = replace(cluster, control_planes=[ways[name] for name in sorted(ways)])
         with cluster.locked() as talosctl:
             # Another number of control planes changes every config. The nodes of a cluster that
             # has never started look down, but need no restart for that.
             if is_resized and not etcd.may_have_data(talosctl, cluster.control_planes):
-                return False
-            return _repair(talosctl, cluster, names)
+                return
+            _repair(talosctl, cluster, names)
     except OxideError:
         # The `Node` resources report what is wrong.
         if is_interrupted():
             raise
-        return True
 
 
-def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -> bool:
+def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -> None:
     kubeconfig = fetched_kubeconfig(talosctl, cluster, Servers(cluster).by_node())
     wanted, ways = cluster.run.cluster(cluster.cluster_name).wanted, cluster.control_planes
     if not kubeconfig:
@@ -124,7 +105,7 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
         if not (
             config := next((wanted[one.name].config for one in ways if one.name in wanted), "")
         ):
-            return False
+            return
         kubeconfig = issued_kubeconfig(config, ways, cluster.cluster_name)
     cluster = replace(cluster, kubeconfig=kubeconfig)
     view = repair(talosctl, cluster, sorted(names))
@@ -133,4 +114,3 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
     api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
     if left and (fix := unreachable.advice(talosctl, api, cluster)):
         log_warning(cluster.urn, fix)
-    return any(one.is_control_plane for one in left)
