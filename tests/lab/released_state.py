@@ -122,6 +122,7 @@ def untouched_nodes(
     events = [one for one in of_stack(stack, after=before) if not harmless.search(one.detail)]
     assert events == []
     moved = {f"oxide:index:NodeConfig.inputs.{name}" for name in MOVED_TO_NODE}
+    moved.add("oxide:index:Repairs")
     assert set(missing(recorded, of_state(stack.state(plain=True)))) <= moved
 
 

@@ -198,8 +198,8 @@ def test_five_workers_add_exactly_three_servers_and_their_nodes(life: Stack) -> 
     ends = ("", "", "", "-deletion")
     assert added == sorted(f"cluster-worker-{i}{end}" for i in (3, 4, 5) for end in ends)
     assert {urn: after.get(urn) for urn in before} == before
-    # The roster and the repairs have the list of nodes.
-    assert run.changes == {"created": 12, "updated": 2}
+    # The roster has the list of nodes.
+    assert run.changes == {"created": 12, "updated": 1}
     assert len(life.ready_nodes()) == 8
     # The plan predicted this.
     steps = [(one["node"], one["effect"]) for one in json.loads(planned.stdout)["nodes"]]

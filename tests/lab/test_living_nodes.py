@@ -49,7 +49,7 @@ def test_the_preview_says_what_happens_to_which_node_and_no_value(live: Stack) -
         row = f"Node {live.resource_of(name)} update machine.udev.rules (drained and rebooted)"
         assert row in re.sub(r"\s+", " ", text)
     assert "SUBSYSTEM" not in text
-    # The nodes, and `Repairs`.
+    # The nodes, and `Roster`.
     assert re.findall(r"\d+ to \w+", text) == [f"{len(NODES) + 1} to update"]
 
 

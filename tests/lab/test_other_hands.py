@@ -387,7 +387,7 @@ def test_another_architecture_is_refused_in_the_preview_and_taken_back(hands: St
             assert fix in run.text
         hands.unset(key)
     # Only the check for broken nodes depends on the setting.
-    assert hands.planned() == {("update", "oxide:index:Repairs"): 1}
+    assert hands.planned() == {("update", "oxide:index:Roster"): 1}
     hands.up()
     assert of_stack(hands, "cordon", after=before) == []
 

@@ -33,7 +33,7 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
 
     # Kubernetes' provider replaces each Secret that changes: the autoscaler's settings.
     replaced = {kind for operation, kind in planned if operation not in ("create", "update")}
-    assert replaced <= {"kubernetes:core/v1:Secret"}
+    assert replaced <= {"kubernetes:core/v1:Secret", "oxide:index:Repairs"}
     assert stack.up().changes == {}
     stack.destroy()
     assert stack.cloud_objects() == {}
