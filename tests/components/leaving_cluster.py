@@ -49,7 +49,7 @@ class LeavingCluster(FakeCluster):
 
     def hetzner(self, _account: Any, **_patience: Any) -> Any:
         """Hetzner's client."""
-        kinds = ("networks", "primary_ips", "placement_groups", "load_balancers")
+        kinds = ("networks", "primary_ips", "placement_groups", "load_balancers", "firewalls")
         lists = {
             kind: SimpleNamespace(get_all=lambda kind=kind, **_: self.others.get(kind, []))
             for kind in kinds

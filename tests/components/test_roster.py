@@ -4,11 +4,13 @@ import json
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from pulumi.output import Unknown
 
 from oxide_components.engine import progress
+from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts import naming
 from oxide_components.hetzner.project import Project
@@ -16,6 +18,8 @@ from oxide_components.nodes import leaving
 from oxide_components.nodes.actions import cluster_node, etcd_membership, removal
 from oxide_components.nodes.resources import roster
 from oxide_components.nodes.resources.roster import RosterLifeCycle
+from oxide_components.nodes.resources.roster_props import RosterProps
+from oxide_components.nodes.resources.roster_quota import make_room
 from oxide_components.talos.talosctl import TalosError
 from tests.by_text import ByText, this_run
 
@@ -401,6 +405,17 @@ def test_an_empty_control_plane_beside_a_silent_one_proves_nothing(cluster: Fake
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
 
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_a_token_that_sees_no_server_removes_no_node(cluster, is_silent, monkeypatch):
+    monkeypatch.setattr(cluster, "_servers", lambda **_: [])
+    if is_silent:
+        cluster.alive.clear()
+
+    with pytest.raises(OxideError, match="adminCidrs" if is_silent else "another project"):
+        update_roster(roster_props(3, 3), roster_props(3, 2))
+    assert cluster.done == []
+
+
 def test_a_silent_kubernetes_api_fails_before_anything_is_touched(cluster: FakeCluster) -> None:
     cluster.api_down = True
 
@@ -710,3 +725,32 @@ def test_removed_nodes_make_room_in_the_run_after_a_new_node_got_no_server(
     assert ByText(RosterLifeCycle()).diff("demo", outs, wanted).changes
     update_roster(outs, wanted)
     assert cluster.done[-2:] == ["delete the server of demo-cp-3", "delete demo-cp-2-ipv4"]
+
+
+def test_only_removed_servers_that_are_off_make_room(cluster: LeavingCluster) -> None:
+    for name in ("demo-worker-1", "demo-worker-3"):
+        cluster.kill(name)
+    props = load(RosterProps, roster_props(3, 1))
+
+    make_room(props, left={"demo-worker-2", "demo-worker-3"}, staying={"demo-new-1"})
+
+    assert cluster.done == ["delete the server of demo-worker-3"]
+
+
+def test_a_member_that_has_rejoined_leaves_etcd_before_its_server_is_powered_off() -> None:
+    calls = Mock()
+
+    etcd_membership.power_off(calls.project, "demo-cp-3", calls.membership)
+
+    assert [one[0] for one in calls.mock_calls] == [
+        "membership.end",
+        "project.power",
+        "membership.end",
+    ]
+
+
+def test_a_preview_knows_that_a_change_of_the_nodes_replaces_no_worker() -> None:
+    olds, more = (load(RosterProps, roster_props(3, workers)) for workers in (1, 2))
+
+    assert RosterLifeCycle().previewed(olds, olds).superseded == ()
+    assert RosterLifeCycle().previewed(olds, more).superseded is None

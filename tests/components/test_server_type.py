@@ -179,6 +179,14 @@ def test_a_preview_waits_once_for_a_silent_hetzner(
     assert len(asked) == 1
 
 
+def test_a_type_with_a_smaller_disk_shuts_nothing_down(living: Living, server: FakeServer) -> None:
+    server.offers.disk = server.primary_disk_size - 1
+
+    _failed(living, "stays cpx21")
+
+    assert living.cluster.done == []
+
+
 def test_a_server_of_the_right_type_is_left_alone(living: Living, server: FakeServer) -> None:
     server.server_type.name = "cpx31"
     _change(living)

@@ -1,15 +1,18 @@
 """Hetzner's rebuild of a node's server, in a running cluster."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
+from oxide_components.kubernetes import drain
 from oxide_components.nodes.actions import rebuild
 
+from . import cloud
 from .life import Life
 from .program import wanted
 from .replacing import oxide_replace
-from .wish import Wish
+from .wish import Pool, Wish
 
 
 def _started(wish: Wish) -> Life:
@@ -50,6 +53,40 @@ def test_a_rebuild_does_not_restore_an_older_ca(name, monkeypatch: pytest.Monkey
     monkeypatch.setattr(rebuild, "outdated_reason", lambda *_: "has a newer CA")
 
     assert "demo-cp-1 has a newer CA" in _refusal(life, name)
+
+
+@pytest.mark.parametrize(("architecture", "disk_size"), [("arm", 0), ("x86", 999)])
+def test_an_image_that_does_not_fit_erases_nothing(architecture, disk_size, monkeypatch) -> None:
+    life = _started(Wish())
+    image = SimpleNamespace(architecture=architecture, disk_size=disk_size)
+    monkeypatch.setattr(cloud, "_image", lambda _id: image)
+
+    assert "does not fit its server" in _refusal(life, "demo-worker-1")
+
+
+@pytest.mark.parametrize("command", ["up", "replace"])
+@pytest.mark.parametrize("obstacle", ["local volume", "protected"])
+def test_an_obstacle_that_appears_during_the_drain_keeps_the_disk(command, obstacle, monkeypatch):
+    # A restart evicts only pods with a controller.
+    monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
+    life, name = _started(Wish()), "demo-worker-2"
+    world, touch = life.world, life.world.touch
+
+    def with_obstacle(node, what):
+        touch(node, what)
+        if what == "drained" and obstacle == "protected":
+            world.server_named(name).protected = True
+        elif what == "drained":
+            world.local_volumes.add(name)
+
+    monkeypatch.setattr(world, "touch", with_obstacle)
+    if command == "up":
+        said = life.engine.up(wanted(Wish(pools={"worker": Pool(count=1)}).settings())).failures
+    else:
+        said = oxide_replace(life.engine, wanted(life.wish.settings()), name, "--yes").text
+
+    assert obstacle in " ".join(str(said).split())
+    assert {what for _, what in world.touched} <= {"cordoned", "drained", "uncordoned"}
 
 
 def test_a_control_plane_is_not_rebuilt_beside_a_dead_one() -> None:

@@ -137,6 +137,13 @@ TABLE = {
     "a healthy node needs no repair": (cluster(repair("w1", TALOS)), ""),
     "a node that is down gets its config first": (cluster(repair("w1", LABEL, **DOWN)), "APPLY w1"),
     "a hung node is not repaired": (cluster(repair("w1", UDEV, **SILENT, **DOWN)), ""),
+    "a type that another node has not booted": (
+        cluster(
+            repair("w1", TYPE, **DOWN),
+            node("w2", **SILENT, **NOT_READY, **tried("CHANGE_TYPE")),
+        ),
+        "",
+    ),
     "a failed repair is not repeated": (cluster(repair("w1", LABEL, **DOWN, error="no")), ""),
     "a worker that somebody powered off": (cluster(repair("w1", **OFF)), ""),
     "a worker that is off and blocks another": (cluster(unblock("w1", **OFF)), "START w1"),

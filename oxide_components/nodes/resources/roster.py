@@ -105,6 +105,11 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             roster_repairs.foresee(olds, news, news.names)
         return True
 
+    def previewed(self, olds: RosterProps, news: RosterProps) -> RosterProps:
+        """An unknown `superseded` would show `ReplacedWorkers` as changed with every node."""
+        is_same = olds.names == news.names and not olds.superseded
+        return replace(news, superseded=()) if is_same else news
+
     def create(self, props: RosterProps) -> RosterProps:
         roster_repairs.repair_first(props, props.names, props.control_planes)
         if props.run.cluster(props.cluster_name).uid:
