@@ -187,6 +187,7 @@ def _readmission(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Do
         return Do.AWAIT
     members = [one.name for one in cluster.members or ()]
     has_left_etcd = node.is_control_plane and bool(members) and node.name not in members
+    # While the local volumes are unknown, the gate holds the rebuild.
     if not (node.power == Power.OFF or has_left_etcd) or node.local_volumes:
         return Do.KEEP
     if not wanted.config:

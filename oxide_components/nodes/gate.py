@@ -46,6 +46,7 @@ def refusal(cluster: ClusterView, node: NodeView, do: Do) -> Refusal | None:
         return None
     if erases(node, do):
         found = erasure_refusal(cluster, node)
+        # Only the replacement of a working node also has to pass the checks of a restart.
         if found or node.is_down or node.goal not in REPLACEMENTS:
             return found
     stops = do != Do.APPLY

@@ -53,7 +53,7 @@ def test_a_private_cluster_lives_behind_a_bastion(
         "talos.patches.controlPlanes[0]", 'machine: {udev: {rules: ["SUBSYSTEM==\\"net\\""]}}'
     )
     stack.set("workers", "2")
-    assert stack.up().changes == {"created": 4, "updated": 3}
+    assert stack.up().changes == {"created": 4, "updated": 2}
     stack.set("workers", "1")
     stack.up()
     assert len(stack.agreed()) == 2

@@ -91,8 +91,10 @@ def test_a_newer_oxide_touches_no_node_of_a_running_cluster(
     # The cluster's stack still has the release's outputs.
     assert pool.planned()["create", SERVER] == 2
     with untouched_nodes(cluster):
-        # Labels, resources and state properties may be added.
-        assert cluster.up().changes.keys() <= {"updated", "created"}
+        changes = cluster.up().changes
+    # Labels, resources and state properties may be added. The deleted resource is `Repairs`.
+    assert changes.pop("deleted") == 1
+    assert changes.keys() <= {"updated", "created"}
 
     assert cluster.up().changes == {}
 

@@ -184,7 +184,7 @@ def test_the_yaml_example_scales_one_cluster_and_is_destroyed(in_yaml: Stack) ->
     assert TRACEBACK not in run.text
 
     in_yaml.set("workers", 2)
-    assert in_yaml.up().changes == {"created": 4, "updated": 2}
+    assert in_yaml.up().changes == {"created": 4, "updated": 1}
     assert in_yaml.ready_nodes() == [*NODES, "yaml-worker-2"]
     assert west() == ["west-cp-1"]
 

@@ -215,7 +215,7 @@ class Life:
         started = len(self.world.touched)
         run = self.engine.up(self._goals(self.wish))
         assert run.ok, run.failures
-        assert run.ops == [], "the second up is not empty"
+        assert run.ops == [], f"the second up is not empty: {run.ops}"
         assert len(self.world.touched) == started, self.world.touched[started:]
 
     def check_agreement(self) -> None:

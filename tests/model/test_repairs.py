@@ -86,3 +86,14 @@ def test_an_upgrade_that_rolled_back_in_a_repair_is_not_repeated_in_that_run():
     assert life.world.touched.count(("demo-cp-1", "upgrade")) == 1
     assert "timed out" not in str(life.messages)
     life.settle()
+
+
+def test_a_revert_that_could_not_reach_the_node_is_tried_again() -> None:
+    life, good = Life(1), Wish(control_planes=1)
+    life.world.flaws.append(Flaw("kubelet_argument", "kubelet"))
+    assert not life.up(replace(good, kubelet_argument=BAD)).ok
+    assert not life.up(good, Trouble(locked_out=("Talos",))).ok
+
+    assert life.up(good).ok
+    life.check_agreement()
+    life.check_repeated()

@@ -175,6 +175,10 @@ TABLE = {
         cluster(update("w1", **BEGUN, **OFF, local_volumes={"a/b"})),
         "KEEP w1",
     ),
+    "begun, and off, with unknown volumes": (
+        cluster(update("w1", **BEGUN, **OFF, local_volumes=None)),
+        "REBUILD w1 waits",
+    ),
     "begun, and still in etcd": (cluster(update("cp3", **BEGUN)), "KEEP cp3"),
     "begun, and no longer in etcd": (
         cluster(update("cp3", **BEGUN), etcd=["cp1", "cp2"]),

@@ -41,6 +41,8 @@ class Executor:
         return RemovedNode(self._talosctl, self._api, self._turn.props, self._change or Change())
 
     def execute(self, action: Action, view: NodeView) -> None:
+        if action.refusal:
+            raise OxideError(action.refusal.reason)
         if view.goal == Goal.REMOVE:
             node = self._removed
             {Do.CORDON: node.cordon, Do.DRAIN: node.empty, Do.REMOVE: node.remove}[action.do]()

@@ -18,7 +18,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
 from oxide_components.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
-from oxide_components.facts.nodes import PlannedNode
+from oxide_components.facts.nodes import Endpoint, PlannedNode
 from oxide_components.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT
 from oxide_components.nodes import departures
 from oxide_components.nodes.journal import Do
@@ -111,7 +111,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         return replace(news, superseded=()) if is_same else news
 
     def create(self, props: RosterProps) -> RosterProps:
-        roster_repairs.repair_first(props, props.names, props.control_planes)
+        props = _repaired(props, props.control_planes)
         if props.run.cluster(props.cluster_name).uid:
             make_room(props, (), props.names)
         return replace(props, superseded=(), leaving=())
@@ -129,7 +129,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         began = {node.name: node for node in [*(olds.leaving or ()), *now]}.values()
         left = left.union(node.name for node in began) - news.names
         roster_repairs.keep(news, _readmitted(olds, news))
-        roster_repairs.repair_first(news, news.names, olds.control_planes)
+        news = _repaired(news, olds.control_planes)
         try:
             remove_nodes(now, news, recorded=olds.control_planes, staying=_staying(olds, news))
             if left:
@@ -174,6 +174,11 @@ def nodes_to_remove(
     is_relieved = any(node.role == ROLE_WORKER for node in new_nodes(olds, news))
     superseded = [node for node in removed if is_relieved and node.role == ROLE_WORKER]
     return [node for node in removed if node not in superseded], [*earlier, *superseded]
+
+
+def _repaired(props: RosterProps, recorded: Sequence[Endpoint]) -> RosterProps:
+    is_done = roster_repairs.repair_first(props, props.names, recorded)
+    return props if is_done else replace(props, wanted="not reached")
 
 
 def _without_finished(olds: RosterProps, news: RosterProps) -> RosterProps:

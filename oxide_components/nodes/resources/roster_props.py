@@ -29,7 +29,10 @@ class RosterProps(ChangeInputs):
     leaving: Sequence[PlannedNode] | None = None
     """Output: nodes whose removal has begun. They can be added back while their servers exist."""
     wanted: str = ""
-    """A hash of the nodes' desired state, so that a change to any node updates this resource."""
+    """
+    A hash of the nodes' desired state, so that a change to any node updates this resource. The
+    output differs if a control plane that is down could not be examined or repaired.
+    """
 
     @property
     def planned(self) -> Sequence[PlannedNode]:

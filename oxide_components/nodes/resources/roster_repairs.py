@@ -72,8 +72,8 @@ def keep(cluster: ChangeInputs, names: Collection[str]) -> None:
 
 def repair_first(
     cluster: ChangeInputs, names: Collection[str], recorded: Sequence[Endpoint]
-) -> None:
-    """Repair the named nodes that are down."""
+) -> bool:
+    """Repair the named nodes that are down. Return False if the next run has to try again."""
     try:
         servers = Servers(cluster).listed(LOOKUP_TIMEOUT)
         cluster.run.cluster(cluster.cluster_name).new_servers.update({*names} - servers.keys())
@@ -82,22 +82,23 @@ def repair_first(
         leaving = [one for one in leaving if servers[one.name].status not in ("off", "deleting")]
         ways = {one.name: one for one in (*leaving, *cluster.control_planes) if one.name in servers}
         if not ways or servers.keys().isdisjoint(names):
-            return
+            return True
         is_resized = len(recorded) != len(cluster.control_planes)
         cluster = replace(cluster, control_planes=[ways[name] for name in sorted(ways)])
         with cluster.locked() as talosctl:
             # Another number of control planes changes every config. The nodes of a cluster that
             # has never started look down, but need no restart for that.
             if is_resized and not etcd.may_have_data(talosctl, cluster.control_planes):
-                return
-            _repair(talosctl, cluster, names)
+                return True
+            return _repair(talosctl, cluster, names)
     except OxideError:
         # The `Node` resources report what is wrong.
         if is_interrupted():
             raise
+        return False
 
 
-def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -> None:
+def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -> bool:
     kubeconfig = fetched_kubeconfig(talosctl, cluster, Servers(cluster).by_node())
     wanted, ways = cluster.run.cluster(cluster.cluster_name).wanted, cluster.control_planes
     if not kubeconfig:
@@ -105,7 +106,7 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
         if not (
             config := next((wanted[one.name].config for one in ways if one.name in wanted), "")
         ):
-            return
+            return True
         kubeconfig = issued_kubeconfig(config, ways, cluster.cluster_name)
     cluster = replace(cluster, kubeconfig=kubeconfig)
     view = repair(talosctl, cluster, sorted(names))
@@ -114,3 +115,6 @@ def _repair(talosctl: Talosctl, cluster: ChangeInputs, names: Collection[str]) -
     api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
     if left and (fix := unreachable.advice(talosctl, api, cluster)):
         log_warning(cluster.urn, fix)
+    # A journal entry already causes another try, and may be closed later in this run.
+    missed = (one for one in left if one.error or "Talos" in one.silent)
+    return not any(one.is_control_plane and not one.journal for one in missed)
