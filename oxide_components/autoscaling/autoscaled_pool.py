@@ -62,12 +62,7 @@ from .pending_pods import (
 )
 
 _INTERRUPTED = ""
-"""
-A placeholder that forces an update of the pool.
-
-If an interrupted run has left nodes cordoned, a refresh stores this placeholder in
-`AutoscaledPoolProps.config`. It never equals the desired value, so the next run sees a change.
-"""
+"""A `config` that never equals the desired value, so that the next run updates the pool."""
 
 _SCALE_DOWN_DISABLED = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
 
@@ -77,35 +72,19 @@ _one_removal = threading.Lock()
 
 @record
 class AutoscaledPoolProps(ChangeInputs):
-    """
-    Properties of the `AutoscaledPool` resource, which replaces and deletes the nodes that the
-    cluster autoscaler has created for one pool.
-    """
-
     pool: str
     config: str
-    """
-    A hash of the pool's machine config, server type, location and `generation` setting. New servers
-    get the hash as their Hetzner label `config`, so a server with a different value is outdated.
-    """
+    """Hash of machine config, server type, location and generation: the server label `config`."""
     held: str = ""
     """Name of the setting that pauses the replacement of outdated nodes. Empty if not paused."""
     option: str = ""
     """The pool's value of the autoscaler's `--nodes` flag: `min:max:type:location:group`."""
     fallback_options: Sequence[str] = ()
-    """
-    The value of the autoscaler's `--nodes` flag for each of the pool's fallback server types.
-
-    Each fallback type is a separate node group in the autoscaler. The name of that group starts
-    with the name of the pool's main node group, which the `id` property returns.
-    """
+    """An `option` for each fallback server type, whose node group's name starts with `id`."""
     expected: Annotated[ExpectedNode | None, SECRET] = None
     """The labels and taints that a new node of the pool will have."""
     homeless: Sequence[str] = ()
-    """
-    UIDs of the controllers, such as ReplicaSets, whose evicted pods were still pending when the
-    last run ended. The next run waits for these pods before it drains another node.
-    """
+    """UIDs of controllers whose evicted pods are still pending. The next drain waits for them."""
 
     @property
     def id(self) -> str:
@@ -118,17 +97,13 @@ class AutoscaledPoolProps(ChangeInputs):
 
     @property
     def groups(self) -> dict[str, str]:
-        """
-        Maps the name of each of the pool's node groups to its value of the autoscaler's `--nodes`
-        flag.
-        """
+        """The `--nodes` value of each of the pool's node groups, by group name."""
         fallbacks = {one.rpartition(":")[2]: one for one in self.fallback_options}
         return {self.id: self.option, **fallbacks}
 
     def is_outdated(self, server: BoundServer) -> bool:
         """
-        Return whether a server has an old machine config, or a fallback server type that the pool's
-        settings no longer list.
+        Return whether a server has an old config or a fallback type that is no longer listed.
 
         If a preview does not know the new config yet, all servers count as outdated.
         """
@@ -163,14 +138,11 @@ class AutoscaledNode(ClusterNode):
         self._pool, self._server = pool, server
 
     def replace(self, talosctl: Talosctl) -> None:
-        """Drain the node, wait until its pods run elsewhere, and delete it.
-
-        If the pool is at its maximum size, the node is deleted before the wait, so that the
-        autoscaler can create a replacement.
-        """
+        """Drain the node, wait until its pods run elsewhere, and delete it."""
         api, pool = self.api, self._pool
         if not ((node := api.node(self.name)) and node.is_cordoned_by_oxide):
             wait_for_conditions(api, pool, self.name)
+        # In a full pool, the autoscaler can create a replacement only after the deletion.
         has_room = len(pool.servers()) < pool.most
         await_others(talosctl, api, pool, ROLE_WORKER, self.name, pool.pool)
         owners = owners_of(pods_to_move(api, self.name))
@@ -195,34 +167,21 @@ class AutoscaledNode(ClusterNode):
             wait_for_places(api, owners, self.urn, pool.node_timeout, waited)
 
     def wait_before_removal(self) -> None:
-        """
-        Wait until the `rollout.waitFor` conditions hold. Call this before deleting the node because
-        its pool is being removed.
-        """
+        """Wait for the `rollout.waitFor` conditions of a pool that is being removed."""
         try:
             wait_for_conditions(self.api, self._pool, self.name)
         except UnmetConditionError as error:
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
 
     def empty(self, found: Placement | None = None, *, hint: str = "") -> None:
-        """
-        Drain the node.
-
-        Errors are prefixed with the node's name, because Pulumi shows only the name of the pool's
-        resource. `hint` is appended to the error message.
-        """
+        """Drain the node, and name it in errors: Pulumi shows only the pool's resource name."""
         try:
             self.drain(found)
         except OxideError as error:
             raise OxideError(f"{self.name}: {error}{hint}") from None
 
     def remove(self) -> None:
-        """
-        Delete the server, then the Node object.
-
-        The server is deleted first so that the Node object still exists if Hetzner rejects the
-        deletion.
-        """
+        """Delete the server first, so that the Node object stays if Hetzner rejects that."""
         stop_if_interrupted(f"deleting {self.name}")
         remove_server(self._server)
         self.api.delete_node(self.name)
@@ -234,12 +193,7 @@ class AutoscaledNode(ClusterNode):
         super().put_back()
 
     def _keep(self, value: str | None) -> None:
-        """
-        Set or remove the `scale-down-disabled` annotation on a node that Oxide has cordoned.
-
-        Without the annotation, the autoscaler would delete the drained node before its pods run
-        elsewhere.
-        """
+        """Set or remove `scale-down-disabled`, which keeps a drained node until its pods run."""
         if (node := self.api.node(self.name)) and node.has_cordon_annotation:
             self.api.patch_node(
                 self.name, {"metadata": {"annotations": {_SCALE_DOWN_DISABLED: value}}}
@@ -247,10 +201,7 @@ class AutoscaledNode(ClusterNode):
 
 
 class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
-    """Replaces a pool's outdated nodes, with the same safety checks as any rolling update.
-
-    Each run lists the pool's servers at Hetzner to find the outdated ones.
-    """
+    """Replaces a pool's outdated nodes, with the same safety checks as any rolling update."""
 
     tells_changes = True
 
@@ -280,10 +231,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         )
 
     def create(self, props: AutoscaledPoolProps) -> AutoscaledPoolProps:
-        """Replace the outdated nodes one at a time.
-
-        Stop at the first node that cannot be deleted or whose pods stay pending.
-        """
+        """Replace outdated nodes one at a time, until one fails or its pods stay pending."""
         api = KubernetesApi(props.kubeconfig)
         # Sort outdated servers last, so that up-to-date nodes are uncordoned before any drain.
         servers = sorted(props.servers(), key=props.is_outdated)
@@ -313,7 +261,6 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         return replace(props, homeless=())
 
     def update(self, olds: AutoscaledPoolProps, news: AutoscaledPoolProps) -> AutoscaledPoolProps:
-        """Replace the outdated nodes."""
         return self.create(replace(news, homeless=olds.homeless))
 
     def read(self, props: AutoscaledPoolProps) -> AutoscaledPoolProps:
@@ -332,11 +279,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         )
 
     def delete(self, props: AutoscaledPoolProps) -> None:
-        """Drain and delete all nodes of the pool.
-
-        On failure, uncordon the remaining nodes and re-enable the pool in the autoscaler, because
-        the user may decide to keep it.
-        """
+        """Drain and delete all nodes. On failure, resume the pool: the user may want to keep it."""
         api = KubernetesApi(props.kubeconfig)
 
         def nodes() -> list[AutoscaledNode]:
@@ -372,19 +315,11 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
 
 
 class AutoscaledPool(Resource[AutoscaledPoolProps], life_cycle=AutoscaledPoolLifeCycle):
-    """
-    A resource that replaces the outdated nodes of one autoscaled pool. Deleting the resource drains
-    and deletes all nodes of the pool.
-    """
+    """Replaces a pool's outdated nodes. Deleting the resource drains and deletes all nodes."""
 
 
 def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
-    """
-    Return the properties that must stay current in the Pulumi state.
-
-    If one of them changes, the resource is updated to save the new value, even if no node is
-    outdated.
-    """
+    """Return the properties that must stay current in the state, even if no node is outdated."""
     return (
         props.config,
         props.fallback_options,
@@ -396,12 +331,7 @@ def _recorded(props: AutoscaledPoolProps) -> tuple[object, ...]:
 
 
 def _foresee(kubeconfig: str, outdated: Sequence[BoundServer], props: AutoscaledPoolProps) -> None:
-    """
-    Check in a preview whether the `outdated` servers can be replaced.
-
-    Raise if data on their local volumes would be lost. Warn if some of their pods could not be
-    rescheduled.
-    """
+    """In a preview, raise if local volumes would be lost, and warn of unschedulable pods."""
     try:
         api = KubernetesApi(kubeconfig, LOOK_UP_TIMEOUT)
         names = [AutoscaledNode(api, props, server).name for server in outdated]

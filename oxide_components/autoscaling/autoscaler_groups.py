@@ -17,10 +17,7 @@ _PODS: Final = f"/api/v1/namespaces/kube-system/pods?labelSelector=app%3D{CLUSTE
 
 
 def command(api: KubernetesApi) -> list[str]:
-    """
-    Return the command of the cluster autoscaler's container, or an empty list if the autoscaler is
-    not installed.
-    """
+    """Return the autoscaler's container command, or an empty list if it is not installed."""
     found = api.call("GET", _DEPLOYMENT)
     return _command(found["spec"]["template"]) if found else []
 
@@ -28,12 +25,7 @@ def command(api: KubernetesApi) -> list[str]:
 def dismiss(
     api: KubernetesApi, before: Sequence[str], groups: Sequence[str], urn: str | None
 ) -> None:
-    """
-    Disable node groups in the autoscaler, and wait until its old pod has terminated.
-
-    `before` is the autoscaler's current container command. If no node group remains, the autoscaler
-    is scaled to zero.
-    """
+    """Remove node groups from the current command (`before`), and wait for the old pod to end."""
     if not _serves(before, *groups):
         return
     others = [argument for argument in before if not _serves([argument], *groups)]
@@ -51,10 +43,7 @@ def dismiss(
 
 
 def serve(api: KubernetesApi, options: Mapping[str, str], urn: str | None) -> None:
-    """Add missing node groups to the autoscaler, and start it if it is scaled to zero.
-
-    `options` maps each group's name to its `--nodes` value.
-    """
+    """Add missing node groups (`--nodes` values by name), and start a stopped autoscaler."""
 
     def reason() -> None:
         found = api.call("GET", _DEPLOYMENT)
@@ -70,11 +59,7 @@ def serve(api: KubernetesApi, options: Mapping[str, str], urn: str | None) -> No
 
 
 def start(api: KubernetesApi, how: Sequence[str], *, replicas: int = 1) -> None:
-    """
-    Set the container command (`how`) and the replica count of the cluster autoscaler's Deployment.
-
-    Do nothing if the autoscaler is not installed.
-    """
+    """Set the autoscaler's container command (`how`) and replica count, if it is installed."""
     containers = [{"name": CLUSTER_AUTOSCALER, "command": list(how)}]
     patch = {"spec": {"replicas": replicas, "template": {"spec": {"containers": containers}}}}
     # A strategic merge patch merges containers by name.
@@ -84,11 +69,10 @@ def start(api: KubernetesApi, how: Sequence[str], *, replicas: int = 1) -> None:
 
 def restart(api: KubernetesApi) -> None:
     """
-    Restart the cluster autoscaler to clear its cache of node templates.
+    Restart the autoscaler to clear its cache of node templates.
 
-    To predict what a new node will look like, the autoscaler remembers the last node that it saw in
-    each node group, for ten years. If a label is added to an empty pool, the autoscaler therefore
-    does not scale the pool up for pods that need this label until it is restarted.
+    It predicts new nodes from the last node that it saw in each group, for ten years. It would not
+    scale up an empty pool for pods that need a newly added label.
     """
     for pod in api.items(_PODS):
         api.call("DELETE", f"/api/v1/namespaces/kube-system/pods/{pod['metadata']['name']}")

@@ -13,12 +13,7 @@ from oxide_components.kubernetes.scheduling import Place
 from oxide_components.nodes.waiting import wait_for
 
 _LOOKS: Final = 5
-"""
-Number of consecutive polls without a pending pod after which the evicted pods count as rescheduled.
-
-One poll is not enough: the controller may not have recreated an evicted pod yet, or the scheduler
-may not have seen the new pod.
-"""
+"""Consecutive polls without a pending pod. In one poll, an evicted pod may not be recreated yet."""
 
 
 class PendingPodsError(OxideError):
@@ -33,12 +28,9 @@ def unschedulable_reason(
     api: KubernetesApi, leaving: Collection[str], pool: str, expected: ExpectedNode | None
 ) -> str | None:
     """
-    Return why the `leaving` nodes cannot be replaced with new nodes of the pool, or None if they
-    can.
+    Return why replacing the `leaving` nodes would strand pods or lose local volumes.
 
-    They cannot if some of their pods could not be rescheduled, or if data on local volumes would be
-    lost. `expected` has the labels and taints of a new node. If these are unknown, as in some
-    previews, only the volumes are checked.
+    If the new nodes' labels and taints are unknown, as in some previews, only volumes are checked.
     """
     if expected is None or not is_known(expected):
         return placement(api, leaving).erased_reason()
@@ -58,11 +50,9 @@ def wait_for_places(
     api: KubernetesApi, owners: Collection[str], urn: str | None, timeout: float, waited: int = 0
 ) -> None:
     """
-    Wait until the pods that replace the evicted pods are no longer pending.
+    Wait until the controllers with the UIDs `owners` have at most `waited` pending pods.
 
-    `owners` holds the UIDs of the evicted pods' controllers, such as ReplicaSets. `waited` is the
-    number of their pods that were already pending before the drain. The wait ends when at most
-    `waited` pods are pending. Raises PendingPodsError on timeout.
+    `waited` is the number from before the drain. Raises PendingPodsError on timeout.
     """
     looks = 0
 
@@ -89,14 +79,10 @@ def wait_for_places(
 
 def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
     """
-    Return the names of the pending pods that belong to the controllers whose UIDs are in `owners`.
+    Return the pending pods of these controllers. Other pods can be pending for unrelated reasons.
 
-    Other pods are ignored, because they can be pending for unrelated reasons, such as a pool at its
-    maximum size.
-
-    A pod that is scheduled but not yet running also counts as pending, because its node may no
-    longer exist. A Node object outlives its deleted server by up to a minute. The autoscaler taints
-    that object, but removes the taint when it restarts, so pods can still be scheduled there.
+    A scheduled pod counts until it runs: a Node object outlives its server by up to a minute, and a
+    restarting autoscaler removes the taint that keeps pods off it.
     """
     pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
     return {pod_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}

@@ -1,6 +1,4 @@
-"""
-Take an etcd snapshot before an upgrade, so that the cluster can be restored if the upgrade fails.
-"""
+"""Take an etcd snapshot before an upgrade, so that a failed upgrade can be restored."""
 
 import os
 import time
@@ -23,10 +21,7 @@ SNAPSHOT_TIMEOUT = 600.0
 """Timeout in seconds for taking an etcd snapshot, whose size is at most a few gigabytes."""
 
 _IGNORED = ("/*.db", f"/*-{'[0-9a-f]' * 12}", f"/{SCRATCH_PREFIX}*/")
-"""
-`.gitignore` patterns for the files that Oxide writes to the backup directory: etcd snapshots taken
-before upgrades, snapshots downloaded for a restore, and temporary directories.
-"""
+"""`.gitignore` patterns for new snapshots, downloaded snapshots and temporary directories."""
 
 
 @record
@@ -38,10 +33,7 @@ class SnapshotInputs(ClusterAccess):
 
 
 def take_once(talosctl: Talosctl, props: SnapshotInputs) -> None:
-    """Save an etcd snapshot as `<cluster>-<UTC time>.db`, at most once per run.
-
-    It goes to the configured directory (with mode 0600), the configured bucket, or both.
-    """
+    """Save `<cluster>-<UTC time>.db` to the directory, the bucket or both, at most once per run."""
     cluster, urn = props.cluster_name, props.urn
     directory, bucket = props.etcd_snapshot_directory or "", props.etcd_snapshot_bucket
     if props.run.cluster(cluster).has_snapshot or not (directory or bucket):
@@ -79,12 +71,7 @@ def make_directory(directory: str) -> None:
 
 
 def _hide_from_git(directory: Path) -> None:
-    """
-    Add patterns that match etcd snapshot files to the directory's `.gitignore`.
-
-    Do nothing if neither the directory nor any parent contains `.git` or `.gitignore`. The
-    directory is not ignored as a whole, because it may also contain the user's own files.
-    """
+    """Make Git ignore only the snapshots, because the directory may also hold the user's files."""
     above = (directory, *directory.parents)
     if not any(os.path.lexists(one / name) for one in above for name in (".git", ".gitignore")):
         return
@@ -114,10 +101,10 @@ def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
 
 
 def take(talosctl: Talosctl, control_planes: Sequence[Endpoint], file: Path) -> str:
-    """Write an etcd snapshot to `file`, trying each control plane in turn.
+    """
+    Write an etcd snapshot from any control plane to `file`. Return the errors, if any.
 
-    Return an empty string on success, otherwise the errors. The file's directory must be private,
-    because talosctl writes world-readable files.
+    The file's directory must be private, because talosctl writes world-readable files.
     """
     reasons = []
     for node in control_planes:

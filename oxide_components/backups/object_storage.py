@@ -16,12 +16,7 @@ _ATTEMPTS = 3
 
 
 def keep(file: Path, bucket: Bucket) -> str:
-    """
-    Upload a file, verify its size, and return its URL, `s3://BUCKET/KEY`.
-
-    The file is sent in a single request rather than a multipart upload, so that the server verifies
-    a checksum of the whole file. This limits the file size to 5 GiB.
-    """
+    """Upload a file of at most 5 GiB, verify its size, and return its URL, `s3://BUCKET/KEY`."""
     key = "/".join(part for part in (bucket["prefix"], file.name) if part)
     address = f"s3://{bucket['name']}/{key}"
     with _client(bucket, address) as client:
@@ -31,6 +26,7 @@ def keep(file: Path, bucket: Bucket) -> str:
             digest = hashlib.file_digest(body, lambda: hashlib.md5(usedforsecurity=False))
             checksum = base64.b64encode(digest.digest()).decode()
             body.seek(0)
+            # No multipart upload, so that the server verifies a checksum of the whole file.
             client.put_object(Bucket=bucket["name"], Key=key, Body=body, ContentMD5=checksum)
         found: dict[str, Any] = client.head_object(Bucket=bucket["name"], Key=key)
     if (arrived := found["ContentLength"]) != size:
@@ -60,10 +56,7 @@ def fetch(address: str, bucket: Bucket, file: Path) -> None:
 
 
 def identity(address: str, bucket: Bucket) -> str:
-    """Return a cache key for an object: its endpoint, URL and modification time.
-
-    The time is omitted if the request fails.
-    """
+    """Return a cache key for an object: its endpoint, URL and, if available, modification time."""
     name, key = _parts(address)
     text = f"{bucket['endpoint']} {address}"
     with suppress(OxideError), _client(bucket, address) as client:
@@ -78,12 +71,7 @@ def _parts(address: str) -> tuple[str, str]:
 
 @contextmanager
 def _client(bucket: Bucket, address: str) -> Iterator[Any]:
-    """
-    Yield an S3 client for the bucket.
-
-    S3 errors in the `with` block are raised as OxideError. The message contains `address` but no
-    credentials.
-    """
+    """Yield an S3 client. Raise S3 errors as OxideError, with `address` but no credentials."""
     # Import lazily: boto3 takes half a second to load.
     import boto3
     from botocore.config import Config

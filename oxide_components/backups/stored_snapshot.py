@@ -24,20 +24,11 @@ from . import object_storage
 from .etcd_snapshot import make_directory
 
 _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
-"""
-Matches the names of etcd snapshots from upgrades and scheduled backups. It captures the cluster
-name and the timestamp.
-"""
+"""Captures the cluster and the time in snapshot names from upgrades and scheduled backups."""
 
 
 def snapshot_file(backup: BackupSettings) -> str | None:
-    """
-    Return the path of a local, decrypted copy of the etcd snapshot that `backup.restoreFrom` names.
-    Return None if that setting is not set.
-
-    A remote or encrypted snapshot is downloaded and decrypted once, and cached in
-    `backup.directory` (or the default directory if that setting is empty).
-    """
+    """Return a local, decrypted file for `backup.restoreFrom`, cached in `backup.directory`."""
     source, bucket = backup.restore_from, bucket_of(backup.bucket)
     if source is None:
         return None

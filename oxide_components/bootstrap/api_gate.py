@@ -103,11 +103,7 @@ def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProp
 
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
-    """
-    Warn if this update renews credentials that are about to expire.
-
-    Unchanged credentials need no check, because an update always renews expiring ones.
-    """
+    """Warn if expiring credentials change. An update always renews them, so skip unchanged ones."""
     old = {name: getattr(olds, name) for name in ("kubeconfig", "talosconfig")}
     if notice := expiry_notice(**{k: v for k, v in old.items() if v != getattr(news, k)}):
         fix = 'Afterwards, run `eval "$(oxide access)"`'

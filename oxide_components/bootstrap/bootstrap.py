@@ -1,6 +1,5 @@
 """
-Bootstrap etcd on the first control plane, with checks that avoid starting a second etcd cluster
-next to an existing one.
+Bootstrap etcd on the first control plane, without ever starting a second etcd cluster.
 
 Only a new cluster is bootstrapped with an empty etcd. Any later bootstrap restores a snapshot.
 """
@@ -51,10 +50,7 @@ _MAYBE_LOCKED_OUT = (
     ". If they are running, the firewall may be blocking this machine: add its public IPv4 "
     "address to adminCidrs (docs/troubleshooting.md, 'Locked out')"
 )
-"""
-Text that is appended to the timeout error if no control plane responds. A firewall that drops all
-traffic cannot be distinguished from servers that are down.
-"""
+"""A firewall that drops all traffic cannot be distinguished from servers that are down."""
 
 _MAYBE_NOT_BOOTED = (
     ". If a server's console at Hetzner shows that Talos has not booted, set a different "
@@ -70,22 +66,16 @@ _NOT_YET = re.compile(r"FailedPrecondition|Unavailable")
 
 class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
     """
-    Checks every control plane for etcd data, and bootstraps etcd only if none has any.
+    Bootstraps etcd only if every control plane confirms that it has no etcd data.
 
-    If any control plane has data, the resource succeeds without a bootstrap. If none reports data
-    but one is unreachable, the resource fails. A replaced first control plane can therefore never
-    start a second cluster, even while the existing cluster is restarting.
+    A replaced first control plane therefore never starts a second cluster, even while the existing
+    cluster is restarting.
     """
 
     reads_inputs = True
 
     def filled(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
-        """
-        Set `contact`, the name of the control plane from which the kubeconfig is fetched.
-
-        The previous control plane is kept, unless its server is powered off or deleted. In that
-        case, the first control plane with a running server is chosen.
-        """
+        """Keep `contact` unless its server is off or deleted; then choose the first running one."""
         if olds is None or not olds.control_planes:
             return news
         running = {name for name, one in (olds.seen() or {}).items() if one.status != "off"}
@@ -101,16 +91,8 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         return [refusal] if refusal else []
 
     def diff(self, olds: BootstrapProps, news: BootstrapProps) -> bool:
-        """
-        Return True if an etcd restore is requested, the kubeconfig has to be fetched from a
-        different control plane, or a server has to be attached to the private network.
-
-        Of these reasons, only a restore (`restore_from`) can cause another bootstrap. Attaching
-        servers is done here because the API load balancer accepts only attached servers as targets.
-
-        Pulumi also calls this method just before it replaces a control plane's server. The method
-        then raises OxideError if the replacement would lose etcd's data or quorum.
-        """
+        """Report a restore, a new `contact` or an unattached server. Only a restore bootstraps."""
+        # Pulumi also calls `diff` just before it replaces a control plane's server.
         if refusal := refusals.replacement_refusal(olds, news):
             raise OxideError(refusal)
         if news.restore_from:
@@ -123,15 +105,10 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         return bool(news.restore_from) or is_outside or olds.contact != news.contact
 
     def create(self, props: BootstrapProps) -> BootstrapProps:
-        """Bootstrap etcd, unless a control plane already has data."""
         _bootstrap(props, is_new=True)
         return props
 
     def update(self, _olds: BootstrapProps, news: BootstrapProps) -> BootstrapProps:
-        """
-        Attach control planes to the private network if needed, and restore the snapshot if one is
-        set and no control plane has etcd data.
-        """
         if not news.restore_from:
             _attach(news)
         elif holder := _bootstrap(news):
@@ -145,22 +122,17 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         return news
 
     def read(self, props: BootstrapProps) -> BootstrapProps:
-        """
-        During a refresh, warn if etcd has lost its quorum, and raise OxideError if the Hetzner
-        token belongs to a different project than the cluster.
-
-        The warning tells the user why the refresh of Kubernetes objects fails. With the wrong
-        token, the refresh would find no Hetzner resource and remove them all from the state. The
-        error prevents that by failing the refresh's preview.
-        """
+        """Reject another project's token, and warn if etcd has lost its quorum."""
         if (seen := props.seen()) is None:
             return props
+        # Fail the refresh, which would otherwise remove all Hetzner resources from the state.
         if refusal := refusals.another_project(props, seen):
             raise OxideError(refusal)
         nodes = props.control_planes
         left = [node for node in nodes if node.name in seen]
         gone = [node.name for node in nodes if node not in left]
         if reason := refusals.lost_quorum(gone, len(nodes), left, props.talosconfig):
+            # This explains why the refresh of Kubernetes objects fails.
             log_warning(props.urn, reason)
         return props
 
@@ -173,17 +145,11 @@ class Bootstrap(
     """A resource that bootstraps a cluster's etcd, or restores etcd from a snapshot."""
 
     contact: pulumi.Output[str | None]
-    """
-    Name of the control plane from which the kubeconfig is fetched. None means the first control
-    plane.
-    """
+    """The control plane from which the kubeconfig is fetched. None means the first one."""
 
 
 def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
-    """
-    Bootstrap etcd and return None. If a control plane already has etcd data, skip the bootstrap and
-    return that control plane's name.
-    """
+    """Bootstrap etcd, or return the name of a control plane that already has etcd data."""
     nodes, urn, snapshot = props.control_planes, props.urn, props.restore_from
     first = nodes[0]
     with props.locked() as talosctl:
@@ -233,11 +199,7 @@ def _bootstrap(props: BootstrapProps, *, is_new: bool = False) -> str | None:
 
 
 def _attach(props: BootstrapProps) -> None:
-    """
-    Attach the control planes' servers to the private network, if they are not attached yet.
-
-    A server can be unattached if its creation failed partway.
-    """
+    """Attach servers whose creation failed partway: the API load balancer accepts no others."""
     try:
         servers = {
             str(one.id): one for one in Project.of(props.run, props.cluster_name).all("server")
@@ -252,10 +214,7 @@ def _attach(props: BootstrapProps) -> None:
 
 
 def _holder_of_data(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool) -> str | None:
-    """Return the name of a control plane that has etcd data.
-
-    Return None only after every control plane has confirmed that it has no data.
-    """
+    """Return a control plane that has etcd data, or None once all confirm that they have none."""
     holds: dict[str, bool] = {}
     looked_at: set[str] = set()
     has_data = etcd.has_data_unless_resetting if props.restore_from else etcd.has_data
@@ -331,13 +290,7 @@ def _bootstrap_refusal(talosctl: Talosctl, node: Endpoint, snapshot: str | None)
 
 
 def _bootstrap_again(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:
-    """
-    Call `talosctl bootstrap` again if Talos has given up starting the etcd service and no control
-    plane has etcd data.
-
-    This cannot create a second etcd cluster: the call goes to the same control plane as the first
-    one, and Talos rejects a bootstrap if the node has etcd data.
-    """
+    """Repeat the bootstrap if Talos has given up starting etcd and no control plane has data."""
     nodes, snapshot = props.control_planes, props.restore_from
     service = machine.service("etcd")
     # Do not retry with a snapshot that etcd could not read.
@@ -345,6 +298,7 @@ def _bootstrap_again(talosctl: Talosctl, machine: TalosNode, props: BootstrapPro
         return
     if not any(etcd.has_data(talosctl, node) for node in nodes):
         log_warning(props.urn, f"{machine.name}: bootstrapping etcd again: {service.event}")
+        # This starts no second cluster: it is the same node, and Talos rejects it if it has data.
         _bootstrap_refusal(talosctl, nodes[0], snapshot)
 
 

@@ -25,15 +25,10 @@ from oxide_components.talos.talosctl import Talosctl, TalosError, ask
 from .old_cluster import running_refusal
 
 ANSWER_TIMEOUT = 5.0
-"""
-Timeout in seconds for a request to Hetzner, and for a Talos API request to a control plane whose
-server Hetzner does not list. A timeout is never taken as proof that a server was deleted.
-"""
+"""Seconds for a Hetzner or Talos request. A timeout never proves that a server was deleted."""
 
 QUORUM_TIMEOUT = 30.0
-"""Seconds to wait for the other etcd members to be healthy before replacing a control plane. This
-allows for a leader election.
-"""
+"""Seconds to wait for the other etcd members before a replacement. Allows for a leader election."""
 
 _ALL_LOST = (
     "All control plane servers would be new, and etcd's data was on the old ones. Set "
@@ -55,17 +50,13 @@ class BootstrapNode(Endpoint):
     """A desired control plane, with its addresses and its server."""
 
     server_id: str = ""
-    """ID of the node's server. Deleting that server deletes its copy of etcd's data."""
 
     def is_among(self, seen: Seen) -> bool:
-        """Return whether Hetzner lists a server with this node's name and this server ID."""
         return self.name in seen and str(seen[self.name].id) == self.server_id
 
 
 @dataclass(frozen=True, kw_only=True)
 class Way:
-    """The private and public IP addresses of a control plane."""
-
     private_address: str
     public_address: str
 
@@ -76,35 +67,18 @@ class BootstrapProps(ClusterAccess):
 
     control_planes: Sequence[BootstrapNode] = ()
     server_of: Mapping[str, str] = flattened()
-    """
-    Server ID of each control plane, by node name. Each entry is sent to Pulumi as a separate
-    property. When Pulumi is about to replace a server, only that entry is unknown, which tells
-    `diff` which server it is.
-    """
+    """Server IDs by node name. Flattened, so that `diff` sees only a replaced server as unknown."""
     way_to: Mapping[str, Way] = flattened()
-    """
-    IP addresses of each control plane, by node name. When Pulumi is about to replace a server,
-    `diff` receives all of `control_planes` as unknown, and reads the addresses from here instead.
-    """
+    """IP addresses by node name, for `diff`: before a replacement, `control_planes` is unknown."""
     subnet_id: str = ""
-    """ID of the Hetzner subnet that the control planes are in."""
     outside: Sequence[str] = ()
-    """
-    Names of the control planes whose servers are not attached to the subnet, for example because
-    the creation of the server failed partway.
-    """
+    """Names of the control planes whose servers are not attached to the subnet."""
     restore_from: str | None = None
     """The etcd snapshot to restore if no control plane has data."""
     moved_from: Sequence[str] | None = None
-    """
-    When migrating from another cluster: the addresses of that cluster's control planes. They are
-    used to check that the old cluster is no longer running before its etcd snapshot is restored.
-    """
+    """In a migration, the addresses of the old control planes, which must be off for a restore."""
     contact: str | None = None
-    """
-    Name of the control plane from which the kubeconfig is fetched. None means the first control
-    plane.
-    """
+    """The control plane from which the kubeconfig is fetched. None means the first one."""
 
     def seen(self) -> Seen | None:
         """Return the cluster's servers by node name, or None if Hetzner is unreachable."""
@@ -124,10 +98,9 @@ class BootstrapProps(ClusterAccess):
 
     def has_leftovers(self) -> bool:
         """
-        Return whether the Hetzner project still has the cluster's primary IPs or placement groups.
+        Return whether the cluster's primary IPs or placement groups exist; True if unknown.
 
-        If it does, the token belongs to the right project even though the servers are gone. Also
-        return True if Hetzner is unreachable.
+        If they exist, the token belongs to the right project even though the servers are gone.
         """
         public = {node.public_address for node in self.control_planes if node.is_public}
         with suppress(OxideError):
@@ -154,12 +127,10 @@ def refused(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
 
 def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
     """
-    Compare the control planes in the Pulumi state with the servers that Hetzner lists (`seen`).
-    Return an error message if they differ in a way that makes this run unsafe, else None.
+    Return an error message if the state and Hetzner's servers differ in an unsafe way.
 
-    If Hetzner lists none of the servers, the cluster is not necessarily lost: the token may belong
-    to another project. Conversely, servers may exist but be missing from the state, because an
-    earlier refresh ran with such a token.
+    Missing servers need not be lost: the token may belong to another project. After a refresh with
+    such a token, existing servers are missing from the state.
     """
     existing = {node.name for node in olds.control_planes if node.is_among(seen)}
     unknown = {node.name for node in news.control_planes if not is_known(node.server_id)}
@@ -186,12 +157,7 @@ def _view_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str
 
 
 def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """
-    Check whether a control plane's public IP was changed at Hetzner, outside Oxide.
-
-    Return an error message if this run would then create a new primary IP that no server uses. If
-    the run would create none, only log a warning about the changed IP, and return None.
-    """
+    """Warn of a public IP changed outside Oxide, or reject it if an unused IP would be created."""
     wanted = {node.name: node for node in news.control_planes}
     for old in olds.control_planes:
         new = wanted.get(old.name)
@@ -221,13 +187,7 @@ def _address_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> 
 
 
 def another_project(recorded: BootstrapProps, seen: Seen) -> str | None:
-    """
-    Return an error message if the Hetzner token belongs to a different project than the cluster,
-    else None.
-
-    The token is considered wrong if Hetzner lists none of the control planes' servers, although a
-    control plane responds to Talos API requests.
-    """
+    """Return an error message if a control plane responds although Hetzner lists none of them."""
     nodes = recorded.control_planes
     for node in nodes:
         found = seen.get(node.name)
@@ -252,20 +212,13 @@ def _set_token(props: BootstrapProps) -> str:
 
 
 def _all_new(olds: BootstrapProps, news: BootstrapProps) -> bool:
-    """
-    Return whether none of the control plane servers in `olds` is still used in `news`.
-
-    A server ID that is unknown in the preview counts as a new server.
-    """
+    """Return whether no old server is still used. An unknown ID counts as a new server."""
     before = {node.server_id for node in olds.control_planes} - {""}
     return bool(before) and before.isdisjoint(node.server_id for node in news.control_planes)
 
 
 def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) -> str | None:
-    """
-    Return an error message if so many control plane servers were deleted that etcd has lost its
-    quorum, else None. Without a quorum, the recreated control planes could not join etcd.
-    """
+    """Return an error message if recreated control planes could not join etcd without a quorum."""
     if _all_new(olds, news):
         return None
     before, nodes = {node.name: node for node in olds.control_planes}, news.control_planes
@@ -285,10 +238,7 @@ def _majority_refusal(olds: BootstrapProps, news: BootstrapProps, seen: Seen) ->
 def lost_quorum(
     gone: Sequence[str], members: int, left: Sequence[Endpoint], talosconfig: str
 ) -> str | None:
-    """
-    Return an error message if etcd has lost its quorum because the servers of the `gone` control
-    planes were deleted, else None.
-    """
+    """Return an error message if etcd lost its quorum with the servers of the `gone` nodes."""
     if not gone or etcd.Quorum(members=members, voting=members - len(gone)).holds:
         return None
     # Confirm the loss with etcd: some of the deleted nodes may never have been members.
@@ -304,12 +254,10 @@ def lost_quorum(
 
 def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | None:
     """
-    Return an error message if Pulumi is about to replace a control plane's server, and etcd would
-    lose its data or quorum as a result. Otherwise return None.
+    Return an error message if replacing a server would lose etcd's data or quorum.
 
-    Before Pulumi deletes a server in order to replace it, it calls `diff` on each resource that
-    depends on the server, and passes the dependent properties as unknown. This function recognizes
-    such a call by `news.control_planes` being unknown, and returns None for any other call.
+    Before Pulumi deletes a server to replace it, it calls `diff` on each dependent resource, with
+    the dependent properties unknown. Only such a call is checked.
     """
     if is_known(news.control_planes):
         return None
@@ -367,10 +315,7 @@ def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | No
 
 
 def _missing_quorum(talosctl: Talosctl, nodes: Sequence[Endpoint]) -> list[str]:
-    """
-    Return the reasons why the given control planes alone do not form an etcd quorum, or an empty
-    list if they do.
-    """
+    """Return the reasons why these control planes alone do not form an etcd quorum, if any."""
     unhealthy, healthy = [], []
     try:
         for node in nodes:

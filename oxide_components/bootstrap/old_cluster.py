@@ -1,9 +1,4 @@
-"""
-Before an etcd snapshot is restored into a new cluster, check that the old cluster, from which the
-snapshot was taken, is no longer running.
-
-If both clusters ran, they would compete for the same volumes and load balancers.
-"""
+"""Check that the cluster from which an etcd snapshot was taken is off before the restore."""
 
 import socket
 import ssl
@@ -19,23 +14,13 @@ from oxide_components.hetzner.ownership import belongs
 from oxide_components.hetzner.project import Project, public_address
 
 ANSWER_TIMEOUT = 3.0
-"""
-Timeout in seconds for connecting to a control plane of the cluster from which the etcd snapshot was
-taken. It is short, because the check also runs in previews.
-"""
+"""Seconds to connect to an old control plane. Short, because the check also runs in previews."""
 
 
 def running_refusal(
     run: Run, cluster_name: str, addresses: Sequence[str], own: Sequence[str]
 ) -> str | None:
-    """
-    Return an error message if the cluster from which the etcd snapshot was taken still has a
-    running control plane, else None.
-
-    `addresses` are the addresses of that old cluster's control planes. Those that are also in
-    `own`, the new cluster's addresses, are skipped, because a new control plane can reuse an old
-    IP.
-    """
+    """Return an error message if an old control plane at one of `addresses` is still running."""
     servers = {}
     with suppress(OxideError):
         found = Project.of(run, cluster_name, LOOKUP_TIMEOUT).all("server")
@@ -48,6 +33,7 @@ def running_refusal(
         is_own = belongs(server.labels, cluster_name, run.cluster(cluster_name).uid)
         return not is_own and server.status not in (server.STATUS_OFF, server.STATUS_DELETING)
 
+    # A new control plane can reuse an old IP.
     asked = [one for one in addresses if one not in own]
     with ThreadPoolExecutor() as pool:
         running = [one for one, is_on in zip(asked, pool.map(runs, asked), strict=True) if is_on]
@@ -62,12 +48,7 @@ def running_refusal(
 
 
 def _answers(address: str) -> bool:
-    """
-    Return whether a TLS handshake with the Talos API port at `address` succeeds.
-
-    A TCP connection alone would prove nothing, because a load balancer accepts connections even if
-    it has no targets.
-    """
+    """Try a TLS handshake, because a load balancer accepts TCP connections even without targets."""
     anybody = ssl.create_default_context()
     anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
     try:

@@ -1,7 +1,4 @@
-"""
-In-memory data that the lifecycle handlers of Oxide's resources share during one Pulumi operation,
-such as a preview or an update.
-"""
+"""In-memory data that Oxide's life cycles share during one Pulumi operation (a run)."""
 
 import threading
 from dataclasses import dataclass, field
@@ -30,38 +27,23 @@ class Attempts:
 @dataclass
 class ClusterRun:
     """
-    In-memory data that the resources of one cluster share during one Pulumi operation (a run).
+    The data that the resources of one cluster share during a run.
 
     Resources run in parallel threads, so copy a dictionary or set before you iterate over it.
     """
 
     uid: str | None = None
-    """
-    The cluster's unique ID, which is the value of the Hetzner label `cluster-uid`. None until it is
-    known in this run.
-    """
+    """The value of the Hetzner label `cluster-uid`. None until it is known in this run."""
     replacing: set[str] = field(default_factory=set)
     """Names of the control planes whose servers this run replaces."""
     staying: list[PlannedNode] = field(default_factory=list)
-    """
-    The nodes that are expected to exist both before and after this run. Each `Roster` resource,
-    which lists desired nodes, adds its nodes here when the engine processes it.
-    """
+    """The nodes that exist both before and after this run. Each `Roster` adds its own."""
     removed: set[str] = field(default_factory=set)
-    """
-    Names of the nodes that were removed from the settings, whether or not their servers still
-    exist.
-    """
+    """Names of the nodes that were removed from the settings, with or without a server."""
     wanted: dict[str, WantedNode] = field(default_factory=dict)
-    """
-    The desired state of each node, by node name. It is filled in before the run changes any node or
-    server.
-    """
+    """The desired state by node name. Filled in before the run changes any node or server."""
     older_records: dict[str, tuple[str, bool]] = field(default_factory=dict, repr=False)
-    """
-    Data for migrating a state from Oxide 0.3 or older. Maps each node name to a pair: the last
-    applied machine config (compressed), and whether applying it was left unfinished.
-    """
+    """From Oxide 0.3 or older, by node: the last config (compressed), and if it is unfinished."""
     servers: dict[str, Any] | None = field(default=None, repr=False)
     """The cache of `nodes.servers`, by server ID."""
     _attempts: dict[str, Attempts] = field(default_factory=dict)
@@ -70,25 +52,13 @@ class ClusterRun:
     foreseen: dict[str, bool] = field(default_factory=dict)
     """The nodes that the preview has checked for repairs, and whether each was down."""
     server_ids: set[str] = field(default_factory=set)
-    """
-    The IDs of all servers in the Hetzner project. Empty until the `Bootstrap` resource has listed
-    them.
-    """
+    """The IDs of all servers in the Hetzner project. Empty until `Bootstrap` has listed them."""
     with_server: set[str] = field(default_factory=set)
-    """
-    The names of the nodes that have a server. Empty until the `Bootstrap` resource has listed the
-    servers.
-    """
+    """The names of the nodes that have a server. Empty until `Bootstrap` has listed them."""
     declared: set[tuple[str, str]] = field(default_factory=set)
-    """
-    The (kind, name) of each server and placement group that the program declares. The kind is
-    "server" or "placement group".
-    """
+    """The (kind, name) of each "server" and "placement group" that the program declares."""
     recorded_ids: dict[tuple[str, str], str] = field(default_factory=dict)
-    """
-    The Hetzner IDs of servers and placement groups, by (kind, name). Oxide needs an ID to find the
-    object that it deletes. Resources that depend on the object supply the ID from their state.
-    """
+    """Hetzner IDs for deletions, by (kind, name). Dependent resources add them from their state."""
     has_old_image: bool = False
     """Whether an image build has failed, so that new servers boot from the previous image."""
     is_unseen: bool | None = None
@@ -98,25 +68,13 @@ class ClusterRun:
     has_snapshot: bool = False
     """Whether this run has taken an etcd snapshot."""
     skip_type_checks_until: float = float("-inf")
-    """
-    The `time.monotonic()` value until which a preview skips its server type checks. It is set when
-    a request to Hetzner times out.
-    """
+    """After a Hetzner timeout, a preview skips server type checks until this `time.monotonic()`."""
     has_checked_conditions: bool = False
-    """
-    Whether this preview has already checked the `rollout.waitFor` conditions and warned about the
-    unmet ones.
-    """
+    """Whether this preview has already warned of unmet `rollout.waitFor` conditions."""
     is_api_silent: bool = False
-    """
-    Whether the Kubernetes API has failed to respond during this preview. If so, the rest of the
-    preview does not query it.
-    """
+    """Whether the Kubernetes API was unreachable, so that this preview does not query it again."""
     is_talos_silent: bool = False
-    """
-    Whether the Talos API has failed to respond during this preview. If so, the rest of the preview
-    does not query it.
-    """
+    """Whether the Talos API was unreachable, so that this preview does not query it again."""
 
     def attempts(self, node: str) -> Attempts:
         return self._attempts.setdefault(node, Attempts())
@@ -124,35 +82,19 @@ class ClusterRun:
 
 @dataclass
 class Run:
-    """
-    In-memory data for one Pulumi preview, update, refresh or destroy. Lifecycle handlers access it
-    as `Properties.run`.
-    """
+    """The data of one preview, update, refresh or destroy, available as `Properties.run`."""
 
     account: Account = field(default_factory=Account)
-    """
-    The Hetzner token and endpoint that Oxide's provider was configured with. One is enough, because
-    Pulumi starts a separate plugin process for each provider.
-    """
+    """The provider's token and endpoint. Pulumi starts one plugin process for each provider."""
     has_program: bool = False
-    """
-    Whether this operation runs the Pulumi program. A preview and an update do, but a destroy and a
-    refresh do not.
-    """
+    """Whether the program runs: true in a preview or update, false in a destroy or refresh."""
     has_roster: bool = False
-    """
-    Whether this run has processed a `Roster`, the resource that drains and resets removed nodes. A
-    run with `--target` can skip that resource.
-    """
+    """Whether this run has processed a `Roster`, which removes nodes. `--target` can skip it."""
     departing: set[str] = field(default_factory=set)
-    """
-    Names of the nodes that were removed from the settings but are still members of the cluster.
-    Their servers must not be deleted yet.
-    """
+    """Removed nodes that are still cluster members. Their servers must not be deleted yet."""
     _clusters: dict[str, ClusterRun] = field(default_factory=dict)
 
     def cluster(self, name: str) -> ClusterRun:
-        """Return this run's shared data for the cluster with this name."""
         return self._clusters.setdefault(name, ClusterRun())
 
     def refuse_deletion(self, node: str, *, needs_roster: bool) -> None:

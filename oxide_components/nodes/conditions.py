@@ -13,10 +13,7 @@ from oxide_components.kubernetes.conditions import ConditionCheck, NoMatchError,
 from .actions.cluster_node import DrainInputs
 
 NO_MATCH_TIMEOUT = 120.0
-"""
-Seconds after which a `rollout.waitFor` condition fails if it matches no Kubernetes object. Such a
-condition probably has a typo.
-"""
+"""Seconds after which a condition that matches no object fails, because it probably has a typo."""
 
 OF_REMOVED_POOL = (
     "Changes to rollout.waitFor do not apply to a pool that is being removed. To apply them, add "
@@ -32,11 +29,7 @@ def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str
     """
     Wait until all `rollout.waitFor` conditions hold at once, each for its `stableFor` duration.
 
-    Call this before cordoning the node `node_name`. A condition may wait for a storage system to
-    rebuild its replicas, which does not happen on a cordoned node.
-
-    The wait is skipped if that node is not Ready: its outage may be the reason why a condition is
-    unmet, and draining it does no further harm.
+    Call this before the cordon: a storage system does not rebuild replicas on a cordoned node.
     """
     if not cluster.wait_for:
         return
@@ -46,6 +39,7 @@ def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str
     def reason() -> str | None:
         keep_others_waiting()
         with suppress(ApiUnavailableError):
+            # The node's outage may be why a condition is unmet, and a drain does no further harm.
             if not ((node := api.node(node_name)) and node.is_ready):
                 return None
         reasons = [(index, watch.reason()) for index, watch in enumerate(watches)]
@@ -59,11 +53,7 @@ def wait_for_conditions(api: KubernetesApi, cluster: DrainInputs, node_name: str
 
 
 def warn_of_conditions(api: KubernetesApi, cluster: DrainInputs) -> None:
-    """
-    In a preview, log a warning for each `rollout.waitFor` condition that is currently unmet.
-
-    Only the first call for a cluster in a run checks the conditions.
-    """
+    """In a preview, warn of each unmet `rollout.waitFor` condition, once per cluster."""
     run = cluster.run.cluster(cluster.cluster_name)
     if run.has_checked_conditions or not (cluster.wait_for and is_known(cluster.wait_for)):
         return
@@ -82,10 +72,7 @@ class _Watch:
         self._empty_since: float | None = None
 
     def reason(self) -> str | None:
-        """
-        Evaluate the condition now. Return why the wait for it must continue, or None if it has been
-        met for its `stableFor` duration.
-        """
+        """Evaluate the condition. Return a reason to wait until it has held for `stableFor`."""
         now, condition = time.monotonic(), self._check.condition
         empty_since, self._empty_since = self._empty_since, None
         try:
@@ -104,12 +91,7 @@ class _Watch:
         return None
 
     def exceeded_limit(self) -> float | None:
-        """
-        Return the length in seconds of the timeout that this condition has exceeded, or None.
-
-        That is `NO_MATCH_TIMEOUT` if the condition matches no object, or else the condition's own
-        timeout. A condition that is currently met never times out.
-        """
+        """Return the exceeded timeout in seconds, if any. A met condition never times out."""
         now, timeout = time.monotonic(), self._check.condition.timeout
         if self._empty_since is not None and now - self._empty_since >= NO_MATCH_TIMEOUT:
             return NO_MATCH_TIMEOUT

@@ -21,11 +21,7 @@ COMPONENTS = frozenset({"kube-apiserver", "kube-controller-manager", "kube-sched
 """The control plane components. Each runs as a static pod named `<component>-<node>`."""
 
 _LEASE_INTERVAL = timedelta(seconds=9.5), timedelta(seconds=11)
-"""
-The lower and upper bound for the time between two lease renewals of a continuously running kubelet.
-An interval outside these bounds suggests a restart, because a kubelet renews its lease as soon as
-it starts.
-"""
+"""Bounds for the time between a kubelet's lease renewals. A restart causes an irregular one."""
 
 _TALOS_MARKS = "talos.dev/"
 """Prefix of the static pod annotations that hold the version of the pod's config."""
@@ -33,8 +29,7 @@ _TALOS_MARKS = "talos.dev/"
 
 class Health:
     """
-    Health checks for the nodes of one cluster. Each check returns a message that says why it
-    failed, or None if it passes.
+    Health checks that return the reason for a failure, or None if they pass.
 
     A node is *down* if it is not Ready, or if it is a control plane whose API server or etcd member
     is unhealthy. It is *healthy* if it is not down, its pod network is up, and its static pods run
@@ -50,17 +45,12 @@ class Health:
         self._control_planes = {node.name: node for node in control_planes}
 
     def unhealthy_reason(self, name: str, boot_id: str = "") -> str | None:
-        """
-        Return why a node is unhealthy, or None if it is healthy.
-
-        If `boot_id` is given, the node also counts as unhealthy until its kubelet reports that ID.
-        """
         return self.unhealthy_reason_of(name, self._api.node(name), boot_id)
 
     def unhealthy_reason_of(
         self, name: str, node: KubeNode | None, boot_id: str = ""
     ) -> str | None:
-        """Like `unhealthy_reason`, for a Node object that the caller has already fetched."""
+        """Run all checks. With `boot_id`, a node is unhealthy until its kubelet reports that ID."""
         if node is None or not node.is_ready:
             return not_ready_reason(node)
         if boot_id and node.boot_id != boot_id:
@@ -77,41 +67,29 @@ class Health:
         return replace(node, serves_api=reason is None, api_reason=reason or "", member=member)
 
     def api_reason(self, name: str) -> str | None:
-        """Return why a control plane's API server is not ready, or None if it is."""
         return self._api.not_ready_reason(server_url(self._control_planes[name].public_address))
 
     def etcd_member(self, name: str) -> etcd.MemberStatus:
         return etcd.member_status(self._talosctl, self._control_planes[name])
 
     def etcd_reason(self, *names: str) -> str | None:
-        """
-        Return None if the named control planes are all voting etcd members that agree on one
-        leader and report no alarm. Otherwise return a message that describes the problem.
-        """
+        """Check that these nodes are voting etcd members with one leader and no alarm."""
         nodes = [self._control_planes[name] for name in names]
         reasons = etcd.unhealthy_reasons(self._talosctl, nodes)
         return f"etcd: {'; '.join(reasons)}" if reasons else None
 
     def cause(self, machine: TalosNode) -> str:
-        """
-        Ask Talos why the node's services or control plane components have not started.
-
-        Return an empty string if Talos shows no cause.
-        """
+        """Return the cause, if Talos shows any, of services or components that do not start."""
         return startup_obstacle(machine, is_control_plane=machine.name in self._control_planes)
 
     def sign_of_life(self, name: str, reported_at: str | None = None) -> Callable[[], str | None]:
         """
-        Return a function for polling whether a node's kubelet is alive.
+        Return a check that passes once the kubelet has renewed its lease since the first poll.
 
-        The function returns a reason to keep waiting, or None once the kubelet has renewed its
-        lease since the first call. The Ready condition cannot be used for this: it stays true for
-        most of a minute after a kubelet loses its connection.
-
-        After a config change that can restart the kubelet, one renewal is not enough, because a
-        crash-looping kubelet also renews its lease at each start. In that case, pass `reported_at`,
-        the time of the kubelet's last node status update. The function then requires a newer status
-        update, or three renewals at the regular interval.
+        Ready is no proof: it stays true for most of a minute after a kubelet loses its connection.
+        A crash-looping kubelet also renews its lease at each start. So if a change can restart the
+        kubelet, pass `reported_at`, the time of its last status update: the check then requires a
+        newer update, or three regular renewals.
         """
         leases: list[str | None] = []
 
@@ -126,10 +104,7 @@ class Health:
         return reason
 
     def outdated_reason(self, name: str) -> str | None:
-        """
-        Check the static pods of a control plane. Return a message if one is missing, is not ready
-        or still runs an outdated config, else None.
-        """
+        """Check that a control plane's static pods exist, are ready and run the current config."""
         node = self._control_planes[name]
         listing = ask(self._talosctl, node, "get", "staticpods", "-o", "yaml", timeout=30)
         for document in go_yaml.load_all(listing):
@@ -150,11 +125,7 @@ class Health:
 
 
 def _is_regular(leases: Sequence[str | None]) -> bool:
-    """
-    Return whether the last three lease renewals came at the kubelet's regular interval.
-
-    If they did, the kubelet has not restarted in between.
-    """
+    """Return whether the last three lease renewals show a kubelet that has not restarted."""
     times = [datetime.fromisoformat(lease) for lease in leases[-3:] if lease]
     low, high = _LEASE_INTERVAL
     return len(times) == 3 and all(low < later - time < high for time, later in pairwise(times))

@@ -28,54 +28,32 @@ class WantedSystem:
     schematic_id: str
     pins_schematic: bool = False
     kubernetes_version: str | None = None
-    """
-    Kubernetes version without the `v` prefix. None if the Pulumi component that declares these
-    nodes does not upgrade Kubernetes.
-    """
+    """Version without the `v` prefix. None if the nodes' component does not upgrade Kubernetes."""
     cilium_version: str = ""
     """Cilium version. Required if `kubernetes_version` is set."""
     talos_is_chosen: bool
-    """
-    Whether the user set the Talos version explicitly.
-
-    If not, `talos_version` is taken from the Pulumi state, and it never causes a node to be
-    upgraded.
-    """
+    """Whether the user set `talos_version`. If not, it is from the state and upgrades no node."""
     kubernetes_is_chosen: bool = False
     """Whether the user set the Kubernetes version."""
     held: Callable[[NodeInfo | None], str]
-    """
-    A function that tells whether an upgrade is paused.
-
-    Pass a node to ask about its Talos upgrade, or None to ask about the cluster's Kubernetes
-    upgrade. The function returns the name of the setting that pauses the upgrade, such as
-    `rollout.pause`, or an empty string if the upgrade is not paused.
-    """
+    """Returns the setting, if any, that pauses Talos upgrades of a node, or Kubernetes for None."""
 
 
 @record
 class ChangeInputs(DrainInputs, SnapshotInputs):
-    """
-    The cluster-wide settings of a rolling update. The credentials and drain settings are inherited
-    from `DrainInputs`.
-    """
+    """The cluster-wide settings of a rolling update."""
 
     max_unavailable: int = 1
     """Maximum number of workers in a pool that can be unavailable at the same time."""
     node_timeout: float = 900
-    """Seconds to wait for a node to become healthy after it is created, changed or restarted. The
-    default allows for slow image pulls at Hetzner.
-    """
+    """Seconds for a node to become healthy. The default allows for slow image pulls at Hetzner."""
     skip_nodes: Sequence[str] = ()
     """Names of the nodes that rolling updates skip."""
 
 
 @record
 class NodeInputs(ChangeInputs):
-    """
-    The name, role and addresses of one node to update, plus the cluster-wide settings of the
-    rolling update.
-    """
+    """One node to update, and the cluster-wide settings of the rolling update."""
 
     node_name: str
     role: str
@@ -83,10 +61,7 @@ class NodeInputs(ChangeInputs):
     server_id: str = ""
     private_address: str = ""
     public_address: str = ""
-    """
-    The IP address at which Oxide reaches the node. Despite the name, it is the private IP if the
-    node has no public IP.
-    """
+    """The IP address at which Oxide reaches the node: the private IP if it has no public one."""
 
     @property
     def id(self) -> str:

@@ -17,11 +17,7 @@ _CONFLICT_TIMEOUT = 60.0
 
 
 def evicting(config: str) -> list[Taint]:
-    """
-    Return the NoExecute taints in a machine config.
-
-    Kubernetes deletes the pods that do not tolerate such a taint, regardless of their PDBs.
-    """
+    """Return a config's NoExecute taints, which delete pods regardless of their PDBs."""
     found = taints_of(config)
     # Include `machine.nodeTaints`, which Talos sets on control planes. Each entry maps a taint's
     # key to `value:effect`, or only to the effect.
@@ -55,12 +51,10 @@ def replace(
     certain: bool = True,
 ) -> None:
     """
-    Update a Node object's taints: remove the taints of the old machine configs (`before`), and add
-    the taints of the new machine config (`after`).
+    Replace the taints of the old machine configs (`before`) with those of the new one (`after`).
 
-    Taints that users or controllers have set are kept. If the old and new configs have the same
-    taints, the Node object is not checked. Pass `certain=False` to check it anyway, for example if
-    it may still have taints from the node's previous server.
+    Taints that users or controllers have set are kept. `certain=False` checks the Node object even
+    if the configs have the same taints, for example for those of the node's previous server.
     """
     new = taints_of(after)
     earlier = [taints_of(config) for config in before]

@@ -17,15 +17,10 @@ GATE_TIMEOUT = 300.0
 """Seconds to wait for the other nodes to become healthy before changing a node."""
 
 REVIVAL_INTERVAL = 60.0
-"""
-Seconds between checks for services that Talos has given up starting. Talos itself retries a failing
-service for at least two minutes.
-"""
+"""Seconds between checks for services that Talos gave up on. It retries for two minutes or more."""
 
 API_DOWN_AFTER = 20.0
-"""Seconds without a response after which the Kubernetes API counts as down. A node may then be
-restarted without a drain.
-"""
+"""Seconds until an unreachable Kubernetes API counts as down, and a restart may skip the drain."""
 
 
 def wait_for(
@@ -37,14 +32,10 @@ def wait_for(
     cause: Callable[[], str] = lambda: "",
 ) -> None:
     """
-    Call `reason` every second until it returns None, and raise OxideError after `timeout` seconds.
+    Poll like `wait_until`, but keep waiting while the Kubernetes or Talos API is unreachable.
 
-    This wraps `wait_until`, and keeps waiting if the Kubernetes or Talos API is unreachable.
-
-    Args:
-        revive: Restarts services that Talos has given up starting. Called once a minute.
-        cause: Returns the underlying cause of the delay, such as a crashing service, which is added
-            to the progress and timeout messages. Called once a minute and on timeout.
+    Once a minute, `revive` restarts failed services, and `cause` explains the delay for the
+    progress message. `cause` is also added to the timeout error.
     """
     next_revival = time.monotonic() + REVIVAL_INTERVAL
     last = ""
@@ -81,10 +72,7 @@ def no_server_reason(run: Run, cluster: str, names: Collection[str]) -> str:
 
 
 def is_api_down(api: KubernetesApi, node: str) -> bool:
-    """
-    Return whether the Kubernetes API is down, that is, whether every request for the given Node
-    object fails for `API_DOWN_AFTER` seconds.
-    """
+    """Return whether every request for this Node object fails for `API_DOWN_AFTER` seconds."""
 
     def answers() -> bool:
         with suppress(ApiUnavailableError):
@@ -96,10 +84,7 @@ def is_api_down(api: KubernetesApi, node: str) -> bool:
 
 
 def revive_kubelet(machine: TalosNode, urn: str | None) -> None:
-    """Start a node's kubelet if Talos has stopped retrying it.
-
-    Talos gives up when, for example, the kubelet image cannot be pulled for two minutes.
-    """
+    """Start a kubelet that Talos has given up on, as after two minutes of failed image pulls."""
     kubelet = machine.service("kubelet")
     if kubelet.is_given_up:
         machine.run_once("service", "kubelet", "start")

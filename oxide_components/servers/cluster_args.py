@@ -1,7 +1,4 @@
-"""
-`ClusterArgs`, the cluster-wide arguments of control planes and workers, and the functions that
-generate a node's machine config and declare its server.
-"""
+"""The cluster-wide arguments of nodes, their machine configs and their servers."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -69,10 +66,7 @@ def machine_configuration(
     patches: Sequence[pulumi.Input[str]],
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
-    """Generate the machine config of a control plane or worker, as a secret output.
-
-    `node` may contain outputs. `patches` are applied after the cluster-wide patches.
-    """
+    """Generate a node's secret machine config. `patches` apply after the cluster-wide patches."""
     generate = partial(_generated, machine_type, parent)
     if dry_run.is_requested():
         # Keep only the `ClusterArgs` keys. `cluster` may be a `JoinArgs`, some of whose other

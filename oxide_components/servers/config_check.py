@@ -1,7 +1,4 @@
-"""
-The `ConfigCheck` resource, which validates the machine configs of control planes or a worker pool
-that a program declares directly, without the `Cluster` component.
-"""
+"""Validate the machine configs of control planes and pools that are declared without `Cluster`."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -44,12 +41,7 @@ class ConfigCheckProps(ValidatedProps):
 
 
 class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
-    """
-    Validates machine configs in `check`, which Pulumi calls in every preview and update.
-
-    The resource never reports a diff. It does not need to, because Pulumi saves changed inputs in
-    the state even if there is no update.
-    """
+    """Validates in `check`. No diff is needed: Pulumi saves changed inputs without an update."""
 
     def filled(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> ConfigCheckProps:
         return with_validation_state(olds, news)
@@ -82,12 +74,7 @@ def after_config_check(
     node: NodeFacts,
     patches: Sequence[pulumi.Input[str]],
 ) -> pulumi.ResourceOptions:
-    """
-    Declare a `ConfigCheck` resource, which validates the component's machine config.
-
-    Return `opts` with an added dependency on that resource, so that servers declared with the
-    returned options are created only after the validation.
-    """
+    """Declare a `ConfigCheck`, and return `opts` with a dependency on it, for the servers."""
     if owns_process():
         # Pulumi interrupts the program if the check fails.
         exit_on_interrupt()

@@ -1,9 +1,4 @@
-"""
-Send the generated machine configs to the `oxide config` command.
-
-That command runs a Pulumi preview to obtain the configs, so it works even before the cluster
-exists.
-"""
+"""Send machine configs to `oxide config`, which runs a preview and so needs no existing cluster."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -18,10 +13,7 @@ from oxide_components.talos.machine_config import NodeFacts
 from oxide_components.talos.throwaway_secrets import throwaway_secrets
 
 Generate = Callable[[Any, NodeFacts, Sequence[pulumi.Input[str]]], pulumi.Output[str]]
-"""
-A function that generates a machine config. Its arguments are the cluster-wide values
-(`ClusterArgs`), the node-specific values (`NodeFacts`) and the node's config patches.
-"""
+"""Generates a machine config from `ClusterArgs`, `NodeFacts` and the node's config patches."""
 
 
 def reported(
@@ -31,11 +23,7 @@ def reported(
     node: NodeFacts,
     patches: Sequence[pulumi.Input[str]],
 ) -> pulumi.Output[str]:
-    """
-    Generate a node's machine config, and send it to the `oxide config` command.
-
-    Return the config as an output that resolves only after it has been sent.
-    """
+    """Generate a node's machine config, as an output that resolves once `oxide config` has it."""
     config = generate(cluster, node, patches)
 
     async def report() -> None:
@@ -78,20 +66,13 @@ def reported(
 
 
 class _Inputs:
-    """
-    Resolves Pulumi inputs to plain values. The values of secret inputs are also collected in
-    `secrets`, so that `oxide config` can mask them.
-    """
+    """Resolves Pulumi inputs, and collects secret values so that `oxide config` can mask them."""
 
     def __init__(self) -> None:
         self.secrets: list[Any] = []
 
     async def resolved(self, value: Any, *, is_masked: bool = True) -> Any:
-        """
-        Return an input's plain value, or an output if the value is unknown in the preview.
-
-        The entries of a list are resolved separately.
-        """
+        """Return the plain value, or an output if it is unknown. Resolve lists entry by entry."""
         if isinstance(value, list | tuple):
             return [await self.resolved(one) for one in value]
         output: pulumi.Output[Any] = pulumi.Output.from_input(value)

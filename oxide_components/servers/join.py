@@ -73,11 +73,9 @@ class JoinArgs(ClusterArgs):
 
 def separate_fields(join: pulumi.Input[JoinArgs]) -> JoinArgs:
     """
-    If `join` is a single output, split it into one output per field. Only the fields that can hold
-    credentials stay secret.
+    Split a single output into one per field, of which only the credentials stay secret.
 
-    A `join` that is read from another stack is one secret output. Without the split, every value
-    derived from it would be secret too, and previews would hide all details of the new servers.
+    A `join` from another stack is one secret, so previews would hide all details of new servers.
     """
     if isinstance(join, Mapping):
         return join

@@ -1,13 +1,10 @@
 """
 Determine the Kubernetes version for new servers: the one that the API servers already run.
 
-The version cannot be an ordinary resource output. It cannot come from the `KubernetesVersion`
-resource, which upgrades Kubernetes, because that resource runs only after the servers are created.
-The output of an earlier resource would be stale after the upgrade, so the next run would show a
-change.
-
-The `RunningKubernetes` resource therefore never reports a diff. It stores the observed version in
-its inputs, which Pulumi saves in every run. The program reads the version through an invoke.
+It cannot be a resource output: `KubernetesVersion` runs after the servers are created, and an
+earlier resource's output would be stale after the upgrade, so the next run would show a change.
+`RunningKubernetes` therefore never reports a diff. It stores the version in its inputs, which
+Pulumi saves in every run, and the program reads it through an invoke.
 """
 
 from collections.abc import Iterable
@@ -41,30 +38,17 @@ class RunningKubernetesProps(ClusterAccess):
     version: str
     """The desired Kubernetes version, without the `v` prefix."""
     held: str = ""
-    """
-    Name of the setting that pauses the Kubernetes upgrade, such as `rollout.pause`. Empty if the
-    upgrade is not paused.
-    """
+    """Name of the setting that pauses the upgrade, such as `rollout.pause`. Empty if not paused."""
     running: str = ""
-    """
-    The lowest Kubernetes version that any API server was last seen to run. Empty until it is known.
-    """
+    """The lowest version that any API server was last seen to run. Empty until it is known."""
 
 
 class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
-    """
-    Finds out which Kubernetes version the control planes run.
-
-    Every run queries the control planes, until one run finds them all at the desired version. Later
-    runs skip the query as long as the desired version stays the same.
-    """
+    """Queries the control planes in every run, until all of them run the desired version."""
 
     def __init__(self) -> None:
         self._checked: dict[str | None, str] = {}
-        """
-        The Kubernetes version for new servers, by resource URN. The `filled` method stores it
-        during Pulumi's check, and the `call` method returns it to the program.
-        """
+        """The version for new servers, by URN. `filled` stores it, and `call` returns it."""
 
     def filled(
         self, olds: RunningKubernetesProps | None, news: RunningKubernetesProps
@@ -86,10 +70,7 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
 
 
 class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKubernetesLifeCycle):
-    """
-    A resource that finds the Kubernetes version that a cluster's API servers run before this
-    update, and provides it as the output `for_new_servers`.
-    """
+    """A resource whose `for_new_servers` is the API servers' version before this update."""
 
     def __init__(
         self, name: str, props: RunningKubernetesProps, opts: pulumi.ResourceOptions
@@ -111,13 +92,7 @@ class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKube
 
 
 def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
-    """
-    Return the lowest API server version in the configs of the reachable control planes, or None if
-    no version can be read.
-
-    For a new cluster, return the desired version. A cluster is new if `is_new` is set and none of
-    its control planes has a server yet.
-    """
+    """Return the reachable API servers' lowest version, or the desired one for a new cluster."""
     if not (props.talosconfig and is_known(props.talosconfig)):
         return None
     names = {one.name for one in props.control_planes}
@@ -149,11 +124,7 @@ def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
 
 
 def label_upgrade(cluster: ClusterAccess, version: str) -> None:
-    """
-    Record the Kubernetes version in a Hetzner label on each control plane's server.
-
-    A later run can read the label even while the cluster is down.
-    """
+    """Label the control planes' servers with the version, for runs in which the cluster is down."""
     with explained(f"label {LABEL_KUBERNETES}"):
         for server in _servers(cluster):
             if server.labels.get(LABEL_KUBERNETES) != version:

@@ -74,10 +74,7 @@ class WorkerPoolArgs(TypedDict):
 def worker_facts(
     pool: WorkerPoolConfig, server_name: pulumi.Input[str], public: pulumi.Input[bool]
 ) -> NodeFacts:
-    """
-    Return the node-specific values for one worker's machine config, such as its name, labels and
-    taints. The values may be Pulumi outputs.
-    """
+    """Return the node-specific values of a worker's machine config, which may be outputs."""
     return NodeFacts(
         name=as_resolved(server_name),
         pool=pool.name,
@@ -91,11 +88,7 @@ def worker_facts(
 def worker_configuration(
     join: JoinArgs, pool: WorkerPoolConfig, server_name: pulumi.Input[str], parent: pulumi.Resource
 ) -> pulumi.Output[str]:
-    """
-    Return a worker's machine config, as a secret output.
-
-    For an autoscaled pool, whose servers share one config, pass an empty `server_name`.
-    """
+    """Return a worker's secret machine config. `server_name` is empty for an autoscaled pool."""
     node = worker_facts(pool, server_name, join.get("public", True))
     return machine_configuration("worker", join, node, pool.config_patches, parent)
 
@@ -105,35 +98,20 @@ class PlannedPool:
     """A validated worker pool, and the cluster that it joins."""
 
     join: JoinArgs
-    """
-    The settings and credentials that the workers need to join the cluster. The fields may be Pulumi
-    outputs.
-    """
     pool: WorkerPoolConfig
     rdns: str | None = None
-    """
-    Reverse DNS name for the servers' public IPs, in which {name} stands for the server name. None
-    keeps Hetzner's default.
-    """
+    """Reverse DNS name of public IPs, where {name} is the server name. None keeps Hetzner's."""
     roster: pulumi.Resource | None = None
     """
-    The `Roster` resource, which removes nodes that are no longer desired. Each of the pool's
-    servers depends on it.
+    The `Roster`, on which each server depends.
 
-    The pool component itself does not depend on it, because that would lengthen the dependency
-    chain. A destroy would then delete the workers before the control planes instead of in parallel
-    with them.
+    If the pool component depended on it, a destroy would delete the workers before the control
+    planes instead of in parallel.
     """
     ordered_after: Sequence[pulumi.Resource] = ()
-    """
-    Servers that must be created before this pool's servers. If Hetzner's capacity or the project's
-    quota is not enough for all servers, the ones listed here get priority.
-    """
+    """Servers that are created first, so that they get priority if capacity or quota runs out."""
     is_composed: bool = False
-    """
-    Whether the pool was declared with the `control_plane` argument, as part of a cluster that the
-    program assembles from separate components.
-    """
+    """Whether the pool was declared with `control_plane`, as part of a composed cluster."""
 
     @property
     def nodes(self) -> list[PlannedNode]:
@@ -162,11 +140,7 @@ def planned_workers(
 def declare_workers(
     name: str, plan: PlannedPool, parent: pulumi.Resource, opts: pulumi.ResourceOptions | None
 ) -> list[NodeInfo]:
-    """
-    Declare a pool's servers in index order.
-
-    `name` and `opts` are the Pulumi name and the resource options of the `parent` component.
-    """
+    """Declare a pool's servers in index order. `name` and `opts` are those of `parent`."""
     join, pool = plan.join, plan.pool
     if not pool.size:
         # Return early, so that an empty pool needs no image.

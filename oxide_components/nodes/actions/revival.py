@@ -14,18 +14,11 @@ from oxide_components.talos.node_api import TalosNode
 from oxide_components.talos.talosctl import Talosctl, TalosError
 
 REGISTRATION_TIMEOUT = 20.0
-"""
-Seconds for which a node's Node object can be missing before Oxide restarts the node's kubelet.
-"""
+"""Seconds for which a Node object can be missing before Oxide restarts the kubelet."""
 
 
 class Revival:
-    """
-    Restarts the failed services of one node, without changing its config.
-
-    If the node is a control plane, `endpoint` holds its addresses. For a worker, `endpoint` is
-    None.
-    """
+    """Restarts a node's failed services without changing its config. A worker has no `endpoint`."""
 
     def __init__(
         self,
@@ -40,31 +33,20 @@ class Revival:
         self._missing_since: float | None = None
 
     def start_services(self) -> bool:
-        """
-        Restart the kubelet or etcd if Talos has given up on starting it. Return whether the node
-        was rebooted.
-
-        The only way to restart etcd is to reboot the node. The reboot does not affect quorum,
-        because the node's etcd member is already down. A node that has etcd data and may still be
-        running pods is not rebooted.
-        """
+        """Restart the kubelet or etcd if Talos has given up. Return whether the node rebooted."""
         with suppress(TalosError):
             revive_kubelet(self._machine, self._urn)
             if self._endpoint and (service := self._machine.service("etcd")).is_given_up:
                 if etcd.has_data(self._talosctl, self._endpoint) and self._has_pods():
                     return False
                 log_warning(self._urn, f"rebooting {self._name} to restart etcd: {service.event}")
+                # Only a reboot restarts etcd. The member is already down, so quorum is unaffected.
                 self._machine.reboot()
                 return True
         return False
 
     def registered_node(self) -> KubeNode | None:
-        """
-        Return the node's Node object, or None if it is missing.
-
-        If repeated calls keep finding none, restart the kubelet, so that it registers the node
-        again.
-        """
+        """Return the Node object. If repeated calls find none, restart the kubelet to register."""
         found, now = self._api.node(self._name), time.monotonic()
         if found is not None:
             self._missing_since = None
@@ -79,12 +61,7 @@ class Revival:
         return found
 
     def _has_pods(self) -> bool:
-        """
-        Return whether pods may be running on the node.
-
-        Return False if Oxide has cordoned the node, if the node has no Node object, or if the
-        Kubernetes API is down. Otherwise assume that there are pods.
-        """
+        """Return whether pods may be running on the node; False if the Kubernetes API is down."""
         if is_api_down(self._api, self._name):
             return False
         with suppress(ApiUnavailableError):

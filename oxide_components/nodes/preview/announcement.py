@@ -25,11 +25,6 @@ class Effect(StrEnum):
 
 
 def announce(urn: str | None, change: str, effect: Effect) -> None:
-    """
-    Log a planned change of a node, and its impact.
-
-    If the change is postponed to a later run (`Effect.WAITING`), the caller must include the reason
-    in the description (`change`).
-    """
+    """Log a node's planned change. For `Effect.WAITING`, `change` must include the reason."""
     log_info(urn, change if effect == Effect.WAITING else f"{change} ({effect})")
     log_facts(urn, change=change, effect=effect)
