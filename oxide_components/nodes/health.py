@@ -44,9 +44,6 @@ class Health:
         self._talosctl, self._api = talosctl, api
         self._control_planes = {node.name: node for node in control_planes}
 
-    def unhealthy_reason(self, name: str, boot_id: str = "") -> str | None:
-        return self.unhealthy_reason_of(name, self._api.node(name), boot_id)
-
     def unhealthy_reason_of(
         self, name: str, node: KubeNode | None, boot_id: str = ""
     ) -> str | None:
