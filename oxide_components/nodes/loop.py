@@ -88,12 +88,14 @@ class Loop:
         return name in self._claimed
 
     def _allow_another_try(self, turn: Turn) -> None:
-        """Forget a failed repair, unless it has restarted the node: the cause may be gone."""
+        """Forget a failed repair except its restarts, so that no failed action counts as done."""
         attempts = self._run.attempts(turn.name)
         if attempts.lock.locked() and turn.name not in self._claimed:
             return
-        if attempts.error and not any(one in RESTARTS for one in attempts.tried):
-            attempts.tried[:], attempts.error = [], ""
+        while attempts.error and attempts.tried and attempts.tried[-1] not in RESTARTS:
+            attempts.tried.pop()
+        if not attempts.tried:
+            attempts.error = ""
         attempts.tried[:] = [one for one in attempts.tried if one != Do.REVIVE]
 
     def _decide(self) -> Action | None:

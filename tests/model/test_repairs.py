@@ -97,3 +97,17 @@ def test_a_revert_that_could_not_reach_the_node_is_tried_again() -> None:
     assert life.up(good).ok
     life.check_agreement()
     life.check_repeated()
+
+
+def test_a_config_that_a_repair_failed_to_apply_after_a_restart_is_applied_later() -> None:
+    life = Life(1)
+    life.world.flaws.append(Flaw("type", "boot"))
+    good = replace(SINGLE, pools={**SINGLE.pools, "a": Pool(count=1)})
+    assert life.up(good).ok
+    bad = replace(good, pools={**SINGLE.pools, "a": Pool(count=1, type=BAD, label=1)})
+    assert not life.up(bad).ok
+
+    assert life.up(good, Trouble(apply_refusals=1)).ok
+
+    assert "was not repaired" in str(life.messages)
+    life.check_agreement()
