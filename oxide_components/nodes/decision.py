@@ -74,6 +74,13 @@ def announced(node: NodeView) -> WantedNode:
     return replace(wanted, is_held=not needs_system(recorded, wanted))
 
 
+def gone_reason(name: str, server_id: str) -> str:
+    return (
+        f"the server {server_id} of {name} does not exist in this Hetzner project. If it was "
+        "deleted, `pulumi up --refresh` creates a new one"
+    )
+
+
 def _removal(leaving: Sequence[NodeView]) -> Iterator[Action]:
     """Cordon all nodes first, so that no pod moves to another one that leaves."""
     plan = [(Do.CORDON, one) for one in leaving]
@@ -152,10 +159,7 @@ def _mends_controller_manager(node: NodeView, wanted: WantedNode) -> bool:
 def _update(cluster: ClusterView, node: NodeView, wanted: WantedNode) -> Need:
     """Return the node's next action, or the reason to stop."""
     if node.power == Power.GONE:
-        return (
-            f"the server {node.server_id} of {node.name} does not exist in this Hetzner project. If "
-            "it was deleted, `pulumi up --refresh` creates a new one"
-        )
+        return gone_reason(node.name, node.server_id)
     if node.journal and node.journal.action == Do.REMOVE:
         return _readmission(cluster, node, wanted)
     if _changes_only_installer(node, wanted):
@@ -284,7 +288,7 @@ def _first_untried(node: NodeView, todo: Sequence[Do]) -> Do | None:
     done = {*node.since(*RESTARTS, *RETURNS)}
     if Do.APPLY in node.since(*RESTARTS) and not node.asks_for_reboot:
         done.add(Do.APPLY)
-    if not can_be_cordoned(node):
+    if not _can_be_cordoned(node):
         done |= {Do.CORDON, Do.DRAIN, Do.EVICT}
     elif node.node and not node.node.is_cordoned:
         # Somebody has uncordoned the node, or it has registered since.
@@ -292,7 +296,7 @@ def _first_untried(node: NodeView, todo: Sequence[Do]) -> Do | None:
     return next((one for one in todo if one not in done), None)
 
 
-def can_be_cordoned(node: NodeView) -> bool:
+def _can_be_cordoned(node: NodeView) -> bool:
     """A node that is down is restarted even if the Kubernetes API is silent or accepts no write."""
     is_full = node.member is not None and etcd.is_full(node.member.unhealthy_reason)
     return not node.is_down or (node.node is not None and not is_full)

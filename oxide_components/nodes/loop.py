@@ -74,9 +74,10 @@ class Loop:
 
         def refusal() -> gate.Refusal | None:
             self.view = self._observer.look([*self._turns.values()], [(name, do)])
-            check = gate.erasure_refusal if do in gate.ERASES else None
             node = self.view.node(name)
-            return check(self.view, node) if check else gate.refusal(self.view, node, do)
+            if do in gate.ERASES:
+                return gate.erasure_refusal(self.view, node)
+            return gate.refusal(self.view, node, do)
 
         if first := refusal():
             self._wait(name, first, refusal, timeout)
@@ -90,7 +91,7 @@ class Loop:
     def _allow_another_try(self, turn: Turn) -> None:
         """Forget a failed repair except its restarts, so that no failed action counts as done."""
         attempts = self._run.attempts(turn.name)
-        if attempts.lock.locked() and turn.name not in self._claimed:
+        if attempts.is_busy and turn.name not in self._claimed:
             return
         while attempts.error and attempts.tried and attempts.tried[-1] not in RESTARTS:
             attempts.tried.pop()

@@ -11,6 +11,7 @@ from oxide_components.errors import OxideError
 from oxide_components.facts.nodes import WantedNode
 from oxide_components.kubernetes.api import KubernetesApi
 from oxide_components.nodes import journal, unreachable
+from oxide_components.nodes.decision import gone_reason
 from oxide_components.nodes.health import Health
 from oxide_components.nodes.inputs import NodeInputs
 from oxide_components.nodes.journal import ANY_BOOT, Do, Entry
@@ -68,10 +69,7 @@ class ManagedNode(ClusterNode):
     def server(self) -> BoundServer:
         if server := Servers(self.props).fetched(self.name, self.props.server_id):
             return server
-        raise OxideError(
-            f"the server {self.props.server_id} of {self.name} does not exist in this Hetzner "
-            "project. If it was deleted, `pulumi up --refresh` creates a new one"
-        )
+        raise OxideError(gone_reason(self.name, self.props.server_id))
 
     def server_id(self) -> int:
         return int(self.props.server_id)

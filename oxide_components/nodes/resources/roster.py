@@ -255,5 +255,6 @@ def _readmitted(olds: RosterProps, news: RosterProps) -> list[str]:
 def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
     if olds.wanted != news.wanted:
         return True
-    cluster = replace(olds, skip_nodes=news.skip_nodes if is_known(news.skip_nodes) else ())
+    # `unfinished` ignores a list that is unknown in a preview.
+    cluster = replace(olds, skip_nodes=news.skip_nodes)
     return news.run.has_program and bool(roster_repairs.unfinished(cluster, news.names))
