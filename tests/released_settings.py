@@ -37,7 +37,7 @@ _OTHERS = {
 
 
 class _SilentHetzner(Hetzner):
-    def look(self, wanted: Any) -> Catalogue | None:
+    def look(self, wanted: Any, _earlier: object = None) -> Catalogue | None:
         """
         Return no result, so that the cluster may exist and have settings that a new one cannot.
         """

@@ -8,11 +8,13 @@ from typing import Any, Final
 import pulumi
 import pulumi_kubernetes as kubernetes
 
+from oxide_components.engine.component import computed
 from oxide_components.facts.naming import ETCD_BACKUP
 from oxide_components.facts.versions import TALOS_BACKUP_IMAGE
 from oxide_components.kubernetes.definitions import once_defined
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import Bucket, bucket_of
+from oxide_components.settings.outputs import input_of
 from oxide_components.talos.machine_config import ETCD_BACKUP_ROLE
 
 from .objects import CONFINED, TOLERATIONS, UNPRIVILEGED, fixed_secret, named, variables
@@ -36,13 +38,16 @@ def etcd_backup(
 
     The control planes' machine configs must already allow the job's pods to use the Talos API.
     """
-    bucket = bucket_of(config.backup.bucket, config.cluster_name)
-    if not config.backup.schedule or bucket is None:
+    if not config.backup.schedule or config.backup.bucket is None:
         return []
+    settings = config.backup.bucket
     texts = {
-        "AWS_ACCESS_KEY_ID": bucket["access_key"],
-        "AWS_SECRET_ACCESS_KEY": bucket["secret_key"],
+        "AWS_ACCESS_KEY_ID": input_of(settings, lambda own: own.access_key),
+        "AWS_SECRET_ACCESS_KEY": input_of(settings, lambda own: own.secret_key),
     }
+    # Without the keys, which are usually secret, a preview can show the changes of the pod.
+    public = settings.but(access_key="", secret_key="")
+    bucket = input_of(public, lambda own: bucket_of(own, config.cluster_name))
     keys = fixed_secret(f"{name}-bucket", named(_BUCKET_SECRET), texts, opts)
     defined = once_defined(
         f"{name}-access", "serviceaccounts.talos.dev", "Talos", kubeconfig, _TALOS_TIMEOUT
@@ -59,7 +64,10 @@ def etcd_backup(
         # Set a deadline, because a hanging job would block all later ones.
         "activeDeadlineSeconds": 3600,
         "backoffLimit": 2,
-        "template": {"metadata": {"labels": _LABELS}, "spec": _pod(config.cluster_name, bucket)},
+        "template": {
+            "metadata": {"labels": _LABELS},
+            "spec": computed(_pod, config.cluster_name, bucket),
+        },
     }
     schedule = kubernetes.batch.v1.CronJob(
         name,

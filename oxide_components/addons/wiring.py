@@ -16,6 +16,7 @@ from oxide_components.kubernetes.helm_release import helm_release
 from oxide_components.settings.checks.upgrade_steps import volumes_deadline
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.charts import Chart, CloudController, CsiAddon
 
 from .certificate_approver import certificate_approver
@@ -143,9 +144,9 @@ class Addons:
         self, name: str, addon: Chart, values: Mapping[str, Any], opts: pulumi.ResourceOptions
     ) -> pulumi.Resource:
         """Declare an add-on's Helm release, with the user's values merged over Oxide's."""
-        own: pulumi.Input[Mapping[str, Any]] = addon.values
+        own: pulumi.Input[Mapping[str, Any]] = input_of(addon, lambda chart: chart.values)
         if "addons" in self._config.secret_keys:
-            own = pulumi.Output.secret(addon.values)
+            own = pulumi.Output.secret(own)
         found: pulumi.Resource = helm_release(
             self._scope.name(name),
             # Always name the release after the official chart, even if the user has set a different

@@ -8,7 +8,7 @@ import pulumi
 from oxide_components.addons.gateway_api import download_source
 from oxide_components.addons.wiring import guarded_addons
 from oxide_components.backups.stored_snapshot import snapshot_file
-from oxide_components.engine.component import with_run_error
+from oxide_components.engine.component import computed, with_run_error
 from oxide_components.engine.properties import as_resolved, dump
 from oxide_components.facts import naming
 from oxide_components.hetzner.image_selection import image_for
@@ -22,6 +22,8 @@ from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, node_profiles
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
+from oxide_components.settings.outputs import input_of
+from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.config_validation import packed_profiles
 from oxide_components.talos.machine_config import (
@@ -35,7 +37,7 @@ from .control_plane_args import ControlPlaneArgs
 from .foundation import Foundation
 
 
-def identity(config: ClusterConfig) -> ClusterIdentityArgs:
+def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdentityArgs:
     """Return the arguments of `ClusterIdentity`: the immutable settings and the versions."""
     download = download_source(config.cilium.gateway_api_manifest)
     return {
@@ -46,19 +48,38 @@ def identity(config: ClusterConfig) -> ClusterIdentityArgs:
         "routing_mode": config.cilium.routing_mode,
         "access": "public" if config.network.public_control_planes else "private",
         "worker_access": "public" if config.network.public_workers else "private",
-        "network_id": config.network.id or 0,
+        "network_id": as_resolved(network_id(config)) or 0,
         "talos_version": config.talos_version,
         "kubernetes_version": config.kubernetes_version,
         "cilium_version": config.cilium.version,
         "untested_versions": config.rollout.untested_versions,
-        "detect_admin_cidrs": config.admin_cidrs is None,
-        "allows_current": config.allows_current,
+        "detect_admin_cidrs": config.given("admin_cidrs") is None,
+        "allows_current": known(lambda: config.allows_current, False),
         "generation": generation if (generation := config.credentials.generation) > 1 else None,
         "secrets_file": config.backup.secrets_file,
         "fixed_addresses": _fixed_addresses(config),
         "gateway_api": config.stored("cilium", download) if config.cilium.gateway_api else "",
-        "node_profiles": packed_profiles(_profiles(config)),
+        "node_profiles": as_resolved(profiles),
     }
+
+
+def network_id(config: ClusterConfig) -> pulumi.Input[int | None]:
+    """Return the ID of the user's own network. None if Oxide creates the network."""
+    return input_of(config.network, lambda network: network.id)
+
+
+def profiles(config: ClusterConfig) -> pulumi.Input[str]:
+    """Return the packed profiles with which the machine configs are validated."""
+    return config.once_validated(lambda late: packed_profiles(_profiles(late)))
+
+
+def empty_profiles(config: ClusterConfig) -> str:
+    """Return packed profiles that have nothing to validate, and only record the pools."""
+    pools = [naming.CONTROL_PLANE_POOL, *(pool.name for pool in config.pools if pool.most)]
+    control, worker = str(config.network.control_plane_subnet), str(config.network.worker_subnet)
+    return packed_profiles(
+        [NodeProfile(pool=pool, control_subnet=control, worker_subnet=worker) for pool in pools]
+    )
 
 
 def _profiles(config: ClusterConfig) -> list[NodeProfile]:
@@ -106,8 +127,9 @@ def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
 def facts(base: Foundation) -> ClusterArgs:
     """Return the values that the machine configs of all nodes share."""
     config, identity = base.config, base.identity
+    hostname = input_of(config, lambda own: own.api_hostname)
     return ClusterArgs(
-        **facts_of(config, identity.talos_version),
+        **facts_of(config.but(api_hostname=hostname), identity.talos_version),
         kubernetes_version=identity.kubernetes_version,
         config_contract=identity.contract,
         machine_secrets=base.secrets.machine_secrets,
@@ -116,7 +138,7 @@ def facts(base: Foundation) -> ClusterArgs:
         placement_groups=config.placement_groups,
         # Only the patches for all nodes. Those of a role or a pool are applied after them; see
         # `patches_of`.
-        config_patches=config.talos.patches.all,
+        config_patches=input_of(config.talos.patches, lambda own: own.all),
     )
 
 
@@ -158,10 +180,11 @@ def join_of_others(base: Foundation, join: JoinArgs, rollout: ChangeInputs) -> J
     Such a pool runs its own rolling update, so the result adds credentials and rollout settings to
     the given `join`.
     """
-    config, patches = base.config, base.config.talos.patches
+    config = base.config
+    patches = input_of(config.talos.patches, lambda own: [*own.all, *own.workers])
     return {
         **join,
-        "config_patches": pulumi.Output.secret([*patches.all, *patches.workers]),
+        "config_patches": pulumi.Output.secret(patches),
         "identity": base.identity.urn,
         "control_planes": dump(rollout.control_planes),
         "kubeconfig": rollout.kubeconfig,
@@ -196,17 +219,30 @@ def control_plane(base: Foundation, facts: ClusterArgs) -> ControlPlaneArgs:
         rdns=config.network.rdns,
         load_balancer=base.balancer.access if base.balancer else None,
         client_configuration=base.secrets.client_configuration,
-        config_patches=[*_backup_patches(config), *config.patches_of()],
+        config_patches=input_of(config, lambda own: [*_backup_patches(own), *own.patches_of()]),
         workers=[
             node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
         ],
         autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
         drain_timeout=config.rollout.drain_timeout,
         wait_for=dump(config.rollout.wait_for),
-        restore_from=with_run_error(snapshot_file)(config.backup),
+        restore_from=config.backup.restore_from
+        and as_resolved(config.once_validated(_snapshot_file)),
         moved_from=config.backup.moved_from,
         addons=guarded_addons(config),
     )
+
+
+@with_run_error
+def _snapshot_file(config: ClusterConfig) -> str | None:
+    return snapshot_file(config.backup)
+
+
+def with_all_patches(config: ClusterConfig, pool: WorkerPoolConfig) -> WorkerPoolConfig:
+    """Return a copy of a pool whose patches begin with those for all workers."""
+    shared = input_of(config.talos.patches, lambda own: own.workers)
+    own = input_of(pool, lambda one: one.config_patches)
+    return pool.but(config_patches=computed(lambda *both: (*both[0], *both[1]), shared, own))
 
 
 def worker_pool(
@@ -219,7 +255,7 @@ def worker_pool(
     """Return the arguments for a worker pool that is defined in the cluster's settings."""
     return PlannedPool(
         join=join,
-        pool=pool.but(config_patches=config.patches_of(pool)),
+        pool=with_all_patches(config, pool),
         rdns=config.network.rdns if config.network.public_workers else None,
         roster=roster,
         ordered_after=ordered_after,
@@ -252,7 +288,9 @@ def rollout(base: Foundation) -> ChangeInputs:
         skip_nodes=config.rollout.skip_nodes,
         load_balancer=base.balancer.load_balancer_name if base.balancer else "",
         etcd_snapshot_directory=config.backup.directory,
-        etcd_snapshot_bucket=bucket_of(config.backup.bucket, config.cluster_name),
+        etcd_snapshot_bucket=as_resolved(
+            input_of(config, lambda own: bucket_of(own.backup.bucket, own.cluster_name))
+        ),
     )
 
 
@@ -264,7 +302,7 @@ def wanted_system(config: ClusterConfig, identity: ClusterIdentity) -> WantedSys
     return WantedSystem(
         talos_version=as_resolved(identity.talos_version),
         schematic_id=config.talos.schematic_id,
-        pins_schematic=not config.talos.image,
+        pins_schematic=not config.talos.given("image"),
         kubernetes_version=as_resolved(identity.kubernetes_version),
         cilium_version=as_resolved(identity.cilium_version),
         talos_is_chosen=bool(config.talos_version),

@@ -17,6 +17,7 @@ import pulumi_kubernetes as kubernetes
 from oxide_components.addons.wiring import Addons
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.progress import fact_text
+from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.hetzner_client.account import Account
 from oxide_components.identity.admin_address import warn_of_new_address
@@ -26,11 +27,14 @@ from oxide_components.nodes.resources.order import (
     deferred_configs,
     nodes_as_wanted,
 )
+from oxide_components.servers.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.node_info import NodeInfo, node_table
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.outputs import after_outputs
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.patch_preview import preview_patches
+from oxide_components.talos.secret_patch_gate import generate_after
 
 from . import arguments
 from .autoscaling import autoscaled_pools
@@ -62,13 +66,25 @@ def declare_identity(
     That resource rejects changes of immutable settings. All other resources depend on it, so a
     rejected change stops the whole update.
     """
-    for warning in config.warnings:
-        pulumi.log.warn(warning, scope.parent)
+
+    def warn(validated: ClusterConfig) -> None:
+        for warning in validated.warnings:
+            pulumi.log.warn(warning, scope.parent)
+
+    config.once_validated(warn)
     cost = config.monthly_cost and config.monthly_cost.summary
     for text in filter(None, (config.cost, fact_text(prices=config.prices, cost=cost))):
         pulumi.log.info(text, scope.parent)
+    is_composed = pools_so_far is not None
+    if is_composed and config.late:
+        # See `Assembly._declare_check`.
+        outputs, profiles = after_outputs(config.network), arguments.empty_profiles(config)
+    else:
+        outputs, profiles = after_outputs(config), as_resolved(arguments.profiles(config))
     options = scope.options(protect=config.deletion_protection, depends_on=depends_on)
-    args: Any = {**arguments.identity(config), "pools_so_far": pools_so_far}
+    if outputs:
+        options = options.merge(pulumi.ResourceOptions(depends_on=outputs))
+    args: Any = {**arguments.identity(config, profiles), "pools_so_far": pools_so_far}
     return ClusterIdentity(scope.name("identity"), args, options)
 
 
@@ -92,10 +108,12 @@ class Assembly:
         self.config, self.identity, self.scope = config, identity, scope
         self.plane, self._pools = parts.control_plane, parts.pools
         self.is_composed = parts.image is not None
-        for part in (self.plane, *(pool for pool, _ in parts.pools)):
-            part.attach(identity)
-        self.base = Foundation(config, identity, parts, scope)
-        self._preview_patches()
+        with_nodes = [self.plane, *(pool for pool, _ in parts.pools)]
+        check = self._declare_check(with_nodes) if self.is_composed and config.late else identity
+        for part in with_nodes:
+            part.attach(identity, check)
+        self.base = Foundation(config, identity, check, parts, scope)
+        config.once_validated(self._preview_patches)
         self._declare_servers()
         self.in_cluster = self._declare_provider()
         network_id, kubeconfig = self.base.network.network_id, self.plane.provider_kubeconfig
@@ -116,15 +134,33 @@ class Assembly:
         self._declare_destroy_guard([*last, *self._finish_rotation(last)])
         self.versions = versions.after(finished, is_held=bool(arguments.held(self.config)))
         self._set_outputs(finished)
-        if self.config.admin_cidrs is None:
+        if self.config.given("admin_cidrs") is None:
             warn_of_new_address(self.identity.admin_cidrs)
         print_summary(
             self.config.cluster_name, self.nodes, self.plane.outputs, finished, self.scope.parent
         )
 
-    def _preview_patches(self) -> None:
+    def _declare_check(self, with_nodes: Sequence[pulumi.Resource]) -> pulumi.Resource:
+        """
+        Declare the resource that waits for the Outputs of a composed cluster, and validates them.
+
+        In a `Cluster`, the `ClusterIdentity` does that. Here it must not wait for them, because
+        they may depend on the cluster's `Network`, which depends on the identity.
+        """
+        props = ConfigCheckProps(
+            node_profiles=as_resolved(arguments.profiles(self.config)),
+            talos_version=as_resolved(self.identity.talos_version),
+            contract=as_resolved(self.identity.contract),
+        )
+        options = self.scope.options(depends_on=[self.identity, *after_outputs(self.config)])
+        check = ConfigCheck(self.scope.name("config-check"), props, options)
+        for component in (*with_nodes, self.scope.parent):
+            generate_after(component, check)
+        return check
+
+    def _preview_patches(self, config: ClusterConfig) -> None:
         preview_patches(
-            arguments.patches_to_preview(self.config),
+            arguments.patches_to_preview(config),
             machine_secrets=self.base.secrets.machine_secrets,
             config_contract=self.identity.contract,
             kubernetes_version=self.identity.kubernetes_version,

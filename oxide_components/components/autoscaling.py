@@ -1,9 +1,8 @@
 """The cluster autoscaler, and the resources that replace outdated nodes of its pools."""
 
 from collections.abc import Sequence
-from functools import partial
 from math import inf
-from typing import cast
+from typing import Any, cast
 
 import pulumi
 
@@ -22,9 +21,10 @@ from oxide_components.hetzner.user_data import user_data
 from oxide_components.nodes.inputs import ChangeInputs
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.workers import worker_configuration
+from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
-from .arguments import held
+from .arguments import held, with_all_patches
 from .foundation import Foundation
 
 
@@ -85,26 +85,30 @@ def _node_group(base: Foundation, pool: WorkerPoolConfig, join: JoinArgs) -> Nod
     """Return the autoscaler's node group for a pool."""
     config = base.config
     group = naming.node_group(config.cluster_name, pool.name)
-    as_node = pool.but(
-        labels={**pool.labels, naming.NODE_GROUP_LABEL: group},
-        config_patches=config.patches_of(pool),
-    )
+    labels = input_of(pool, lambda own: {**own.labels, naming.NODE_GROUP_LABEL: group})
+    as_node = with_all_patches(config, pool).but(labels=labels)
     machine_config = without_dependencies(
         worker_configuration(join, as_node, "", base.scope.parent)
     )
     made_as = f"{pool.server_type} {pool.location} {pool.generation}"
     # Select Oxide's snapshot by label instead of by ID, because a Talos upgrade deletes the old
     # snapshot before it updates the autoscaler.
-    own_image = "" if config.talos.image else owned_by(config.cluster_name, pool.architecture)
+    own_image = (
+        "" if config.talos.given("image") else owned_by(config.cluster_name, pool.architecture)
+    )
     image = pulumi.Output.from_input(image_for(base.images, pool.server_type))
     least = config.memory.get(pool.server_type, 0)
+
+    def expected(text: str) -> pulumi.Input[dict[str, Any]]:
+        return input_of(config, lambda own: with_run_error(expected_node)(own, pool, text))
+
     return NodeGroup(
         cluster=config.cluster_name,
         pool=pool,
         fallback_types=[one for one in pool.fallback_types if config.memory.get(one, inf) >= least],
         image=without_dependencies(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data)),
-        expected=machine_config.apply(with_run_error(partial(expected_node, config, pool))),
+        expected=machine_config.apply(expected),
         # The hash need not be secret: the machine config contains long random keys, so it cannot be
         # guessed from the hash.
         config=pulumi.Output.unsecret(

@@ -22,6 +22,7 @@ from oxide_components.facts.versions import gateway_api_of
 from oxide_components.kubernetes.definitions import once_defined
 from oxide_components.kubernetes.helm_release import RELEASE_TIMEOUT, helm_release
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
+from oxide_components.settings.outputs import input_of
 
 from .assembly import Assembly
 from .composition import compose
@@ -226,16 +227,17 @@ def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
     """Convert the cluster's settings to `CiliumReleaseArgs`."""
     config, version = cluster.config, cluster.identity.cilium_version
     values: Any = computed(
-        lambda chart: cilium_values(
+        lambda chart, own: cilium_values(
             control_plane_count=config.control_planes,
             worker_count=config.untainted_workers,
             network_cidr=str(config.network.cidr),
             pod_cidr=str(config.pod_cidr),
             modes=config.cilium,
-            user_values=config.cilium.values,
+            user_values=own,
             version=chart,
         ),
         version,
+        input_of(config.cilium, lambda chart: chart.values),
     )
     if "cilium" in config.secret_keys:
         values = pulumi.Output.secret(values)

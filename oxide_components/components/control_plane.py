@@ -30,6 +30,7 @@ from oxide_components.nodes.resources.roster import Roster
 from oxide_components.nodes.resources.roster_props import RosterProps
 from oxide_components.servers.cluster_args import ClusterArgs, declare_node, machine_configuration
 from oxide_components.servers.config_check import after_config_check
+from oxide_components.servers.given_patches import patch_entries
 from oxide_components.servers.join import JoinArgs
 from oxide_components.servers.node_info import NodeInfo
 from oxide_components.servers.running_kubernetes import RunningKubernetes, RunningKubernetesProps
@@ -175,7 +176,7 @@ class ControlPlane(Part):
         cluster, first = args["cluster"], _planned(args)[0]
         node = NodeFacts(name=first.name, pool=first.pool, public=bool(args.get("public", True)))
         refuse_in_preview(self, cluster, is_restored=bool(args.get("restore_from")))
-        patches = args.get("config_patches", ())
+        patches = patch_entries(args.get("config_patches", ()))
         self._options = after_config_check(self, self.options, cluster, node, patches)
         scope, system = Operations(self).scope, standalone.wanted_system(cluster)
         with deferred_configs() as configs:
@@ -313,7 +314,7 @@ class ControlPlane(Part):
         cluster: ClusterArgs = {**args["cluster"], "kubernetes_version": self.kubernetes_version}
         after_roster = pulumi.ResourceOptions(depends_on=[self.roster])
         servers = servers.with_types(planned, after_roster)
-        patches = [*_certificate_patches(args), *args.get("config_patches", ())]
+        patches = [*_certificate_patches(args), *patch_entries(args.get("config_patches", ()))]
         self.nodes = []
         for node, endpoint, primary_ip in zip(planned, self.endpoints, primary_ips, strict=True):
             facts = NodeFacts(name=node.name, pool=node.pool, public=primary_ip is not None)

@@ -51,7 +51,7 @@ class ControlPlaneArgs(TypedDict):
     """Reverse DNS name, with `{name}` for the server's name. Default: the name from Hetzner."""
     load_balancer: NotRequired[LoadBalancerAccess | None]
     """Load balancer for the Kubernetes API, from `ApiLoadBalancer.access`. Default: none."""
-    config_patches: NotRequired[Sequence[str]]
+    config_patches: NotRequired[pulumi.Input[Sequence[str]]]
     """Strategic merge patches for the control planes, as YAML. Default: none."""
     workers: NotRequired[Sequence[RosterNode | PlannedNode]]
     """

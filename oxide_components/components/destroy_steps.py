@@ -61,7 +61,7 @@ def destroy_guard(
             **vars(_network(config, network_id)),
             pools=[naming.CONTROL_PLANE_POOL, *{pool.name: None for pool in config.pools}],
             stack=stack_label(),
-            own_network=config.network.id is None,
+            own_network=config.network.given("id") is None,
             delete_volumes=config.delete_volumes,
         ),
         # Protect the guard too, so that deletion protection also stops a destroy without a preview.

@@ -7,7 +7,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.engine.argument_keys import key_problems, require_mapping
-from oxide_components.engine.component import with_run_error
+from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.errors import WARNING, Problem, refuse, show
 from oxide_components.facts import naming
 from oxide_components.facts.firewall_rules import (
@@ -87,7 +87,7 @@ class Firewall(Part):
             pulumi.log.warn(problem.as_argument().text(self.title), self)
         self.declare(explicit)
 
-    def declare(self, args: FirewallArgs, current: str = "") -> None:
+    def declare(self, args: FirewallArgs, current: pulumi.Input[str] = "") -> None:
         """
         Declare the two firewalls. For Oxide's internal use.
 
@@ -100,21 +100,26 @@ class Firewall(Part):
             {"control_plane_id": self.control_plane_id, "worker_id": self.worker_id}
         )
 
-    def _firewall(self, role: Role, args: FirewallArgs, current: str) -> pulumi.Output[int]:
-        def rules(admin_cidrs: Sequence[str]) -> list[hcloud.FirewallRuleArgs]:
+    def _firewall(
+        self, role: Role, args: FirewallArgs, current: pulumi.Input[str]
+    ) -> pulumi.Output[int]:
+        @with_run_error
+        def rules(
+            admin_cidrs: Sequence[str], extra: Sequence[ExtraRule], own: str
+        ) -> list[hcloud.FirewallRuleArgs]:
             # The hcloud provider rejects empty values, so pass None instead.
             return [
                 hcloud.FirewallRuleArgs(**{key: value or None for key, value in vars(one).items()})
-                for one in finished_rules(role, args, admin_cidrs, current)
+                for one in finished_rules(role, {**args, "extra_rules": extra}, admin_cidrs, own)
             ]
 
-        cluster = args["cluster_name"]
+        cluster, admins = args["cluster_name"], pulumi.Output.from_input(args["admin_cidrs"])
         label = naming.ROLE_WORKER if role == "worker" else naming.ROLE_CONTROL_PLANE
         firewall: pulumi.CustomResource = hcloud.Firewall(
             f"{self.pulumi_resource_name}-{label}",
             name=f"{cluster}-{label}",
             labels=naming.labels(cluster, role=label),
-            rules=pulumi.Output.from_input(args["admin_cidrs"]).apply(with_run_error(rules)),
+            rules=apply_all(rules, admins, args.get("extra_rules", ()), current),
             opts=self._child(),
         )
         refuse_if_moved(self, firewall, f"{cluster}-{label}")

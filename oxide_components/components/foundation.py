@@ -5,10 +5,16 @@ key, Talos snapshots and machine secrets.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import cast
 
 import pulumi
 
-from oxide_components.engine.component import child_options, unknown_if_skipped, with_run_error
+from oxide_components.engine.component import (
+    child_options,
+    computed,
+    unknown_if_skipped,
+    with_run_error,
+)
 from oxide_components.engine.properties import as_resolved
 from oxide_components.engine.scope import Scope
 from oxide_components.facts.firewall_rules import normalise
@@ -20,6 +26,7 @@ from oxide_components.identity.cluster_identity import ClusterIdentity
 from oxide_components.identity.new_secrets import unless_running
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER, PUBLIC
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.outputs import input_of
 
 from .api_load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
 from .firewall import Firewall, FirewallArgs
@@ -54,13 +61,21 @@ class Foundation:
     """
 
     def __init__(
-        self, config: ClusterConfig, identity: ClusterIdentity, parts: FoundationParts, scope: Scope
+        self,
+        config: ClusterConfig,
+        identity: ClusterIdentity,
+        check: pulumi.Resource,
+        parts: FoundationParts,
+        scope: Scope,
     ) -> None:
+        """All resources except the network wait for `check`, which validates the settings."""
+        self._check = check
         self.config, self.identity, self.scope = config, identity, scope
         self.network, self.secrets = parts.network, parts.secrets
         self.firewalls = [parts.firewall] if parts.firewall else []
-        for part in filter(None, (parts.network, parts.firewall, parts.image, parts.secrets)):
-            part.attach(identity)
+        parts.network.attach(identity)
+        for part in filter(None, (parts.firewall, parts.image, parts.secrets)):
+            part.attach(identity, check)
         self._declare_network()
         self.admin_cidrs = self._declare_firewalls()
         self.balancer = self._declare_load_balancer()
@@ -85,7 +100,7 @@ class Foundation:
             control_subnet_cidr=str(network.control_plane_subnet),
             worker_subnet_cidr=str(network.worker_subnet),
             network_zone=config.network_zone,
-            network_id=network.id,
+            network_id=as_resolved(input_of(network, lambda own: own.id)),
             nat_gateway=str(network.nat_gateway) if network.nat_gateway else None,
         )
         self.network.declare(args, protect=config.deletion_protection)
@@ -95,8 +110,11 @@ class Foundation:
         config, ports = self.config, self.config.firewall.worker_ports
         # Prefer the CIDRs from the settings, which are known in every preview. The autodetected
         # CIDRs are not known before the `ClusterIdentity` has stored them.
-        fixed = config.fixed_admin_cidrs if config.admin_cidrs else self.identity.admin_cidrs
-        current = with_run_error(current_cidr)() if config.allows_current else ""
+        fixed: pulumi.Input[Sequence[str]] = self.identity.admin_cidrs
+        if config.given("admin_cidrs"):
+            fixed = input_of(config, lambda own: own.fixed_admin_cidrs)
+        look_up = with_run_error(current_cidr)
+        current = input_of(config, lambda own: look_up() if own.allows_current else "")
         args = FirewallArgs(
             cluster_name=config.cluster_name,
             admin_cidrs=fixed,
@@ -104,11 +122,11 @@ class Foundation:
             worker_ingress_ports=ports,
             # Without workers, the control planes run the workloads.
             control_plane_ingress_ports=() if config.worker_count else ports,
-            extra_rules=config.firewall.rules,
+            extra_rules=as_resolved(input_of(config.firewall, lambda own: own.rules)),
         )
         for firewall in self.firewalls:
             firewall.declare(args, current)
-        return normalise([*config.fixed_admin_cidrs, current]) if current else fixed
+        return computed(_with_current, fixed, current) if current else fixed
 
     def _declare_load_balancer(self) -> ApiLoadBalancer | None:
         config = self.config
@@ -122,14 +140,14 @@ class Foundation:
             public=config.api.load_balancer == PUBLIC,
             type=config.api.load_balancer_type,
         )
-        options = self.scope.options(depends_on=[self.identity])
+        options = self.scope.options(depends_on=[self._check])
         return ApiLoadBalancer(self.scope.name("api"), args, options)
 
     def _declare_ssh_key(self) -> SshKey:
         props = SshKeyProps(
             cluster_name=self.config.cluster_name, uid=as_resolved(self.identity.uid)
         )
-        options = self.scope.options(depends_on=[self.identity])
+        options = self.scope.options(depends_on=[self._check])
         key = SshKey(self.scope.name("ssh-key"), props, options)
         unknown_if_skipped(key, "key_id")
         return key
@@ -137,8 +155,8 @@ class Foundation:
     def _declare_images(self, image: Image | None) -> pulumi.Input[Images]:
         """Look up the user's snapshots, or declare one for each architecture of the cluster."""
         images: pulumi.Input[Images]
-        if self.config.talos.image:
-            images = given_images(self.config.talos.image, self.scope.parent)
+        if given := input_of(self.config.talos, lambda own: own.image):
+            images = cast(Images, computed(given_images, given, self.scope.parent))
         else:
             self.own_images = {one: self._snapshot(one, image) for one in self.config.architectures}
             images = {name: snapshot.image_id for name, snapshot in self.own_images.items()}
@@ -193,3 +211,7 @@ class Foundation:
         self.secrets.machine_secrets = rotation.machine_secrets
         self.secrets.client_configuration = rotation.client_configuration
         return rotation
+
+
+def _with_current(fixed: Sequence[str], current: str) -> Sequence[str]:
+    return normalise([*fixed, current]) if current else fixed

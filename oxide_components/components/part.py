@@ -74,16 +74,16 @@ class Part(pulumi.ComponentResource):
         """
         return title_of(self)
 
-    def attach(self, identity: ClusterIdentity) -> None:
+    def attach(self, identity: ClusterIdentity, *after: pulumi.Resource) -> None:
         """
         Add this component to the cluster that `identity` belongs to.
 
-        Child resources that are declared afterwards depend on `identity`, and those at Hetzner get
-        the cluster's uid as a label.
+        Child resources that are declared afterwards depend on `identity` and `after`, and those at
+        Hetzner get the cluster's uid as a label.
         """
         self._identity = identity
-        after = pulumi.ResourceOptions(depends_on=[identity])
-        self._options = pulumi.ResourceOptions.merge(self.options, after)
+        waits = pulumi.ResourceOptions(depends_on=[identity, *after])
+        self._options = pulumi.ResourceOptions.merge(self.options, waits)
 
     def _child(self, **options: Any) -> pulumi.ResourceOptions:
         return child_options(self, self.options, **options)

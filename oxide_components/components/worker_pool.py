@@ -22,8 +22,10 @@ from oxide_components.servers.workers import (
     WorkerPoolArgs,
     declare_workers,
     worker_facts,
+    worker_patches,
 )
 from oxide_components.settings.checks.worker_pools import read_pool
+from oxide_components.settings.outputs import after_outputs
 
 from . import standalone
 from .control_plane import ControlPlane
@@ -86,9 +88,12 @@ class WorkerPool(Part):
         warning is logged.
         """
         join, pool = plan.join, plan.pool
+        if outputs := after_outputs(pool):
+            after = pulumi.ResourceOptions(depends_on=outputs)
+            self._options = pulumi.ResourceOptions.merge(self.options, after)
         if pool.size:
             node = worker_facts(pool, plan.nodes[0].name, join.get("public", True))
-            self._options = after_config_check(self, self.options, join, node, pool.config_patches)
+            self._options = after_config_check(self, self.options, join, node, worker_patches(pool))
         if "talosconfig" in join:
             self._finish(standalone.declare_pool(plan, self, self.options))
             return

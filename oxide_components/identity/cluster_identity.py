@@ -43,8 +43,8 @@ from .taken_names import other_stack_warning, taken_refusal
 
 class ClusterIdentityArgs(Ranges):
     """
-    The arguments of `ClusterIdentity`. They must be plain values instead of outputs, so that a
-    preview can compare them with the state.
+    The arguments of `ClusterIdentity`. Their values must be known in a preview, which compares them
+    with the state.
     """
 
     cluster_name: str

@@ -5,6 +5,7 @@ from dataclasses import fields
 
 from oxide_components.addons.gateway_api import unavailable_reason
 from oxide_components.engine.compression import unpack
+from oxide_components.engine.properties import is_known
 from oxide_components.errors import listed
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.facts.versions import gateway_api_of
@@ -38,7 +39,7 @@ def missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | N
 def change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
     """Return an error that lists the changed immutable settings."""
     changed = [
-        f"oxide:{one.metadata[SETTING]}: {before} cannot become {after}"
+        f"oxide:{one.metadata[SETTING]}: {before} cannot become {_shown(after)}"
         for one in fields(news)
         if SETTING in one.metadata
         and (before := getattr(olds, one.name)) != (after := getattr(news, one.name))
@@ -52,6 +53,10 @@ def change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
         "clusterName and move the workloads: docs/operations.md, 'Moving to a new cluster'."
     )
     return "\n  ".join([head, *changed, fix]) if changed else None
+
+
+def _shown(value: object) -> object:
+    return value if is_known(value) else "a value that is not known until the update"
 
 
 def undeclared_pools(olds: IdentityProps | None, news: IdentityProps) -> str | None:

@@ -21,6 +21,7 @@ from oxide_components.servers.workers import WorkerPoolArgs
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,
+    INPUT,
     Setting,
     descriptions,
     key_of,
@@ -152,7 +153,7 @@ def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> d
         found = {"$ref": f"#/types/{_declared(kind, types)}"}
         switch = BOOL_OR_MAPPING in (*notes, *(setting.notes if setting else ()))
         return {"oneOf": [{"type": "boolean"}, found]} if switch else found
-    if setting and setting.notes in _NUMBERS_TOO:
+    if setting and tuple(one for one in setting.notes if one != INPUT) in _NUMBERS_TOO:
         return {"oneOf": [_TEXT, {"type": "integer"}]}
     if get_origin(kind) is Literal and setting:
         # Declare an enum or a string, so that SDKs list the values but accept any string.

@@ -23,6 +23,7 @@ from oxide_components.talos.machine_config import (
 from oxide_components.talos.provider_functions import MachineSecrets
 
 from .config_report import reported
+from .given_patches import GivenPatches, patch_texts
 from .node_info import NodeInfo
 
 
@@ -63,7 +64,7 @@ def machine_configuration(
     machine_type: str,
     cluster: ClusterArgs,
     node: NodeFacts,
-    patches: Sequence[pulumi.Input[str]],
+    patches: Sequence[GivenPatches],
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
     """Generate a node's secret machine config. `patches` apply after the cluster-wide patches."""
@@ -81,7 +82,7 @@ def _generated(
     parent: pulumi.Resource,
     cluster: ClusterArgs,
     node: NodeFacts,
-    patches: Sequence[pulumi.Input[str]],
+    patches: Sequence[GivenPatches],
 ) -> pulumi.Output[str]:
     documents = worker_documents if machine_type == "worker" else control_plane_documents
     # Pass on only the fields that Oxide's own config documents need, so that the secrets are not
@@ -89,10 +90,14 @@ def _generated(
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
     own = dump(node)
 
-    def all_patches(of_all: Sequence[str], of_pool: Sequence[str], *known: Any) -> list[str]:
+    def all_patches(of_all: Sequence[str], of_pool: Sequence[Any], *known: Any) -> list[str]:
         of_cluster: Any = dict(zip(facts, known, strict=False))
         of_node = dict(zip(own, known[len(facts) :], strict=True))
-        return [to_patch(documents(of_cluster, load(NodeFacts, of_node))), *of_all, *of_pool]
+        return [
+            to_patch(documents(of_cluster, load(NodeFacts, of_node))),
+            *of_all,
+            *patch_texts(of_pool),
+        ]
 
     given = cluster.get("config_patches", []), list(patches)
     return provider_functions.machine_configuration(

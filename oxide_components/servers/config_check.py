@@ -24,6 +24,8 @@ from oxide_components.talos.config_validation import (
 from oxide_components.talos.machine_config import ClusterFacts, NodeFacts, with_own_patch
 from oxide_components.talos.secret_patch_gate import generate_after
 
+from .given_patches import GivenPatches, patch_texts
+
 if TYPE_CHECKING:
     # Import only for typing: it loads provider SDKs, which would slow down the plugin's start.
     from .cluster_args import ClusterArgs
@@ -34,7 +36,7 @@ class ConfigCheckProps(ValidatedProps):
     """The patches and settings to validate for one component's nodes."""
 
     component: str = ""
-    """Type and name of the component. Used as the prefix of error messages."""
+    """Type and name of the component, for error messages. Empty for a whole cluster."""
     cluster_name: str = ""
     node_name: str = ""
     """Name of the component's first node."""
@@ -47,6 +49,8 @@ class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
         return with_validation_state(olds, news)
 
     def check(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> Iterable[str]:
+        if not news.component:
+            return config_refusals(olds, news)
         if olds is None and _may_have_server(news):
             # This resource is new but the servers may already exist, because an older Oxide release
             # created them. Validate their configs with the rules for existing nodes.
@@ -72,7 +76,7 @@ def after_config_check(
     opts: pulumi.ResourceOptions | None,
     cluster: "ClusterArgs",
     node: NodeFacts,
-    patches: Sequence[pulumi.Input[str]],
+    patches: Sequence[GivenPatches],
 ) -> pulumi.ResourceOptions:
     """Declare a `ConfigCheck`, and return `opts` with a dependency on it, for the servers."""
     if owns_process():
@@ -81,12 +85,12 @@ def after_config_check(
     facts = {key: one for key, one in cluster.items() if key in ClusterFacts.__annotations__}
     argument = "cluster" if node.pool == CONTROL_PLANE_POOL else "join"
 
-    def profiles(known: Any, of_node: Any, of_all: Sequence[str], own: Sequence[str]) -> str:
+    def profiles(known: Any, of_node: Any, of_all: Sequence[str], own: Sequence[Any]) -> str:
         profile = NodeProfile(
             pool=node.pool,
             patches=[
                 *named_patches(f"{argument}.config_patches", of_all or (), secret=True),
-                *named_patches("config_patches", own, secret=True),
+                *named_patches("config_patches", patch_texts(own), secret=True),
             ],
             control_subnet=known["control_subnet_cidr"],
             worker_subnet=known["worker_subnet_cidr"],

@@ -12,7 +12,9 @@ from oxide_components.talos import dry_run
 from oxide_components.talos.machine_config import NodeFacts
 from oxide_components.talos.throwaway_secrets import throwaway_secrets
 
-Generate = Callable[[Any, NodeFacts, Sequence[pulumi.Input[str]]], pulumi.Output[str]]
+from .given_patches import GivenPatches, patch_entries, patch_texts
+
+Generate = Callable[[Any, NodeFacts, Sequence[GivenPatches]], pulumi.Output[str]]
 """Generates a machine config from `ClusterArgs`, `NodeFacts` and the node's config patches."""
 
 
@@ -21,7 +23,7 @@ def reported(
     machine_type: str,
     cluster: Mapping[str, Any],
     node: NodeFacts,
-    patches: Sequence[pulumi.Input[str]],
+    patches: Sequence[GivenPatches],
 ) -> pulumi.Output[str]:
     """Generate a node's machine config, as an output that resolves once `oxide config` has it."""
     config = generate(cluster, node, patches)
@@ -33,21 +35,22 @@ def reported(
             for key, value in cluster.items()
         }
         facts = {key: await inputs.resolved(value) for key, value in dump(node).items()}
-        shared = known.get("config_patches") or []
-        # If the whole list of cluster-wide patches is unknown, count it as one unknown patch.
-        given = [
-            await inputs.resolved(one)
-            for one in (*(shared if isinstance(shared, list) else [shared]), *patches)
-        ]
-        texts = [one for one in given if isinstance(one, str)]
+        shared = patch_entries(known.get("config_patches") or [])
+        given = [await inputs.resolved(one) for one in (*shared, *patches)]
+        texts = patch_texts([one for one in given if not _is_unknown(one)])
+        # Labels, annotations and the API's hostname can be unknown too.
+        unknown: dict[str, Any] = {
+            key: {} for key in ("labels", "annotations") if _is_unknown(facts.get(key))
+        }
+        omitted = {key: None for key in ("api_hostname",) if _is_unknown(known.get(key))}
         inputs.secrets += [one for one in texts if isinstance(one, SecretPatch)]
         is_new = isinstance(known["machine_secrets"], pulumi.Output)
         if (text := await config.future()) is None:
             # Generate it again from plain values: Pulumi skips invokes that use outputs of a new
             # resource.
             secrets = throwaway_secrets() if is_new else known["machine_secrets"]
-            plain = {**known, "machine_secrets": secrets, "config_patches": []}
-            text = await generate(plain, replace(node, **facts), texts).future()
+            plain = {**known, **omitted, "machine_secrets": secrets, "config_patches": []}
+            text = await generate(plain, replace(node, **facts | unknown), texts).future()
         desired = dry_run.DesiredConfig(
             cluster=_text(known["name"]),
             node=_text(facts["name"]),
@@ -55,7 +58,7 @@ def reported(
             machine_type=machine_type,
             text=text or "",
             has_placeholder_secrets=is_new,
-            unknown_patches=len(given) - len(texts),
+            unknown_patches=sum(map(_is_unknown, given)) + len(unknown) + len(omitted),
         )
         dry_run.send(config=desired, secrets=inputs.secrets)
 
@@ -82,6 +85,10 @@ class _Inputs:
         if is_masked and await output.is_secret():
             self.secrets.append(plain)
         return plain
+
+
+def _is_unknown(resolved: object) -> bool:
+    return isinstance(resolved, pulumi.Output)
 
 
 def _text(value: object) -> str:

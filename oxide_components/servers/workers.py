@@ -13,10 +13,12 @@ from oxide_components.facts import naming
 from oxide_components.facts.nodes import PlannedNode
 from oxide_components.hetzner.image_selection import image_for
 from oxide_components.hetzner.server import ServerPool
+from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 from oxide_components.talos.machine_config import NodeFacts
 
 from .cluster_args import declare_node, machine_configuration
+from .given_patches import GivenPatches, patch_entries
 from .join import JoinArgs
 from .node_info import NodeInfo
 
@@ -79,10 +81,14 @@ def worker_facts(
         name=as_resolved(server_name),
         pool=pool.name,
         public=as_resolved(public),
-        labels=pool.labels,
-        annotations=pool.annotations,
+        labels=as_resolved(input_of(pool, lambda own: own.labels)),
+        annotations=as_resolved(input_of(pool, lambda own: own.annotations)),
         taints=[vars(taint) for taint in pool.taints],
     )
+
+
+def worker_patches(pool: WorkerPoolConfig) -> list[GivenPatches]:
+    return patch_entries(input_of(pool, lambda own: own.config_patches))
 
 
 def worker_configuration(
@@ -90,7 +96,7 @@ def worker_configuration(
 ) -> pulumi.Output[str]:
     """Return a worker's secret machine config. `server_name` is empty for an autoscaled pool."""
     node = worker_facts(pool, server_name, join.get("public", True))
-    return machine_configuration("worker", join, node, pool.config_patches, parent)
+    return machine_configuration("worker", join, node, worker_patches(pool), parent)
 
 
 @dataclass(frozen=True, kw_only=True)

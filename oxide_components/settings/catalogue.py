@@ -148,17 +148,20 @@ class Catalogue:
 class Hetzner(Account):
     """A Hetzner account against which the settings are validated."""
 
-    def look(self, settings: "Settings") -> Catalogue | None:
+    def look(self, settings: "Settings", earlier: Catalogue | None = None) -> Catalogue | None:
         """
         Query Hetzner for the server types, locations and resources needed to validate `settings`.
 
         Return None if the API token is still unknown, as it can be in a preview. Errors of the
         hcloud client are not caught.
+
+        If `earlier` is given, only the network and the image that it lacks are queried. The run may
+        already have created subnets, which a new query would report as in use.
         """
         if not self.is_known:
             return None
         client = hetzner_client(self.token, self.endpoint, timeout=TIMEOUT, in_all=True)
-        return _look(client, settings)
+        return _with_network_and_image(client, settings, earlier or _look(client, settings))
 
 
 def _look(client: Client, settings: "Settings") -> Catalogue:
@@ -172,8 +175,6 @@ def _look(client: Client, settings: "Settings") -> Catalogue:
         servers = client.servers.get_all(label_selector=f"{LABEL_CLUSTER}={cluster}")
     server_types, locations = types.result(), zones.result()
     nodes = {node_name(one.name, one.labels): one for one in servers}
-    image = by_id(client.images, known(lambda: settings.talos.image_id, None))
-    network = by_id(client.networks, known(lambda: settings.network.id, None))
     has_new = own - nodes.keys()
     has_orders = known(lambda: _has_orders(settings, nodes), False)
     billing = None
@@ -200,9 +201,21 @@ def _look(client: Client, settings: "Settings") -> Catalogue:
         without_ipv6={
             name for name, one in nodes.items() if not (one.public_net and one.public_net.ipv6)
         },
-        network=network and _network(client, network, cluster, begun=bool(servers)),
-        image=image and ExistingImage(status=image.status, architecture=image.architecture),
     )
+
+
+def _with_network_and_image(client: Client, settings: "Settings", found: Catalogue) -> Catalogue:
+    network_id = None if found.network else known(lambda: settings.network.id, None)
+    if network := by_id(client.networks, network_id):
+        cluster = known(lambda: settings.cluster_name, "")
+        found = replace(
+            found, network=_network(client, network, cluster, begun=bool(found.servers))
+        )
+    image_id = None if found.image else known(lambda: settings.talos.image_id, None)
+    if image := by_id(client.images, image_id):
+        existing = ExistingImage(status=image.status, architecture=image.architecture)
+        found = replace(found, image=existing)
+    return found
 
 
 def catalogue_of(server_types: Sequence[Any]) -> Catalogue:

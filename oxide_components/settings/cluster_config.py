@@ -1,9 +1,11 @@
 """Loads and validates a cluster's configuration, and returns it as an immutable object."""
 
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from oxide_components.errors import (
     SECRET_TEXT,
@@ -20,7 +22,7 @@ from oxide_components.hetzner_client.account import Account, account_of
 from oxide_components.hetzner_client.client import ERRORS, suggested_fix
 from oxide_components.private_names import require
 
-from .catalogue import Hetzner
+from .catalogue import Catalogue, Hetzner
 from .checks.rules import problems, with_defaults
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
 from .groups import server_names
@@ -28,14 +30,19 @@ from .parsing.misplaced_keys import Misplaced, misplaced_keys
 from .parsing.reader import Reader
 from .parsing.stack_file import StackFile
 from .schema.charts import OFFICIAL
-from .schema.declaration import SECRET, from_program
+from .schema.declaration import SECRET, from_program, outputs_in
 from .schema.invalid_values import INVALID, known
 from .schema.settings import SETTINGS_BY_KEY, Settings
 
 if TYPE_CHECKING:
     import pulumi
 
+_R = TypeVar("_R")
+
 _TOKEN: Final = "hcloud:token"
+_MAY_BE_SECRET: Final = frozenset(
+    key for key, one in SETTINGS_BY_KEY.items() if SECRET in one.notes
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -68,6 +75,22 @@ class ClusterConfig(Settings):
     """
     memory: Mapping[str, float] = field(default_factory=dict)
     """Memory of each server type, in GB; empty if Hetzner did not answer."""
+    catalogue: Catalogue | None = field(default=None, repr=False, compare=False)
+    late: "pulumi.Output[ClusterConfig] | None" = field(default=None, repr=False, compare=False)
+    """The settings with their Outputs resolved and validated. None if they have no Outputs."""
+
+    def once_validated(self, read: "Callable[[ClusterConfig], _R]") -> "pulumi.Output[_R] | _R":
+        """
+        Call `read` once all Outputs are validated, and return its result, which is never secret.
+
+        Unlike with `input_of`, `read` can use `known` to do without a value that is unknown.
+        """
+        from pulumi import UNKNOWN
+
+        if self.late is None:
+            return read(self)
+        unknown: Any = UNKNOWN
+        return self.late.apply(lambda late: known(lambda: read(late), unknown))
 
     def stored(self, key: str, address: str) -> "pulumi.Input[str]":
         """
@@ -143,19 +166,35 @@ class ClusterConfig(Settings):
         """
         title = f"Cluster {name}"
         is_python = secret_keys is None and all(key.islower() for key in args)
-        config = cls.parse(
-            from_program(title, args),
-            secret_keys=secret_keys or (),
-            others=_plain_token(),
-            stack=name,
-            namespace=title,
-            hetzner=_hetzner(account),
-            told=told or (lambda problem: problem.as_argument(in_python=is_python)),
-        )
-        if secret_keys is not None:
+        told = told or (lambda problem: problem.as_argument(in_python=is_python))
+        given, hetzner = from_program(title, args), _hetzner(account)
+
+        def read(
+            values: Mapping[str, Any], had_outputs: Mapping[str, bool], earlier: Catalogue | None
+        ) -> Any:
+            secret = {
+                re.split(r"[.\[]", path)[0] for path, is_secret in had_outputs.items() if is_secret
+            }
+            config = cls.parse(
+                from_program(title, values),
+                secret_keys={*(secret_keys or ()), *(secret & _MAY_BE_SECRET)},
+                others=_plain_token(),
+                stack=name,
+                namespace=title,
+                hetzner=hetzner,
+                told=told,
+                had_outputs=had_outputs,
+                earlier=earlier,
+            )
+            return config if secret_keys is not None else config.but(secret_keys=_MAY_BE_SECRET)
+
+        config: Self = read(given, {}, None)
+        if not outputs_in(given):
             return config
-        hidden = frozenset(key for key, one in SETTINGS_BY_KEY.items() if SECRET in one.notes)
-        return replace(config, secret_keys=hidden)
+        from .outputs import validated_later
+
+        again = partial(read, earlier=config.catalogue)
+        return config.but(late=validated_later(config, given, again, title))
 
     @classmethod
     def parse(
@@ -171,6 +210,8 @@ class ClusterConfig(Settings):
         namespace: str = "oxide",
         hetzner: Hetzner | None = None,
         told: Callable[[Problem], Problem | None] | None = None,
+        had_outputs: Mapping[str, bool] | None = None,
+        earlier: Catalogue | None = None,
     ) -> Self:
         """
         Parse and validate raw config values, which are strings or JSON-encoded structures.
@@ -186,13 +227,16 @@ class ClusterConfig(Settings):
             hetzner: If given, the settings are also validated against this account.
             told: A function that rewrites each problem to refer to a component's arguments, or
                 returns None to drop it. Omit it if the values come from a stack file.
+            had_outputs: See `Reader.had_outputs`.
+            earlier: The data from Hetzner, if a first pass has queried it.
 
         Raises one ConfigError that lists all problems.
         """
         reader = Reader(secret_keys, from_stack=told is None, file=file)
+        reader.had_outputs = had_outputs or {}
         settings = with_defaults(reader.settings(values, texts, stack))
         try:
-            catalogue = hetzner.look(settings) if hetzner else None
+            catalogue = hetzner.look(settings, earlier) if hetzner else None
         except ERRORS as error:
             catalogue, location = None, str(settings.given("location"))
             reason = f"and the server types could not be checked at Hetzner: {error}"
@@ -213,23 +257,27 @@ class ClusterConfig(Settings):
         if refused:
             raise ConfigError(refused)
         cost = monthly_cost(settings, catalogue) if catalogue else None
-        # If `admin_cidrs` is None, the user's public IP address is detected later. If no node has a
-        # public IP address, no firewall needs admin CIDRs.
-        current = (CURRENT,) if settings.allows_current else ()
-        admin_cidrs = settings.admin_cidrs and (*normalise(settings.fixed_admin_cidrs), *current)
-        if not settings.network.public_control_planes:
-            admin_cidrs = ()
+        admin_cidrs = known(lambda: _admin_cidrs(settings), settings.given("admin_cidrs"))
         return cls(
             **{**vars(settings), "admin_cidrs": admin_cidrs},
             network_zone=(catalogue.locations if catalogue else ZONES)[settings.location],
             secret_keys=frozenset(secret_keys),
             warnings=warnings,
+            catalogue=catalogue,
             memory=catalogue.memory if catalogue else {},
             unused_addresses=catalogue.unused_addresses if catalogue else {},
             cost=announcement(settings, catalogue, cost) if catalogue else "",
             monthly_cost=cost,
             prices=worker_prices(settings, catalogue) if catalogue else {},
         )
+
+
+def _admin_cidrs(settings: Settings) -> tuple[str, ...] | None:
+    """Return the normalized `adminCidrs`. None means that the user's IP address is detected."""
+    if not settings.network.public_control_planes:
+        return ()
+    current = (CURRENT,) if settings.allows_current else ()
+    return settings.admin_cidrs and (*normalise(settings.fixed_admin_cidrs), *current)
 
 
 def _hetzner(account: Account | None) -> Hetzner | None:

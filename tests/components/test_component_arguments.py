@@ -98,7 +98,7 @@ def test_ranges_are_checked_once_they_are_known() -> None:
             "taints[0].effect: NoSchedul is not one of NoSchedule",
         ),
         ({"config_patches": ["machine: ["]}, "config_patches[0]: "),
-        ({"labels": {"a": pulumi.Output.from_input("b")}}, "labels: contains an output"),
+        ({"taints": [pulumi.Output.from_input("b")]}, "taints[0]: an Output is not supported here"),
         ({"cout": 3}, "cout: 3 is set for a key that does not exist; did you mean count?"),
     ],
 )

@@ -177,7 +177,7 @@ def test_one_message_names_the_problems_of_all_components() -> None:
         "ControlPlane c-cp:talos_version: .* pass it to the Image",
         "ControlPlane c-cp:image: the argument is missing",
         "WorkerPool c-worker:cout: .* did you mean count",
-        "WorkerPool c-db:count: .* output",
+        "WorkerPool c-db:count: an Output is not supported here",
         "CiliumRelease c-cilium:hubble: all ",
     ):
         assert re.search(f"^{expected}", text, re.MULTILINE), f"{expected}\n{text}"

@@ -56,7 +56,7 @@ class _Offering(Hetzner):
     token: str = "planted"
     catalogue: Catalogue | Exception = OFFERS
 
-    def look(self, settings: Settings) -> Catalogue:
+    def look(self, settings: Settings, _earlier: object = None) -> Catalogue:
         assert settings.cluster_name == "oxide"
         if isinstance(self.catalogue, Exception):
             raise self.catalogue

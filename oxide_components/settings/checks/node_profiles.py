@@ -14,6 +14,7 @@ from oxide_components.facts.firewall_rules import Rule
 from oxide_components.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.formats.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.settings.cilium_values import merge
+from oxide_components.settings.schema.invalid_values import known
 
 from .cilium_conflicts import Agent
 from .firewall import valid_rules
@@ -97,10 +98,10 @@ def node_profiles(settings: "Settings") -> list[NodeProfile]:
     """Return the profiles of the control planes and of each pool that can have nodes."""
     lists, network = settings.talos.patches, settings.network
     common = named_patches("talos.patches.all", lists.all)
-    tunnel_port = Agent(merge(own_cilium_values(settings), settings.cilium.values)).tunnel_port
-
-    # The entry `current` in adminCidrs can resolve to any IPv4 address.
-    admins = settings.fixed_admin_cidrs + (("0.0.0.0/0",) if settings.allows_current else ())
+    # The patches can be validated while Helm values and firewall sources are still unknown.
+    own_values = own_cilium_values(settings)
+    tunnel_port = known(lambda: Agent(merge(own_values, settings.cilium.values)).tunnel_port, 0)
+    admins: tuple[str, ...] = known(lambda: _admin_cidrs(settings), ())
 
     def profile(pool: str, patches: Sequence[Patch], *, has_servers: bool) -> NodeProfile:
         role: Role = "controlPlane" if pool == CONTROL_PLANE_POOL else "worker"
@@ -112,7 +113,7 @@ def node_profiles(settings: "Settings") -> list[NodeProfile]:
             control_subnet=str(network.control_plane_subnet),
             worker_subnet=str(network.worker_subnet),
             admin_cidrs=admins if public else (),
-            rules=valid_rules(settings.firewall.rules, role) if public else (),
+            rules=known(lambda: valid_rules(settings.firewall.rules, role), ()) if public else (),
             tunnel_port=tunnel_port,
             has_wireguard=settings.cilium.encryption == "wireguard",
         )
@@ -126,3 +127,8 @@ def node_profiles(settings: "Settings") -> list[NodeProfile]:
             own = named_patches(f"workerPools[{index}].configPatches", pool.config_patches)
             profiles.append(profile(pool.name, [*workers, *own], has_servers=bool(pool.size)))
     return profiles
+
+
+def _admin_cidrs(settings: "Settings") -> tuple[str, ...]:
+    # The entry `current` can resolve to any IPv4 address.
+    return settings.fixed_admin_cidrs + (("0.0.0.0/0",) if settings.allows_current else ())

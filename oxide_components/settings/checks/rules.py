@@ -111,7 +111,8 @@ def with_defaults(settings: Settings) -> Settings:
 
     def with_source() -> BackupSettings:
         own = settings.backup
-        source = known(lambda: own.restore_from and snapshot_source(own.restore_from, own.bucket))
+        given = own.given("restore_from")
+        source = known(lambda: given and snapshot_source(own.restore_from or "", own.bucket), given)
         return own.but(restore_from=source)
 
     locations = known(lambda: settings.control_plane_locations or (settings.location,))

@@ -13,7 +13,7 @@ from oxide_components.facts.naming import api_hostname
 from oxide_components.facts.ports import KUBERNETES_API_PORT
 from oxide_components.formats.newer_documents import newer_parts
 from oxide_components.formats.paths import value_at
-from oxide_components.settings.schema.invalid_values import INVALID, InvalidSettingError, known
+from oxide_components.settings.schema.invalid_values import InvalidSettingError, Placeholder, known
 from oxide_components.settings.schema.settings import Settings
 
 from .machine_config_patches import documents, max_pods, user_patch_problems
@@ -62,7 +62,7 @@ def image_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def _patches(settings: Settings) -> dict[str, Sequence[str]]:
-    """Return each list of patches that could be parsed, by the path of its setting."""
+    """Return each list of patches that can be read, by the path of its setting."""
     own = settings.talos.patches
     found: dict[str, Sequence[str]] = {
         "talos.patches.all": own.given("all"),
@@ -72,7 +72,7 @@ def _patches(settings: Settings) -> dict[str, Sequence[str]]:
     with suppress(InvalidSettingError):
         for index, pool in enumerate(settings.worker_pools):
             found[f"workerPools[{index}].configPatches"] = pool.given("config_patches")
-    return {path: texts for path, texts in found.items() if texts is not INVALID}
+    return {path: texts for path, texts in found.items() if not isinstance(texts, Placeholder)}
 
 
 def patch_problems(settings: Settings) -> Iterator[Problem]:
@@ -152,7 +152,7 @@ def pod_problems(settings: Settings) -> Iterator[Problem]:
             )
             fix = f"use {addresses} or less, or a lower network.nodeCidrMaskSize in a new cluster"
             yield Problem(path, str(pods), reason, fix)
-    is_lowered = any(path.startswith("talos.patches.all") for path, _ in said)
+    is_lowered = any(pods for text in settings.talos.patches.all for pods in max_pods(text))
     if addresses < KUBELET_MAX_PODS and not is_lowered:
         reason = (
             f"gives a node {addresses} pod addresses, fewer than the {KUBELET_MAX_PODS} pods that "

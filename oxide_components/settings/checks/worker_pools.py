@@ -9,7 +9,7 @@ from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL, POOL_NODE_LABEL
 from oxide_components.facts.versions import AUTOSCALER_SINCE, parse
 from oxide_components.settings.parsing.reader import Reader
-from oxide_components.settings.schema.declaration import from_program
+from oxide_components.settings.schema.declaration import from_program, outputs_in
 from oxide_components.settings.schema.invalid_values import check, known
 from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 
@@ -26,14 +26,26 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
 
     Raises one ConfigError that lists all problems.
     """
-    reader = Reader(["configPatches"], from_stack=False)
-    given = from_program(f"WorkerPool {name}", args)
-    pool = reader.record("", {"name": name, **given}, WorkerPoolConfig)
-    reader.add_all(_joining_problems(pool, join))
-    # The Pulumi state is not available here, so assume that the pool exists already. Problems of
-    # level `ONLY_NEW` are then not errors.
-    refuse(f"WorkerPool {name}", reader.problems(may_exist=True)[0])
-    return pool.but(server_type=pool.server_type or Settings.worker_server_type)
+    title = f"WorkerPool {name}"
+
+    def read(values: Mapping[str, Any], had_outputs: Mapping[str, bool]) -> WorkerPoolConfig:
+        secret = [path for path, is_secret in had_outputs.items() if is_secret]
+        reader = Reader(["configPatches", *secret], from_stack=False)
+        reader.had_outputs = had_outputs
+        pool = reader.record("", {"name": name, **from_program(title, values)}, WorkerPoolConfig)
+        reader.add_all(_joining_problems(pool, join))
+        # The Pulumi state is not available here, so assume that the pool exists already. Problems
+        # of level `ONLY_NEW` are then not errors.
+        refuse(title, reader.problems(may_exist=True)[0])
+        return pool.but(server_type=pool.server_type or Settings.worker_server_type)
+
+    given = from_program(title, args)
+    pool = read(given, {})
+    if outputs_in(given):
+        from oxide_components.settings.outputs import validated_later
+
+        validated_later(pool, given, read, title)
+    return pool
 
 
 def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterator[Problem]:

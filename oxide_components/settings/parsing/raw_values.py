@@ -53,7 +53,7 @@ def structure(given: Any) -> Any:
         if not _is_deeper(value, go_yaml.MAX_DEPTH):
             try:
                 # Python's JSON parser also accepts NaN and lone surrogates.
-                text = json.dumps(value, ensure_ascii=False, allow_nan=False).encode()
+                text = json.dumps(value, ensure_ascii=False, allow_nan=False, default=repr).encode()
             except ValueError:
                 raise ParseError(
                     "contains NaN, infinity or invalid Unicode", "correct it"

@@ -21,8 +21,14 @@ from oxide_components.formats.secret_patches import PatchWithSecrets, SecretPatc
 from oxide_components.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.formats.split_keys import split_key
 from oxide_components.settings.schema import declaration as note
-from oxide_components.settings.schema.declaration import Setting, key_of, settings_of
-from oxide_components.settings.schema.invalid_values import INVALID
+from oxide_components.settings.schema.declaration import (
+    Setting,
+    Unresolved,
+    key_of,
+    outputs_in,
+    settings_of,
+)
+from oxide_components.settings.schema.invalid_values import INVALID, Pending
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
 
 from .changed_numbers import changed_number, changed_numbers
@@ -36,6 +42,10 @@ _PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
 Matches "SETTING URL" if the setting is under `addons` or `cilium` and the URL has credentials.
 """
 
+_NOT_SECRET: Final = (
+    "cannot be kept secret, because it appears in resource names, plans and messages"
+)
+
 
 class Reader(Report):
     """
@@ -43,6 +53,10 @@ class Reader(Report):
 
     A value that cannot be parsed is reported, and replaced with the placeholder `INVALID`.
     """
+
+    had_outputs: Mapping[str, bool] = {}
+    """For the second pass: the path of each setting that had an Output, and if it is secret."""
+    _takes_outputs = False
 
     def settings(self, values: Mapping[str, Any], texts: Collection[str], stack: str) -> Settings:
         """
@@ -65,11 +79,7 @@ class Reader(Report):
                 if self.from_stack:
                     command = f'pulumi config set {key} "$(pulumi config get {key})"'
                     fix = f"set it without --secret: `{command}`"
-                reason = (
-                    "cannot be kept secret, because it appears in resource names, plans and "
-                    "messages"
-                )
-                return self._invalid(key, raw, ParseError(reason, fix))
+                return self._invalid(key, raw, ParseError(_NOT_SECRET, fix))
             if raw == "null":
                 # Pulumi passes an empty value as "null".
                 return None
@@ -90,7 +100,22 @@ class Reader(Report):
 
             if meant := report_unknown(self, path, key, values[key], kind, self.accepts):
                 values = {meant: INVALID, **values}
-        return kind(**{one.name: self._setting(path, values, one) for one in declared.values()})
+        return kind(**{one.name: self._member(path, values, one) for one in declared.values()})
+
+    def _member(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
+        """Parse one setting, or return a `Pending` for it if it has Outputs."""
+        if self.from_stack or note.INPUT not in setting.notes:
+            return self._setting(above, values, setting)
+        path = inside(above, setting.key)
+        if self.had_outputs.get(path) and not self.is_secret(path):
+            fix = "if the value need not be secret, wrap it in `pulumi.Output.unsecret`"
+            return self._invalid(path, SECRET_TEXT, ParseError(_NOT_SECRET, fix))
+        # Parse it in any case, to report the errors in its plain parts now.
+        self._takes_outputs = True
+        parsed = self._setting(above, values, setting)
+        self._takes_outputs = False
+        outputs = outputs_in(values.get(setting.key))
+        return Pending(path, outputs) if outputs else parsed
 
     def _setting(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
         """
@@ -125,6 +150,11 @@ class Reader(Report):
 
         Report an error and return `INVALID` if the setting is required, or if it must not be empty.
         """
+        if path in self.had_outputs:
+            # A missing output of another stack is None. The default would remove what the
+            # argument used to have.
+            fix = "correct the Output, or remove the argument to use the default"
+            return self._invalid(path, value, ParseError("is an Output without a value", fix))
         if setting.default is MISSING:
             reason = "is missing" if value is None else "is empty"
             return self._invalid(path, value, ParseError(reason, setting.choices))
@@ -136,7 +166,9 @@ class Reader(Report):
     def _read(self, path: str, value: Any, setting: Setting) -> Any:
         """Coerce a value to the structure of its setting, and parse its parts recursively."""
         try:
-            value = shaped(value, setting)
+            value = value if isinstance(value, Unresolved) else shaped(value, setting)
+            if isinstance(value, Unresolved) or (_is_scalar(setting) and outputs_in(value)):
+                return INVALID if self._takes_outputs else self._not_plain(path)
             if setting.kind == "array":
                 return self._list(path, value, setting.entry)
             if setting.kind == "object":
@@ -227,6 +259,15 @@ class Reader(Report):
                 found[name] = read
         return found
 
+    def _not_plain(self, path: str) -> Any:
+        reason = "is not supported here, because Oxide needs this value to declare its resources"
+        fix = (
+            "use a literal, a value from `pulumi.Config`, or the result of a plain lookup such as "
+            "`hcloud.get_network`"
+        )
+        self.add(Problem(path, "an Output", reason, fix))
+        return INVALID
+
     def _invalid(self, path: str, value: Any, error: ParseError) -> Any:
         self._remember(path, value, error, "refused")
         return INVALID
@@ -249,3 +290,7 @@ class Reader(Report):
         probe = Reader()
         probe._setting("", {setting.key: value}, setting)
         return not any(probe.problems(may_exist=False))
+
+
+def _is_scalar(setting: Setting) -> bool:
+    return setting.kind not in ("array", "object")

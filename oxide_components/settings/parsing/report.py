@@ -12,7 +12,7 @@ from .stack_file import StackFile
 
 _PART: Final = re.compile(r'\["(?P<quoted>.*?)"\]|\[(?P<index>[0-9]{1,9})\]|\.?(?P<name>[^.\[]+)')
 
-_NOTHING: Final = frozenset({"", '""', "null"})
+_NOTHING: Final = frozenset({"", '""', "null", "an Output"})
 """
 The strings that messages show for a missing or empty value. They are not redacted, even if the
 setting is a secret.

@@ -7,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Final, Literal
 from oxide_components.facts import versions
 from oxide_components.formats.spellings import chosen
 
-from .declaration import BOOL_OR_MAPPING, Between, Format
+from .declaration import BOOL_OR_MAPPING, INPUT, Between, Format
 from .invalid_values import Part
 from .kinds import ChartVersion, CiliumVersion, Path, Seconds
 
@@ -88,7 +88,7 @@ class Chart(Part):
 
     version: ChartVersion = ""
     """Version of the Helm chart."""
-    values: Mapping[str, Any] = field(default_factory=dict)
+    values: Annotated[Mapping[str, Any], INPUT] = field(default_factory=dict)
     """Helm values, deep-merged into Oxide's defaults. Lists are replaced, not merged."""
     chart: Path = ""
     """
@@ -152,7 +152,7 @@ class CiliumSettings(CiliumModes, Chart):
     Version of the Cilium chart. Default: new clusters get the version that this release of Oxide
     recommends, and existing clusters keep their version. A change restarts Cilium.
     """
-    values: Mapping[str, Any] = field(default_factory=dict)
+    values: Annotated[Mapping[str, Any], INPUT] = field(default_factory=dict)
     """
     Helm values, deep-merged into Oxide's defaults. Lists are replaced, not merged. A change
     restarts Cilium.

@@ -69,8 +69,17 @@ UNIQUE: Final = "unique"
 MAY_BE_EMPTY: Final = "may be empty"
 """Marks a string setting for which an empty string is a valid value that overrides the default."""
 
+INPUT: Final = "input"
+"""
+Marks a setting whose argument may be a Pulumi Output, or contain one. Its value must not decide
+which resources exist. Read it with `settings.outputs.input_of`.
+"""
+
 BOOL_OR_MAPPING: Final = "bool or mapping"
 """Marks a mapping that may also be given as `true` or `false`."""
+
+_OUTPUT: Final = "\0output"
+"""The key of the mapping that stands for an Output in JSON."""
 
 
 class Setting(NamedTuple):
@@ -163,16 +172,35 @@ def key_of(name: str) -> str:
     return first + "".join(map(str.capitalize, others))
 
 
+class Unresolved:
+    """The placeholder for a Pulumi Output or an awaitable in a component's arguments."""
+
+    def __init__(self, source: Any) -> None:
+        self.source = source
+
+    def __repr__(self) -> str:
+        return "Output"
+
+
+def outputs_in(value: Any) -> list[Unresolved]:
+    """Return the Outputs in a value that `from_program` has returned."""
+    if isinstance(value, Unresolved):
+        return [value]
+    inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+    return [found for one in inner for found in outputs_in(one)]
+
+
 def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
     """
     Convert a component's arguments to JSON values with camelCase top-level keys.
 
-    Raises ConfigError for a `pulumi.Output` or another object that is not a plain value.
+    Each `pulumi.Output` becomes an `Unresolved`. Raises ConfigError for other objects that are not
+    plain values.
     """
     found: dict[str, Any] = {}
     for name, value in args.items():
         try:
-            found[key_of(name)] = json.loads(json.dumps(value, default=_written))
+            found[key_of(name)] = _as_json(value)
             continue
         except OxideError as error:
             reason = str(error)
@@ -183,6 +211,24 @@ def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
         raise ConfigError([f"{title}:{name}: contains {reason}; use a plain value"])
     # Treat None as not set.
     return {key: value for key, value in found.items() if value is not None}
+
+
+def _as_json(argument: Any) -> Any:
+    outputs: list[Unresolved] = []
+
+    def written(value: Any) -> Any:
+        # Pulumi's SDK is slow to import, and the `oxide` command does not need it.
+        if type(value).__name__ in ("Output", "Unknown") or inspect.isawaitable(value):
+            value = Unresolved(value)
+        if not isinstance(value, Unresolved):
+            return _written(value)
+        outputs.append(value)
+        return {_OUTPUT: len(outputs) - 1}
+
+    def restored(mapping: dict[str, Any]) -> Any:
+        return outputs[mapping[_OUTPUT]] if outputs and _OUTPUT in mapping else mapping
+
+    return json.loads(json.dumps(argument, default=written), object_hook=restored)
 
 
 def _written(value: Any) -> Any:
@@ -200,9 +246,7 @@ def _written(value: Any) -> Any:
         return sorted(value, key=str)
     if isinstance(value, PathLike) or type(value).__module__ == "ipaddress":
         return str(value)
-    if (name := type(value).__name__) == "Output":
-        raise OxideError("an output, but settings must be known before resources are created")
-    raise OxideError(f"a value of the unsupported type {name}")
+    raise OxideError(f"a value of the unsupported type {type(value).__name__}")
 
 
 def without_pages(meaning: str) -> str:

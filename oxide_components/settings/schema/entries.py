@@ -9,7 +9,7 @@ from oxide_components.facts.firewall_rules import Protocol, Rule, normalise
 from oxide_components.formats.spellings import EVERY_PORT, MAX_PORT
 
 from . import kinds
-from .declaration import Between
+from .declaration import INPUT, Between
 from .invalid_values import InvalidSettingError, Part
 
 
@@ -80,7 +80,7 @@ class WorkerPoolConfig(Part):
     Counter for replacing all servers of the pool, 1 to 999. Increase it to create new servers and
     then drain and delete the old ones. A change replaces the nodes.
     """
-    labels: Mapping[str, kinds.LabelValue] = field(default_factory=dict)
+    labels: Annotated[Mapping[str, kinds.LabelValue], INPUT] = field(default_factory=dict)
     """
     Kubernetes labels of the nodes. Labels with a prefix in the domains `kubernetes.io` and `k8s.io`
     are rejected, because kubelets may not set them. The exceptions are `node.kubernetes.io`,
@@ -91,9 +91,9 @@ class WorkerPoolConfig(Part):
     Kubernetes taints of the nodes. Each is a string such as `key=value:NoSchedule`, or a mapping of
     `key`, `effect` and an optional `value`.
     """
-    annotations: Mapping[str, kinds.AnyText] = field(default_factory=dict)
+    annotations: Annotated[Mapping[str, kinds.AnyText], INPUT] = field(default_factory=dict)
     """Kubernetes annotations of the nodes."""
-    config_patches: tuple[kinds.Patch, ...] = ()
+    config_patches: Annotated[tuple[kinds.Patch, ...], INPUT] = ()
     """
     Machine config patches, applied after `talos.patches.workers`. A change may drain the nodes.
     """
@@ -143,9 +143,9 @@ class ExtraRule(Part):
     """Required. `tcp`, `udp`, `icmp`, `esp` or `gre`."""
     port: kinds.PortRange | None = None
     """Required for `tcp` and `udp`: a port, a range such as `"8000-8100"`, or `any`."""
-    source_cidrs: tuple[kinds.Range, ...] | None = None
+    source_cidrs: Annotated[tuple[kinds.Range, ...] | None, INPUT] = None
     """Required for direction `in`. IPv4 or IPv6 CIDRs from which traffic is allowed."""
-    destination_cidrs: tuple[kinds.Range, ...] | None = None
+    destination_cidrs: Annotated[tuple[kinds.Range, ...] | None, INPUT] = None
     """Required for direction `out`. IPv4 or IPv6 CIDRs to which traffic is allowed."""
     direction: kinds.RuleDirection = "in"
     """`in` or `out`. Once a firewall has an outbound rule, it drops all other outbound traffic."""

@@ -1,11 +1,11 @@
 """
-Lets validation continue after a setting could not be parsed.
+Lets validation continue without a setting that could not be parsed, or that is a Pulumi Output.
 
-Accessing such a setting raises InvalidSettingError, which ends the current check. That is safe,
-because the parse error is already reported and rejects the configuration.
+Accessing such a setting raises InvalidSettingError, which ends the current check. That is safe: a
+parse error rejects the configuration, and all checks run again once the Outputs have resolved.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import wraps
 from typing import Any, Final, ParamSpec, Self, TypeVar
@@ -15,30 +15,50 @@ from oxide_components.errors import Problem
 _Asked = ParamSpec("_Asked")
 _T = TypeVar("_T")
 
-INVALID: Final[Any] = object()
+
+class Placeholder:
+    """Takes the place of a value that cannot be read."""
+
+
+INVALID: Final[Any] = Placeholder()
 """The placeholder for a value that could not be parsed. Its error is already reported."""
 
 
+class Pending(Placeholder):
+    """The placeholder for a setting whose argument has Outputs. See `settings.outputs`."""
+
+    value: Any = None
+    """An Output with the validated value. None if the value is unknown in this preview."""
+    dependencies: Sequence[Any] = ()
+
+    def __init__(self, path: str, outputs: Sequence[Any]) -> None:
+        self.path, self.outputs = path, outputs
+
+
 class InvalidSettingError(Exception):
-    """A check accessed a setting that could not be parsed."""
+    """A check accessed a setting that has a placeholder."""
+
+    def __init__(self, name: str, placeholder: Placeholder = INVALID) -> None:
+        super().__init__(name)
+        self.placeholder = placeholder
 
 
 class Part:
     """
     The base class of the dataclasses that declare settings.
 
-    Reading a field whose value could not be parsed raises InvalidSettingError.
+    Reading a field that has a placeholder raises InvalidSettingError.
     """
 
     def __getattribute__(self, name: str) -> Any:
         value = super().__getattribute__(name)
-        if value is INVALID:
-            raise InvalidSettingError(name)
+        if isinstance(value, Placeholder):
+            raise InvalidSettingError(name, value)
         return value
 
     def given(self, name: str) -> Any:
         """
-        Return a field without raising InvalidSettingError, so the result may be `INVALID`.
+        Return a field without raising InvalidSettingError, so the result may be a placeholder.
 
         Use the result only to pass it on, or to test whether the field is set.
         """
@@ -48,7 +68,7 @@ class Part:
         """
         Return a copy with some fields changed.
 
-        Unlike `dataclasses.replace`, this also works if a field holds the placeholder `INVALID`.
+        Unlike `dataclasses.replace`, this also works if a field holds a placeholder.
         """
         return type(self)(**{**vars(self), **changes})
 
@@ -56,7 +76,7 @@ class Part:
 def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:
     """
     Call `value` and return its result. Return `otherwise` instead if the call reads a setting that
-    could not be parsed.
+    has a placeholder.
     """
     try:
         return value()
@@ -67,7 +87,7 @@ def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:
 def check(found_by: Callable[_Asked, Iterator[Problem]]) -> Callable[_Asked, Iterator[Problem]]:
     """
     Decorate a validation check, so that it stops without an error when it reads a setting that
-    could not be parsed.
+    has a placeholder.
     """
 
     @wraps(found_by)

@@ -22,7 +22,7 @@ from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 from . import kinds
 from .charts import Addons as Addons
 from .charts import CiliumSettings as CiliumSettings
-from .declaration import MAY_BE_EMPTY, NEVER_SHOWN, SECRET, Between, settings_of
+from .declaration import INPUT, MAY_BE_EMPTY, NEVER_SHOWN, SECRET, Between, settings_of
 from .entries import ExtraRule as ExtraRule
 from .entries import MetadataAccess as MetadataAccess
 from .entries import Taint as Taint
@@ -49,28 +49,28 @@ replace more workers at once, raise the pool's `generation`.
 class SnapshotBucket(Part):
     """An S3-compatible bucket that stores etcd snapshots."""
 
-    endpoint: str = ""
+    endpoint: Annotated[str, INPUT] = ""
     """
     Required. URL of the S3 endpoint, such as `https://fsn1.your-objectstorage.com` for Hetzner
     Object Storage in Falkenstein.
     """
-    bucket: str = ""
+    bucket: Annotated[str, INPUT] = ""
     """Required. Name of an existing bucket."""
-    region: str = ""
+    region: Annotated[str, INPUT] = ""
     """
     Region of the bucket. Default: the region in the hostname of a Hetzner endpoint, otherwise
     `us-east-1`.
     """
-    prefix: str = ""
+    prefix: Annotated[str, INPUT] = ""
     """Key prefix (folder) of the snapshots in the bucket. Default: `clusterName`."""
-    access_key: str = ""
+    access_key: Annotated[str, INPUT] = ""
     """
     S3 access key. Default: both keys come from the standard AWS sources, such as
     `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
     """
-    secret_key: Annotated[str, NEVER_SHOWN] = ""
+    secret_key: Annotated[str, NEVER_SHOWN, INPUT] = ""
     """S3 secret key. Set it with `--secret`."""
-    age_public_key: kinds.AgeKey | None = None
+    age_public_key: Annotated[kinds.AgeKey | None, INPUT] = None
     """
     Public [age](https://age-encryption.org) key with which snapshots are encrypted before the
     upload. Default: no encryption.
@@ -81,7 +81,7 @@ class SnapshotBucket(Part):
 class NetworkSettings(Part):
     """The private network, and the public IP addresses of the nodes."""
 
-    id: kinds.Id | None = None
+    id: Annotated[kinds.Id | None, INPUT] = None
     """
     ID of an existing Hetzner network in which to create the control plane and worker subnets. Its
     CIDR must equal `network.cidr`. `pulumi destroy` does not delete this network. Default: a new
@@ -172,14 +172,14 @@ class FirewallSettings(Part):
 class PatchSettings(Part):
     """Strategic merge patches for the Talos machine configs."""
 
-    all: tuple[Patch, ...] = ()
+    all: Annotated[tuple[Patch, ...], INPUT] = ()
     """Machine config patches for all nodes. A change may drain the nodes."""
-    control_planes: tuple[Patch, ...] = ()
+    control_planes: Annotated[tuple[Patch, ...], INPUT] = ()
     """
     Machine config patches for control planes, applied after `talos.patches.all`. A change may drain
     the nodes.
     """
-    workers: tuple[Patch, ...] = ()
+    workers: Annotated[tuple[Patch, ...], INPUT] = ()
     """
     Machine config patches for workers, applied after `talos.patches.all`. A change may drain the
     nodes.
@@ -190,7 +190,7 @@ class PatchSettings(Part):
 class TalosSettings(Part):
     """The Talos image, system extensions and machine config patches of the nodes."""
 
-    image: kinds.ImageReference | None = None
+    image: Annotated[kinds.ImageReference | None, INPUT] = None
     """
     Your own Hetzner snapshot with Talos, from which servers boot: its ID, or a label selector such
     as `os=talos`, which selects the newest matching snapshot of each architecture. Default: Oxide
@@ -411,14 +411,14 @@ class Settings(Part):
     """CIDR of the pods' IP addresses. Cannot be changed later."""
     service_cidr: IPv4Network = IPv4Network("10.0.8.0/21")
     """CIDR of the cluster IPs of Kubernetes Services, /12 to /28. Cannot be changed later."""
-    admin_cidrs: tuple[kinds.AdminRange, ...] | None = None
+    admin_cidrs: Annotated[tuple[kinds.AdminRange, ...] | None, INPUT] = None
     """
     IP addresses and CIDRs that are allowed to reach the Kubernetes API (port 6443 of the control
     planes) and the Talos API (port 50000 of all nodes). Include your own IPv4 address, or `current`
     for the public IPv4 address of the machine that runs `pulumi up`. Default: your public IP
     address at the time the cluster was created.
     """
-    api_hostname: kinds.HostName | None = None
+    api_hostname: Annotated[kinds.HostName | None, INPUT] = None
     """
     DNS name of the Kubernetes API for external clients, such as `api.example.com`. It is added to
     the certificates and used in the kubeconfig.

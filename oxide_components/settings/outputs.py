@@ -1,0 +1,156 @@
+"""
+Lets the settings that are marked `INPUT` be Pulumi Outputs.
+
+A component's arguments are validated twice. The first pass runs in the constructor. It leaves a
+`Pending` in each setting that has an Output, and skips the checks that need that setting. The
+second pass runs once all Outputs have resolved, and no resource gets any of their values before it
+has succeeded. In a preview, a setting with an unknown Output is still pending after that.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final, TypeVar, cast
+
+import pulumi
+
+from oxide_components.errors import OxideError, listed
+
+from .schema.declaration import Unresolved
+from .schema.invalid_values import InvalidSettingError, Part, Pending
+
+_P = TypeVar("_P", bound=Part)
+_R = TypeVar("_R")
+
+HINT_AFTER: Final = 30.0
+"""Seconds after which a preview names the Outputs that it still waits for."""
+
+
+def validated_later(
+    early: _P,
+    given: Mapping[str, Any],
+    read: Callable[[Mapping[str, Any], Mapping[str, bool]], _P],
+    title: str,
+) -> "pulumi.Output[_P] | None":
+    """
+    Start the second pass, and return its result. Return None if no argument has an Output.
+
+    Args:
+        early: The result of the first pass over the arguments `given`.
+        read: Validates the resolved arguments. It also gets the path of each setting that had an
+            Output, and whether that Output is secret.
+    """
+    if not (found := list(_pending(early))):
+        return None
+    outputs = {one: _output(one) for pending in found for one in pending.outputs}
+
+    async def second_pass() -> _P:
+        await _wait(outputs, found, title)
+        known = {one: await out.future() for one, out in outputs.items() if await out.is_known()}
+        secret = {one for one, out in outputs.items() if await out.is_secret()}
+        paths = {pending.path: not secret.isdisjoint(pending.outputs) for pending in found}
+        try:
+            return read(_replaced(given, known), paths)
+        except OxideError as error:
+            raise pulumi.RunError(str(error)) from None
+
+    late: pulumi.Output[_P] = pulumi.Output.from_input(second_pass())
+    for pending in found:
+        own = [outputs[one] for one in pending.outputs]
+        pending.value = _value_of(pending, own, early, late)
+        pending.dependencies = [one.apply(lambda _: None) for one in (late, *own)]
+    return late
+
+
+def input_of(settings: _P, read: Callable[[_P], _R]) -> "pulumi.Output[_R] | _R":
+    """
+    Return `read(settings)`, as an Output if it reads a setting that has an Output.
+
+    The result is secret or unknown only if a setting that it reads is. It has no dependencies:
+    Pulumi would otherwise delete a server together with a resource that its config came from.
+    """
+    try:
+        result = read(settings)
+        pending = next(_pending(result), None)
+        if pending is None:
+            return result
+    except InvalidSettingError as error:
+        pending = cast(Pending, error.placeholder)
+    if pending.value is None:
+        raise InvalidSettingError(pending.path, pending)
+    found: pulumi.Output[_R] = pending.value.apply(
+        lambda value: input_of(_replaced(settings, {pending: value}), read)
+    )
+    return found
+
+
+def after_outputs(settings: Part) -> list[pulumi.Input[pulumi.Resource]]:
+    """Return a `depends_on` value that waits for the second pass and the Outputs' resources."""
+    return [one for pending in _pending(settings) for one in pending.dependencies]
+
+
+def _output(argument: Unresolved) -> pulumi.Output[Any]:
+    return pulumi.Output.from_input(argument.source)
+
+
+async def _wait(
+    outputs: Mapping[Unresolved, pulumi.Output[Any]], found: list[Pending], title: str
+) -> None:
+    """Warn of a possible cycle, which Pulumi cannot detect."""
+    tasks = {one: asyncio.ensure_future(out.is_known()) for one, out in outputs.items()}
+    timeout = HINT_AFTER if pulumi.runtime.is_dry_run() else None
+    _, waiting = await asyncio.wait(tasks.values(), timeout=timeout)
+    if waiting:
+        paths = [one.path for one in found if any(tasks[own] in waiting for own in one.outputs)]
+        pulumi.log.warn(
+            f"{title} still waits for the Output in {listed(paths)}. An Output that depends on "
+            "the same cluster, such as on one of its servers, never resolves. In that case, "
+            "press Ctrl-C twice and remove the dependency"
+        )
+
+
+def _value_of(
+    pending: Pending, own: list[pulumi.Output[Any]], early: _P, late: pulumi.Output[_P]
+) -> pulumi.Output[Any]:
+    async def validated() -> Any:
+        settings = await late.future()
+        is_known = all([await one.is_known() for one in own])
+        is_secret = any([await one.is_secret() for one in own])
+        found = settings if is_known else pulumi.UNKNOWN
+        return pulumi.Output.secret(found) if is_secret else found
+
+    whole: pulumi.Output[_P] = pulumi.Output.from_input(validated())
+    return whole.apply(lambda settings: _at(pending, early, settings))
+
+
+def _at(pending: Pending, early: Any, late: Any) -> Any:
+    """Return the value that `late` has where `early` has `pending`."""
+    if early is pending:
+        return late
+    pairs = zip(_children(early), _children(late), strict=True)
+    return next(_at(pending, one, other) for one, other in pairs if pending in _pending(one))
+
+
+def _children(value: Any) -> list[Any]:
+    if isinstance(value, Part):
+        return list(vars(value).values())
+    return list(value) if isinstance(value, tuple) else []
+
+
+def _pending(value: Any) -> Iterator[Pending]:
+    if isinstance(value, Pending):
+        yield value
+    for one in _children(value):
+        yield from _pending(one)
+
+
+def _replaced(value: Any, values: Mapping[Any, Any]) -> Any:
+    """Return a copy of arguments or settings, with the placeholders in `values` replaced."""
+    if isinstance(value, Unresolved | Pending):
+        return values.get(value, value)
+    if isinstance(value, Part):
+        return value.but(**_replaced(vars(value), values))
+    if isinstance(value, dict):
+        return {key: _replaced(one, values) for key, one in value.items()}
+    if type(value) in (list, tuple):
+        return type(value)(_replaced(one, values) for one in value)
+    return value
