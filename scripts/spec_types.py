@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from oxide_components.components.specs import Argument, all_arguments, arguments_of
+from oxide_components.settings.component_arguments import Argument, all_arguments, arguments_of
 from oxide_components.settings.schema.declaration import Setting, descriptions, settings_of
 from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 

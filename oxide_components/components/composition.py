@@ -28,6 +28,12 @@ from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.ownership import labelled
 from oxide_components.hetzner_client.account import Account, account_of
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.component_arguments import (
+    argument_at,
+    arguments_of,
+    owner_advice,
+    with_argument_names,
+)
 from oxide_components.settings.schema.declaration import from_program, key_of, settings_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
@@ -38,7 +44,6 @@ from .image import Image
 from .network import Network
 from .operations import Operations
 from .part import Part
-from .specs import argument_at, arguments_of, owner_advice, with_argument_names
 from .talos_secrets import TalosSecrets
 from .worker_pool import open_control_plane
 
