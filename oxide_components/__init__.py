@@ -11,13 +11,16 @@ Create a cluster with one component:
 
 Or build the same cluster from separate components:
 
-    parts = {
-        "network": oxide.Network("network", {}),
-        "firewall": oxide.Firewall("firewall", {}),
-        "image": oxide.Image("image", {}),
-        "secrets": oxide.TalosSecrets("secrets", {}),
-    }
-    plane = oxide.ControlPlane("cp", {**parts, "cluster_name": "prod"})
+    plane = oxide.ControlPlane(
+        "cp",
+        {
+            "network": oxide.Network("network", {}),
+            "firewall": oxide.Firewall("firewall", {}),
+            "image": oxide.Image("image", {}),
+            "secrets": oxide.TalosSecrets("secrets", {}),
+            "cluster_name": "prod",
+        },
+    )
     oxide.WorkerPool("worker", {"control_plane": plane, "count": 3})
     oxide.CiliumRelease("cilium", {"control_plane": plane})
     pulumi.export("prod", plane.outputs)
@@ -64,14 +67,13 @@ if TYPE_CHECKING:
         WaitConditionDict,
         WorkerPoolDict,
     )
-    from .components.worker_pool import WorkerPool, WorkerPoolSpec
+    from .components.worker_pool import TaintArgs, WorkerPool, WorkerPoolArgs, WorkerPoolSpec
     from .errors import ConfigError, OxideError
     from .identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
     from .programs.program import load_config
     from .servers.cluster_args import ClusterArgs
     from .servers.join import JoinArgs
     from .servers.node_info import NodeInfo, RosterNode
-    from .servers.workers import TaintArgs, WorkerPoolArgs
     from .settings.cilium_values import cilium_values
     from .settings.cluster_config import ClusterConfig
     from .settings.schema.charts import CiliumModes
@@ -158,7 +160,6 @@ _MODULES = (
     "servers.cluster_args",
     "servers.join",
     "servers.node_info",
-    "servers.workers",
     "settings.cilium_values",
     "settings.cluster_config",
     "settings.schema.charts",

@@ -143,8 +143,8 @@ class Problem:
         The copy suggests no `pulumi config set` command. If `in_python` is true, the setting's name
         is converted to snake_case.
         """
-        name = _OWN_NAMES.sub(lambda own: _HUMP.sub(r"_\1", own[0]).lower(), self.setting)
-        return replace(self, setting=name if in_python else self.setting, correction=None)
+        name = snake_case(self.setting) if in_python else self.setting
+        return replace(self, setting=name, correction=None)
 
     def text(self, namespace: str = "oxide") -> str:
         """Format the problem as one line, with the key prefixed by the config namespace."""
@@ -161,6 +161,11 @@ class Problem:
             f"{spelled(self.fix)}{command}"
         )
         return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line)
+
+
+def snake_case(path: str) -> str:
+    """Convert the names that Oxide defines in a setting's path to those of Python arguments."""
+    return _OWN_NAMES.sub(lambda own: _HUMP.sub(r"_\1", own[0]).lower(), path)
 
 
 def inside(path: str, key: str) -> str:

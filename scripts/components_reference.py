@@ -20,6 +20,11 @@ from typing import Any, is_typeddict
 import pulumi
 
 import oxide_components
+from oxide_components.errors import snake_case
+from oxide_components.settings.schema.declaration import INPUT
+from oxide_components.settings.schema.settings import Settings
+
+from .settings_reference import declared_settings
 
 DOCUMENT = Path(__file__).parents[1] / "docs" / "reference.md"
 
@@ -33,17 +38,23 @@ This page lists the components that `oxide_components` exports. For examples, se
 
 Each component is called as `Component(name, args, opts)`, where `args` is a dictionary and `opts`
 is an optional `pulumi.ResourceOptions`. An argument of type `Input[...]` accepts a plain value or
-an output of another resource. All other arguments must be plain values."""
+[an Output](components.md#pass-outputs-as-arguments). All other arguments must be plain values."""
 
 _SETTINGS = (
     "[Configuration](configuration.md) has the type, default and meaning of each argument. "
-    "Write `control_planes` for the setting `controlPlanes`."
+    "Write `control_planes` for the setting `controlPlanes`. These arguments accept an Output: {inputs}."
 )
+
+_NOT_SHOWN = re.compile(r"\w+Args|ApiLoadBalancer|ClusterIdentity|LoadBalancerAccess|RosterNode|CiliumModes|ExtraRule|cilium_values")
+"""The exported names that only the standalone form of the components needs."""
+
+_INTERNAL = {"ways_in", "endpoints", "roster", "gate", "has_checked_address", "targets", "last"}
+"""The outputs that only the standalone form needs."""
 
 _DEFAULT = re.compile(r"\s*\bDefault: (.*?)\.(?=\s|$)")
 
 EXPORTED: dict[str, Any] = {
-    name: getattr(oxide_components, name) for name in sorted(oxide_components.__all__)
+    name: getattr(oxide_components, name) for name in sorted(oxide_components.__all__) if not _NOT_SHOWN.fullmatch(name)
 }
 
 
@@ -115,7 +126,7 @@ def outputs(component: type) -> list[Field]:
         for node in _definition(component).body
         if isinstance(node, ast.FunctionDef) and isinstance(vars(component)[node.name], property)
     ]
-    return [one for one in found if not one.name.startswith("_")]
+    return [one for one in found if not one.name.startswith("_") and one.name not in _INTERNAL]
 
 
 def other_types() -> list[type]:
@@ -134,7 +145,7 @@ def reference() -> str:
         for kind in argument_types(component):
             blocks += [f"### {kind.__name__}", _prose(kind), _inputs("Argument", fields(kind))]
         if not argument_types(component):
-            blocks.append(textwrap.fill(_SETTINGS, 100))
+            blocks.append(textwrap.fill(_SETTINGS.format(inputs=_settings_with_outputs()), 100))
         blocks.append(_inputs("Keyword argument", list(keyword_arguments(component))))
         cells = [(f"`{one.name}`", _linked(one.type), one.meaning) for one in outputs(component)]
         blocks.append(_table(("Output", "Type", "Description"), cells))
@@ -145,6 +156,11 @@ def reference() -> str:
     for function in filter(inspect.isfunction, EXPORTED.values()):
         blocks += [f"### {function.__name__}", _signature(function), _prose(function)]
     return "\n\n".join(filter(None, blocks)) + "\n"
+
+
+def _settings_with_outputs() -> str:
+    declared = declared_settings(Settings)
+    return ", ".join(f"`{snake_case(path)}`" for path, one, *_ in declared if INPUT in one.notes)
 
 
 def _definition(thing: Any) -> Any:

@@ -13,7 +13,7 @@ from oxide_components.addons.gateway_api import GatewayApi, GatewayApiProps, dig
 from oxide_components.addons.metadata_policy import metadata_rules
 from oxide_components.addons.objects import named, options_after
 from oxide_components.addons.random_secrets import IpsecKey, IpsecKeyProps
-from oxide_components.engine.argument_keys import key_problems, require_mapping
+from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import child_options, computed, with_run_error
 from oxide_components.engine.properties import as_resolved
 from oxide_components.errors import refuse
@@ -27,6 +27,7 @@ from oxide_components.settings.outputs import input_of
 from .assembly import Assembly
 from .composition import compose
 from .control_plane import ControlPlane
+from .forms import is_standalone
 from .spec_types import CiliumReleaseSettings
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
@@ -78,10 +79,8 @@ class CiliumRelease(pulumi.ComponentResource):
 
         CiliumRelease("cilium", {"control_plane": plane, "hubble": "ui"})
 
-    Declare it after all other components of the cluster. If you pass `control_plane`, the other
-    components create their resources only at this point, once the arguments of the whole cluster
-    have been validated together. The rolling update of the nodes is declared here too, because
-    nodes are only Ready once Cilium runs.
+    Declare it after all other components of the cluster. They create their resources only at this
+    point, once the arguments of the whole cluster have been validated together.
     """
 
     status: pulumi.Output[str]
@@ -92,13 +91,13 @@ class CiliumRelease(pulumi.ComponentResource):
     def __init__(
         self,
         name: str,
-        args: CiliumReleaseSpec | CiliumReleaseArgs | Assembly,
+        args: CiliumReleaseSpec,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
-        if not isinstance(args, Assembly):
-            require_mapping(f"CiliumRelease {name}", args)
-        if isinstance(args, Assembly) or "control_plane" in args:
-            cluster = args if isinstance(args, Assembly) else compose(name, args)
+        # `Cluster` passes its `Assembly`.
+        given: Any = args
+        if isinstance(given, Assembly) or not _is_standalone(f"CiliumRelease {name}", given):
+            cluster = given if isinstance(given, Assembly) else compose(name, given)
             opts = _options(cluster, opts)
             super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
             # If the Helm release got a new URN, Pulumi would adopt it under the new URN and then
@@ -111,7 +110,7 @@ class CiliumRelease(pulumi.ComponentResource):
         spec = "pass a ControlPlane as control_plane"
         with_run_error(refuse)(f"CiliumRelease {name}", key_problems(args, CiliumReleaseArgs, spec))
         super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
-        self._declare(name, args, opts)
+        self._declare(name, given, opts)
 
     def _declare(
         self,
@@ -175,6 +174,12 @@ class CiliumRelease(pulumi.ComponentResource):
                 spec=rule,
                 opts=opts.merge(own),
             )
+
+
+def _is_standalone(title: str, args: Mapping[str, Any]) -> bool:
+    return is_standalone(title, args, CiliumReleaseSpec, CiliumReleaseArgs) or (
+        "control_plane" not in args
+    )
 
 
 def _options(cluster: Assembly, given: pulumi.ResourceOptions | None) -> pulumi.ResourceOptions:

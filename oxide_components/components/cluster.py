@@ -4,7 +4,7 @@ resources.
 """
 
 from collections.abc import Sequence
-from typing import Any, cast
+from typing import Any, Final, cast
 
 import pulumi
 
@@ -26,6 +26,8 @@ from .network import Network
 from .talos_secrets import TalosSecrets
 from .typed_arguments import ClusterDict
 from .worker_pool import WorkerPool
+
+_DEFAULTS: Final[ClusterDict] = {}
 
 
 class Cluster(pulumi.ComponentResource):
@@ -60,27 +62,31 @@ class Cluster(pulumi.ComponentResource):
     def __init__(
         self,
         name: str,
-        args: ClusterConfig | ClusterDict | None = None,
+        args: ClusterDict = _DEFAULTS,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         """
         Declare the cluster. Raises one `pulumi.RunError` that lists all invalid arguments, if there
         are any.
 
-        `name` is the prefix of all Pulumi resource names, and the default of `cluster_name`.
+        `name` is the prefix of all Pulumi resource names, and the default of `cluster_name`. `args`
+        can also be the result of `load_config`.
         """
         account = account_of(opts)
         check = with_run_error(ClusterConfig.of)
-        config = args if isinstance(args, ClusterConfig) else check(name, args or {}, None, account)
+        given: Any = args or {}
+        config = given if isinstance(given, ClusterConfig) else check(name, given, None, account)
         own = pulumi.ResourceOptions.merge(
-            with_own_provider(name, opts, account=account, protected=config.deletion_protection),
+            with_own_provider(
+                name, opts, account=account, protected=config.deletion_protection, form=config.form
+            ),
             labelled(lambda: identity.uid),
         )
         super().__init__(naming.TYPE_CLUSTER, name, {}, own)
         scope = Scope(self, f"{name}-")
         identity = declare_identity(config, scope, opts.depends_on if opts else None)
         cluster = Assembly(config, account, identity, _parts(config, scope), scope)
-        CiliumRelease(scope.name("cilium"), cluster, scope.options())
+        CiliumRelease(scope.name("cilium"), cast(Any, cluster), scope.options())
 
         self._plane = plane = cluster.plane
         self.endpoint, self.join = plane.endpoint, plane.join

@@ -27,12 +27,14 @@ from oxide_components.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.hetzner.api import SERVER
 from oxide_components.hetzner.ownership import labelled
 from oxide_components.hetzner_client.account import Account, account_of
+from oxide_components.settings.argument_messages import for_program
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.component_arguments import (
+    NESTED_GROUPS,
     argument_at,
     arguments_of,
+    is_group,
     owner_advice,
-    with_argument_names,
 )
 from oxide_components.settings.schema.declaration import from_program, key_of, settings_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
@@ -45,7 +47,7 @@ from .network import Network
 from .operations import Operations
 from .part import Part
 from .talos_secrets import TalosSecrets
-from .worker_pool import open_control_plane
+from .worker_pool import ONLY_WITH_JOIN, open_control_plane
 
 _LINKS: Final[Mapping[str, type[Part]]] = {
     "network": Network,
@@ -58,7 +60,11 @@ The arguments of `ControlPlane` whose values are other components, with the clas
 have.
 """
 
-_EXPLICIT_KEYS: Final = "cluster_name, network_zone or config_contract"
+_STANDALONE_KEYS: Final = {
+    "network": "network_zone and cluster_name (an argument of the ControlPlane)",
+    "firewall": "cluster_name (an argument of the ControlPlane)",
+    "secrets": "config_contract",
+}
 
 _PROGRAM_TIMEOUT: Final = 10.0
 """
@@ -145,7 +151,10 @@ class _Specs:
         self._titles = {"ControlPlane": plane.title, "CiliumRelease": cilium}
         self._settings: dict[str, Any] = {"workers": 0}
         self.links: dict[str, Part] = {}
-        self._read("ControlPlane", plane.spec or {}, *_LINKS)
+        self._nested: set[str] = set()
+        self._read("ControlPlane", plane.spec or {}, *_LINKS, *NESTED_GROUPS)
+        for group in NESTED_GROUPS:
+            self._read_nested(group, self._plain(plane.title, group, (plane.spec or {}).get(group)))
         for key, kind in _LINKS.items():
             self._read_link(key, kind)
         self._settings["workerPools"] = [self._read_pool(pool) for pool in plane.pools]
@@ -169,10 +178,7 @@ class _Specs:
         self._problems += (one.text(title) for one in problems)
 
     def _plain(self, title: str, name: str, value: object) -> Any:
-        """
-        Return a copy of an argument's value. If it contains a Pulumi output, record a problem and
-        return None.
-        """
+        """Return a copy of an argument's value. If it is unsupported, record a problem instead."""
         try:
             return from_program(title, {name: value}).get(key_of(name))
         except ConfigError as error:
@@ -183,15 +189,39 @@ class _Specs:
         title, known = self._titles[component], arguments_of(component)
         self._report(title, unknown_arguments(spec, [*known, *links], owner_advice()))
         for name in (one for one in spec if one in known):
-            *groups, key = known[name].path.split(".")
-            target = self._settings
-            for group in groups:
-                target = target.setdefault(group, {})
-            value = self._plain(title, name, spec[name])
-            # `target` is not a dictionary if the user gave an invalid value for a whole group of
-            # settings, such as `backup`. Validation reports that later.
-            if value is not None and isinstance(target, dict):
-                target[key] = value
+            self._set(known[name].path, self._plain(title, name, spec[name]))
+
+    def _read_nested(self, path: str, value: Any) -> None:
+        """Read an argument of the `ControlPlane` that is nested like the settings."""
+        plane, argument = self._plane, argument_at(path)
+        if value is None:
+            return
+        if is_group(path) and isinstance(value, dict):
+            for key, inner in value.items():
+                self._read_nested(f"{path}.{key_of(key)}", inner)
+            return
+        if is_group(path):
+            reason, fix = "is not a plain mapping", "use a dictionary"
+        elif argument and argument.component != "ControlPlane":
+            reason = "belongs to a different component"
+            fix = f"pass it to the {argument.component} as {argument.name}"
+        elif argument and (plane.spec or {}).get(argument.name) is not None:
+            reason, fix = f"is also given as {argument.name}", "remove one of them"
+        else:
+            self._nested.add(path)
+            self._set(path, value)
+            return
+        self._report(plane.title, [Problem(path, "the argument", reason, fix).as_argument()])
+
+    def _set(self, path: str, value: Any) -> None:
+        *groups, key = path.split(".")
+        target = self._settings
+        for group in groups:
+            target = target.setdefault(group, {})
+        # `target` is not a dictionary if the user gave an invalid value for a whole group of
+        # settings, such as `backup`. Validation reports that later.
+        if value is not None and isinstance(target, dict):
+            target[key] = value
 
     def _read_link(self, key: str, kind: type[Part]) -> None:
         part, name = (self._plane.spec or {}).get(key), kind.__name__
@@ -202,7 +232,7 @@ class _Specs:
             fix = f'pass a component, such as oxide.{name}("{key}", {{}})'
         elif part.spec is None:
             reason = f"is a standalone {name}, which a ControlPlane cannot use"
-            fix = f"remove {_EXPLICIT_KEYS} from the arguments of {part.title}"
+            fix = f"remove {_STANDALONE_KEYS[key]} from the arguments of {part.title}"
         elif part.identity:
             reason, fix = "is part of a different cluster", f"declare another {name} for this one"
         else:
@@ -213,7 +243,8 @@ class _Specs:
 
     def _read_pool(self, pool: Part) -> dict[str, Any]:
         spec, known = pool.spec or {}, [one.name for one in settings_of(WorkerPoolConfig)]
-        self._report(pool.title, unknown_arguments(spec, [*known, "control_plane"], owner_advice()))
+        advice = owner_advice() | ONLY_WITH_JOIN
+        self._report(pool.title, unknown_arguments(spec, [*known, "control_plane"], advice))
         values = {key: self._plain(pool.title, key, spec[key]) for key in spec if key in known}
         return {**values, "name": values.get("name") or pool.pulumi_resource_name}
 
@@ -267,8 +298,11 @@ class _Specs:
                 # here, so one `WorkerPool` may use the name.
                 return None
             title = self._plane.pools[index].title
-        elif argument := argument_at(path):
+        elif path == "workerServerType":
+            # A pool without a server type has the default of this setting.
+            pools = (one for one in self._plane.pools if not (one.spec or {}).get("server_type"))
+            title, path = next(pools, self._plane).title, "server_type"
+        elif (argument := argument_at(path)) and argument.path not in self._nested:
             title = self._titles.get(argument.component, title)
             path = argument.name + path.removeprefix(argument.path)
-        reason, fix = map(with_argument_names, (problem.reason, problem.fix))
-        return replace(problem, namespace=title, setting=path, reason=reason, fix=fix).as_argument()
+        return for_program(replace(problem, namespace=title, setting=path), "composed")

@@ -13,7 +13,6 @@ import pulumi_hcloud as hcloud
 from oxide_components.bootstrap.api_gate import ApiGate
 from oxide_components.bootstrap.bootstrap import Bootstrap
 from oxide_components.bootstrap.bootstrap_refusals import BootstrapNode, BootstrapProps, Way
-from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import as_resolved, dump, load
@@ -39,8 +38,9 @@ from oxide_components.talos.provider_functions import talosconfig
 
 from . import standalone
 from .api_access import ApiAccess
-from .control_plane_args import ControlPlaneArgs, explicit_problems, is_explicit
+from .control_plane_args import ControlPlaneArgs, explicit_problems
 from .firewall import Firewall
+from .forms import is_standalone
 from .image import Image
 from .network import Network
 from .operations import Operations
@@ -48,6 +48,7 @@ from .part import Part
 from .provider_guard import ProviderGuard
 from .spec_types import ControlPlaneSettings
 from .talos_secrets import TalosSecrets
+from .typed_arguments import ApiDict, TalosDict
 
 
 class ControlPlaneSpec(ControlPlaneSettings):
@@ -67,6 +68,10 @@ class ControlPlaneSpec(ControlPlaneSettings):
     The cluster's firewalls. Required unless `public_nodes` of the `Network` is `none`. Default:
     none.
     """
+    talos: NotRequired[TalosDict]
+    """This component's settings under `talos`, nested as in `Cluster`. Default: none."""
+    api: NotRequired[ApiDict]
+    """This component's settings under `api`, nested as in `Cluster`. Default: none."""
 
 
 class ControlPlane(Part):
@@ -74,8 +79,9 @@ class ControlPlane(Part):
     The control plane nodes of a cluster. This component bootstraps etcd and provides the cluster's
     credentials.
 
-        parts = {"network": network, "firewall": firewall, "image": image, "secrets": secrets}
-        plane = ControlPlane("cp", {**parts, "count": 3, "server_type": "cx33"})
+        plane = ControlPlane(
+            "cp", {"network": network, "firewall": firewall, "image": image, "secrets": secrets}
+        )
 
     A new version, config patch or server type is applied in place, to one node at a time. No server
     is replaced. After this component, declare the `WorkerPool`s and then the `CiliumRelease`, which
@@ -96,12 +102,12 @@ class ControlPlane(Part):
     outputs: dict[str, Any]
     """
     The values to export as stack outputs, which the `oxide` command reads. Available once the
-    cluster's `CiliumRelease` is declared. Not available if you passed `ControlPlaneArgs`.
+    cluster's `CiliumRelease` is declared.
     """
     join: JoinArgs
     """
     The value to pass as `join` to a `WorkerPool` in another stack. Available once the cluster's
-    `CiliumRelease` is declared. Not available if you passed `ControlPlaneArgs`.
+    `CiliumRelease` is declared.
     """
     nodes: list[NodeInfo]
     """The control planes, in index order."""
@@ -135,7 +141,7 @@ class ControlPlane(Part):
     def __init__(
         self,
         name: str,
-        args: ControlPlaneSpec | ControlPlaneArgs,
+        args: ControlPlaneSpec,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
@@ -148,18 +154,17 @@ class ControlPlane(Part):
             after: Resources that are created before the first server, and deleted after the last
                 server.
         """
-        require_mapping(f"ControlPlane {name}", args)
         self._is_protected, self._after = protect, list(after)
         self.pools: list[Part] = []
         self.order_error: pulumi.RunError | None = None
         self.provider_guard = ProviderGuard()
-        if not is_explicit(args):
+        if not is_standalone(f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs):
             if args.get("credentials"):
                 # Start to watch for Kubernetes providers now. The program can declare one with this
                 # cluster's kubeconfig before the settings are parsed.
                 self.provider_guard.watch()
             is_protected = args.get("deletion_protection") is not False
-            opts = with_own_provider(name, opts, protected=is_protected)
+            opts = with_own_provider(name, opts, protected=is_protected, form="composed")
             super().__init__(naming.TYPE_CONTROL_PLANE, name, opts, args)
             return
         with_run_error(refuse)(f"ControlPlane {name}", explicit_problems(args))

@@ -80,15 +80,6 @@ class ControlPlaneArgs(TypedDict):
     """
 
 
-def is_explicit(args: Mapping[str, Any]) -> bool:
-    """
-    Return whether `args` are `ControlPlaneArgs`, for a standalone component, rather than a
-    `ControlPlaneSpec`.
-    """
-    own = ControlPlaneArgs.__required_keys__ - {"server_type", "location"}
-    return "network" not in args and not own.isdisjoint(args)
-
-
 def explicit_problems(args: Mapping[str, Any]) -> Iterator[Problem]:
     """
     Yield a problem for each invalid entry of `ControlPlaneArgs`. This includes mistakes that would

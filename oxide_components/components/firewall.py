@@ -6,7 +6,7 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.argument_keys import key_problems, require_mapping
+from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.errors import WARNING, Problem, refuse, show
 from oxide_components.facts import naming
@@ -29,6 +29,7 @@ from oxide_components.settings.checks.firewall import (
 from oxide_components.settings.checks.node_traffic import hetzner_firewall_problems
 from oxide_components.settings.schema.settings import ExtraRule, Role
 
+from .forms import is_standalone
 from .part import Part
 from .spec_types import FirewallSpec
 
@@ -73,11 +74,10 @@ class Firewall(Part):
     def __init__(
         self,
         name: str,
-        args: FirewallSpec | FirewallArgs,
+        args: FirewallSpec,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
-        require_mapping(f"Firewall {name}", args)
-        if "cluster_name" not in args:
+        if not is_standalone(f"Firewall {name}", args, FirewallSpec, FirewallArgs):
             super().__init__(naming.TYPE_FIREWALL, name, opts, args)
             return
         explicit = cast(FirewallArgs, args)

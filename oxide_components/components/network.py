@@ -5,12 +5,13 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumi_hcloud as hcloud
 
-from oxide_components.engine.argument_keys import key_problems, require_mapping
+from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.hetzner.moved import refuse_if_moved
 
+from .forms import is_standalone
 from .part import Part
 from .spec_types import NetworkSpec
 
@@ -59,7 +60,7 @@ class Network(Part):
     def __init__(
         self,
         name: str,
-        args: NetworkSpec | NetworkArgs,
+        args: NetworkSpec,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
@@ -69,9 +70,8 @@ class Network(Part):
             protect: Whether Pulumi rejects the deletion of the network. The setting
                 `deletion_protection` also enables this protection.
         """
-        require_mapping(f"Network {name}", args)
         self._is_protected = protect
-        if "cluster_name" not in args and "network_zone" not in args:
+        if not is_standalone(f"Network {name}", args, NetworkSpec, NetworkArgs):
             super().__init__(naming.TYPE_NETWORK, name, opts, args)
             return
         spec = "remove cluster_name and network_zone if you pass this Network to a ControlPlane"

@@ -137,7 +137,8 @@ def declare_pool(
     desired.
     """
     name, join = pool.pulumi_resource_name, plan.join
-    scope, rollout = Scope(pool, f"{name}-"), _pool_rollout(join)
+    scope = Scope(pool, f"{name}-")
+    rollout = replace(_pool_rollout(join), skip_nodes=plan.skip_nodes)
     system = wanted_system(join, join.get("held", ""))
     running = RunningKubernetes(
         scope.name("running-kubernetes"),

@@ -5,12 +5,13 @@ from typing import NotRequired, TypedDict, cast
 import pulumi
 import pulumiverse_talos as talos
 
-from oxide_components.engine.argument_keys import key_problems, require_mapping
+from oxide_components.engine.argument_keys import key_problems
 from oxide_components.engine.component import unknown_if_skipped, with_run_error
 from oxide_components.errors import refuse
 from oxide_components.facts import naming
 from oxide_components.talos.provider_functions import ClientConfiguration, MachineSecrets
 
+from .forms import is_standalone
 from .part import Part
 from .spec_types import TalosSecretsSpec
 
@@ -52,7 +53,7 @@ class TalosSecrets(Part):
     def __init__(
         self,
         name: str,
-        args: TalosSecretsSpec | TalosSecretsArgs,
+        args: TalosSecretsSpec,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
@@ -62,9 +63,8 @@ class TalosSecrets(Part):
             protect: Whether Pulumi rejects the deletion of the secrets. The setting
                 `deletion_protection` also enables this protection.
         """
-        require_mapping(f"TalosSecrets {name}", args)
         self._is_protected = protect
-        if "config_contract" not in args:
+        if not is_standalone(f"TalosSecrets {name}", args, TalosSecretsSpec, TalosSecretsArgs):
             super().__init__(naming.TYPE_TALOS_SECRETS, name, opts, args)
             return
         spec = "remove config_contract if you pass this TalosSecrets to a ControlPlane"

@@ -3,8 +3,8 @@ The `WorkerPool` component. It can be declared in the same program as its cluste
 program.
 """
 
-from collections.abc import Awaitable, Iterator, Mapping
-from typing import Any
+from collections.abc import Awaitable, Iterator, Mapping, Sequence
+from typing import Any, Final
 
 import pulumi
 
@@ -19,12 +19,11 @@ from oxide_components.servers.join import JoinArgs, separate_fields
 from oxide_components.servers.node_info import NodeInfo
 from oxide_components.servers.workers import (
     PlannedPool,
-    WorkerPoolArgs,
     declare_workers,
     worker_facts,
     worker_patches,
 )
-from oxide_components.settings.checks.worker_pools import read_pool
+from oxide_components.settings.checks.worker_pools import read_pool, read_skipped
 from oxide_components.settings.outputs import after_outputs
 
 from . import standalone
@@ -32,13 +31,40 @@ from .control_plane import ControlPlane
 from .operations import providers_of
 from .part import Part
 from .spec_types import WorkerPoolSettings
+from .typed_arguments import TaintDict
 
 
-class WorkerPoolSpec(WorkerPoolSettings):
-    """The arguments of a `WorkerPool` that forms a cluster together with other components."""
+class WorkerPoolSpec(WorkerPoolSettings, total=False):
+    """The arguments of a `WorkerPool`. Pass either `control_plane` or `join`."""
 
     control_plane: ControlPlane
-    """The control plane of the cluster that the workers join."""
+    """The control plane of a composed cluster in the same program. Default: none."""
+    join: pulumi.Input[JoinArgs]
+    """
+    The output `join` of a cluster, which can be in another stack. Such a pool cannot have
+    `autoscale`. Default: none.
+    """
+    rdns: str | None
+    """
+    Only with `join`: reverse DNS name of the public IP addresses, where `{name}` is the server's
+    name. Default: set by Hetzner.
+    """
+    skip_nodes: Sequence[str] | None
+    """
+    Only with `join`: names of the pool's broken nodes, to skip in config changes, upgrades and
+    server type changes. Default: none.
+    """
+
+
+WorkerPoolArgs = WorkerPoolSpec
+TaintArgs = TaintDict
+
+ONLY_WITH_JOIN: Final = {
+    "join": "remove either join or control_plane",
+    "rdns": "pass it to the Network",
+    "skip_nodes": "pass it to the ControlPlane, in rollout",
+}
+"""The arguments that only a pool with `join` has, and the fix for other pools."""
 
 
 class WorkerPool(Part):
@@ -61,7 +87,7 @@ class WorkerPool(Part):
     def __init__(
         self,
         name: str,
-        args: WorkerPoolSpec | WorkerPoolArgs,
+        args: WorkerPoolSpec,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         require_mapping(f"WorkerPool {name}", args)
@@ -73,7 +99,7 @@ class WorkerPool(Part):
             return
         plan = with_run_error(_planned)(name, args)
         if "talosconfig" in plan.join or plan.pool.size:
-            opts = with_own_provider(name, opts)
+            opts = with_own_provider(name, opts, form="pool")
         if (uid := plan.join.get("uid")) is not None:
             opts = pulumi.ResourceOptions.merge(opts, labelled(lambda: uid))
         super().__init__(naming.TYPE_WORKER_POOL, name, opts)
@@ -146,17 +172,18 @@ def _planned(name: str, args: Mapping[str, Any]) -> PlannedPool:
     ConfigError with all problems.
     """
     problems = [one.text(f"WorkerPool {name}") for one in _join_problems(args.get("join"))]
-    own = {key: value for key, value in args.items() if key not in ("join", "rdns")}
+    own = {key: value for key, value in args.items() if key not in ONLY_WITH_JOIN}
     # If `join` is invalid, use a placeholder, so that the pool's other arguments are still
     # validated.
     join: Any = {"public": False} if problems else separate_fields(args["join"])
     try:
         pool = read_pool(name, own, join)
+        skipped = read_skipped(name, args.get("skip_nodes"), pool, join.get("name"))
     except ConfigError as error:
         problems += error.problems
     if problems:
         raise ConfigError(problems)
-    return PlannedPool(join=join, pool=pool, rdns=args.get("rdns"))
+    return PlannedPool(join=join, pool=pool, rdns=args.get("rdns"), skip_nodes=skipped)
 
 
 def _join_problems(join: object) -> Iterator[Problem]:

@@ -17,6 +17,7 @@ from pulumi.runtime.proto import engine_pb2, engine_pb2_grpc
 from oxide_components.errors import OxideError
 from oxide_components.facts.naming import PLAN_DATA
 from oxide_components.own_command import spelled
+from oxide_components.settings.argument_messages import Form, with_arguments
 
 _FAILED_REQUEST: Final = re.compile(
     r"talosctl \w+ on |HTTP \d{3}|https://\S+: |\[Errno |Connection "
@@ -45,6 +46,9 @@ A list that holds the last message printed to the terminal, so that it is not re
 empty unless `on_terminal` is active.
 """
 
+_form: list[Form] = ["stack"]
+"""A list that holds the form in which the program has given the settings."""
+
 _in_progress: set[str | None] = set()
 """URNs of the resources whose last message is a progress message."""
 
@@ -59,6 +63,16 @@ class WaitTimeoutError(OxideError):
 def report_to(engine: str) -> None:
     """Send all later progress and log messages to the Pulumi engine at this address."""
     _engine[:] = [engine]
+
+
+def word_for(form: Form) -> None:
+    """Name the settings in all later messages as a program of this form gives them."""
+    _form[:] = [form]
+
+
+def worded(message: str) -> str:
+    """Return a message with the commands and argument names that work in this project."""
+    return with_arguments(spelled(message), _form[0])
 
 
 @contextlib.contextmanager
@@ -148,7 +162,7 @@ def log_warning(urn: str | None, message: str) -> None:
 
 
 def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> None:
-    message = spelled(message)
+    message = worded(message)
     if _printed and _printed != [message]:
         _printed[:] = [message]
         prefix = "warning: " if severity == engine_pb2.WARNING else ""

@@ -10,6 +10,7 @@ from pulumi.resource import DependencyResource
 from pulumi.runtime import settings as runtime
 
 from oxide_components.hetzner_client.account import Account, account_of, hcloud_provider
+from oxide_components.settings.argument_messages import Form
 
 from .dependencies import without_dependencies
 from .life_cycle import LifeCycle, P
@@ -38,6 +39,9 @@ PROTECTED = "deletion_protection"
 The name of the provider property that says whether deletion protection is enabled. If it is
 enabled, the plugin answers `pulumi destroy` with advice on how to disable it.
 """
+
+FORM = "settings_form"
+"""The name of the provider property that says how the program gives the settings. See `Form`."""
 
 
 class Resource(pulumi.CustomResource, Generic[P]):
@@ -99,7 +103,13 @@ class Provider(pulumi.ProviderResource):
     """
 
     def __init__(
-        self, name: str, parent: pulumi.Resource | None, account: Account, *, protected: bool
+        self,
+        name: str,
+        parent: pulumi.Resource | None,
+        account: Account,
+        *,
+        protected: bool,
+        form: Form = "stack",
     ) -> None:
         warn_of_missing_plugin()
         properties = {
@@ -108,6 +118,7 @@ class Provider(pulumi.ProviderResource):
             HCLOUD_PROVIDER: account.provider or None,
             FOR_RESOURCES: True,
             PROTECTED: protected or None,
+            FORM: None if form == "stack" else form,
         }
         # Set `protect` explicitly, because the SDK cannot inherit it from a parent that was
         # declared in another language.
@@ -163,6 +174,7 @@ def with_own_provider(
     *,
     account: Account | None = None,
     protected: bool = False,
+    form: Form = "stack",
 ) -> pulumi.ResourceOptions | None:
     """
     Return a component's resource options with an Oxide provider named `<name>-oxide` added.
@@ -176,7 +188,7 @@ def with_own_provider(
         return opts
     _wait_in_turn()
     own = _started.pop(name, None) or Provider(
-        name, parent, account or account_of(opts), protected=protected
+        name, parent, account or account_of(opts), protected=protected, form=form
     )
     # Merge `opts` last, so that a provider in the caller's options takes precedence.
     return pulumi.ResourceOptions.merge(pulumi.ResourceOptions(providers=[own]), opts)

@@ -16,15 +16,14 @@ from pulumi.runtime import proto, rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
 from oxide_components.errors import OxideError
-from oxide_components.own_command import spelled
 from oxide_components.private_names import require
 
 from .life_cycle import LifeCycle, LifeCycles, P, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
-from .progress import end_progress, interrupt
+from .progress import end_progress, interrupt, word_for, worded
 from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
-from .resource import FOR_RESOURCES, PROTECTED, configured_account
+from .resource import FOR_RESOURCES, FORM, PROTECTED, configured_account
 from .run import Run
 from .shared_credentials import CREDENTIALS, NOT_RECORDED, SharedCredentials, expired
 
@@ -132,6 +131,7 @@ class Servicer(ProviderServicer):
         self._run = Run(account=configured_account(values))
         if values.get(PROTECTED):
             explain_protection()
+        word_for(values.get(FORM) or "stack")
         # Load the handlers now. The engine starts other plugins while it waits for this response.
         self._life_cycles()
         return proto.ConfigureResponse(
@@ -154,7 +154,7 @@ class Servicer(ProviderServicer):
         news = life_cycle.filled(olds, self._loaded(life_cycle, request, request.news))
         if life_cycle.shares_credentials:
             self._credentials.keep(news)
-        failures = [proto.CheckFailure(reason=spelled(one)) for one in life_cycle.check(olds, news)]
+        failures = [proto.CheckFailure(reason=worded(one)) for one in life_cycle.check(olds, news)]
         return proto.CheckResponse(inputs=_recorded(life_cycle, news), failures=failures)
 
     @_in_thread
@@ -257,7 +257,7 @@ def _credentials_in(inputs: Any) -> Any:
 
 def _message(error: Exception) -> str:
     is_for_people = isinstance(error, OxideError | RunError)
-    return spelled(str(error)) if is_for_people else f"{type(error).__name__}: {error}"
+    return worded(str(error)) if is_for_people else f"{type(error).__name__}: {error}"
 
 
 def _recorded(life_cycle: LifeCycle[Any], properties: Properties) -> Any:

@@ -13,11 +13,11 @@ import pulumi
 from pulumi.provider import ConstructResult
 
 from oxide_components.components.cluster import Cluster
-from oxide_components.components.worker_pool import WorkerPool
+from oxide_components.components.spec_types import WorkerPoolSettings
+from oxide_components.components.worker_pool import WorkerPool, WorkerPoolSpec
 from oxide_components.engine.servicer import ComponentInputs
 from oxide_components.facts import naming
 from oxide_components.hetzner_client.account import account_of
-from oxide_components.servers.workers import WorkerPoolArgs
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,
@@ -36,6 +36,8 @@ from oxide_components.talos import dry_run
 _ANY: Final = {"$ref": "pulumi.json#/Any"}
 _TEXT: Final = {"type": "string"}
 _SECRET: Final = {"type": "string", "secret": True}
+
+_UNKNOWN: Final = " Unlike most arguments, it can be unknown during a preview."
 
 _NUMBERS_TOO: Final = [get_args(kind)[1:] for kind in (ImageReference, PortRange)]
 """The `Annotated` metadata that identifies string settings which also accept an integer."""
@@ -71,7 +73,7 @@ def construct(
         # deleted before it.
         join = pulumi.Output.from_input(given["join"]).apply(lambda _: given.plain["join"])
         args["join"] = pulumi.Output.secret(join)
-        pool = WorkerPool(name, cast(WorkerPoolArgs, args), opts)
+        pool = WorkerPool(name, cast(WorkerPoolSpec, args), opts)
         return ConstructResult(pool.urn, {"serverIds": pool.server_ids})
     cluster = Cluster(
         name, ClusterConfig.of(name, plain_args, given.secret_keys, account_of(opts)), opts
@@ -84,9 +86,12 @@ def package_schema(version: str) -> dict[str, Any]:
     """Return the schema from which Pulumi generates SDKs and validates programs."""
     types: dict[str, Any] = {}
     pool = {**_properties(WorkerPoolConfig, types), "join": _ANY, "rdns": _TEXT}
+    pool["skipNodes"] = {"type": "array", "items": _TEXT}
+    texts = descriptions(WorkerPoolSettings) | descriptions(WorkerPoolSpec)
     pool_inputs = {
         key_of(name): {**pool[key_of(name)], "description": text}
-        for name, text in descriptions(WorkerPoolArgs).items()
+        for name, text in texts.items()
+        if name not in ("autoscale", "control_plane")
     }
     cluster = _component(Cluster, _properties(Settings, types), _CLUSTER_OUTPUTS)
     workers = _component(WorkerPool, pool_inputs, _POOL_OUTPUTS, "join", "count")
@@ -123,7 +128,9 @@ def _properties(kind: Any, types: dict[str, Any]) -> dict[str, Any]:
     return {
         setting.key: {
             **_type(setting.type, types, setting),
-            "description": without_pages(texts[setting.name]) + _default(setting),
+            "description": without_pages(texts[setting.name])
+            + _default(setting)
+            + _UNKNOWN * (INPUT in setting.notes),
         }
         for setting in settings_of(kind)
     }

@@ -1,8 +1,7 @@
 """Declare the servers of a worker pool."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import NotRequired, TypedDict
 
 import pulumi
 
@@ -21,56 +20,6 @@ from .cluster_args import declare_node, machine_configuration
 from .given_patches import GivenPatches, patch_entries
 from .join import JoinArgs
 from .node_info import NodeInfo
-
-
-class TaintArgs(TypedDict):
-    """One Kubernetes node taint."""
-
-    key: str
-    """Key of the taint."""
-    value: NotRequired[str]
-    """Value of the taint. Default: none."""
-    effect: str
-    """NoSchedule, PreferNoSchedule or NoExecute."""
-
-
-class WorkerPoolArgs(TypedDict):
-    """
-    The arguments of `WorkerPool`: the cluster to join, and the same fields as an entry of the
-    `workerPools` setting, with their names in snake_case.
-    """
-
-    join: pulumi.Input[JoinArgs]
-    """The cluster that the workers join, as returned by `Cluster.join`."""
-    count: int
-    """Number of workers; 0 keeps an empty pool."""
-    without: NotRequired[Sequence[int]]
-    """
-    Worker numbers to leave out of the pool. For example, `count=3` with `without=[2]` creates
-    workers 1 and 3. Default: none.
-    """
-    server_type: NotRequired[str]
-    """Hetzner server type of new workers. Default: cx33."""
-    fallback_server_types: NotRequired[Sequence[str]]
-    """Server types to try, in this order, if `server_type` is sold out. Default: none."""
-    name: NotRequired[str]
-    """Name of the pool, unique in the cluster. Used in server names and the `oxide/pool` node
-    label. Default: the component's name.
-    """
-    location: NotRequired[str]
-    """Hetzner location. Default: the location of the control planes."""
-    rdns: NotRequired[str | None]
-    """Reverse DNS name of public IPs, where {name} is the server name. Default: set by Hetzner."""
-    labels: NotRequired[Mapping[str, str]]
-    """Kubernetes node labels. Default: none."""
-    annotations: NotRequired[Mapping[str, str]]
-    """Kubernetes node annotations. Default: none."""
-    taints: NotRequired[Sequence[TaintArgs]]
-    """Kubernetes taints of the nodes. Default: none."""
-    config_patches: NotRequired[Sequence[str]]
-    """Strategic merge patches for this pool, as YAML. Default: none."""
-    generation: NotRequired[int]
-    """Increase this number to replace all servers of the pool. Default: 1."""
 
 
 def worker_facts(
@@ -116,6 +65,8 @@ class PlannedPool:
     """
     ordered_after: Sequence[pulumi.Resource] = ()
     """Servers that are created first, so that they get priority if capacity or quota runs out."""
+    skip_nodes: Sequence[str] = ()
+    """For a pool with its own rolling update: the nodes that this update skips."""
     is_composed: bool = False
     """Whether the pool was declared with `control_plane`, as part of a composed cluster."""
 

@@ -22,6 +22,7 @@ from oxide_components.hetzner_client.account import Account, account_of
 from oxide_components.hetzner_client.client import ERRORS, suggested_fix
 from oxide_components.private_names import require
 
+from .argument_messages import Form, for_program
 from .catalogue import Catalogue, Hetzner
 from .checks.rules import problems, with_defaults
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
@@ -37,6 +38,12 @@ from .schema.settings import SETTINGS_BY_KEY, Settings
 if TYPE_CHECKING:
     import pulumi
 
+    # mypy names a misspelled key only if the type of a parameter is one TypedDict. With this base,
+    # a `ClusterConfig` is accepted in place of the `ClusterDict` of a `Cluster`.
+    _Arguments = Any
+else:
+    _Arguments = object
+
 _R = TypeVar("_R")
 
 _TOKEN: Final = "hcloud:token"
@@ -46,7 +53,7 @@ _MAY_BE_SECRET: Final = frozenset(
 
 
 @dataclass(frozen=True, kw_only=True)
-class ClusterConfig(Settings):
+class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
     """The validated settings of one cluster, with data looked up at Hetzner."""
 
     network_zone: str
@@ -75,6 +82,8 @@ class ClusterConfig(Settings):
     """
     memory: Mapping[str, float] = field(default_factory=dict)
     """Memory of each server type, in GB; empty if Hetzner did not answer."""
+    form: Form = field(default="stack", compare=False)
+    """How the settings were given. Messages name them accordingly."""
     catalogue: Catalogue | None = field(default=None, repr=False, compare=False)
     late: "pulumi.Output[ClusterConfig] | None" = field(default=None, repr=False, compare=False)
     """The settings with their Outputs resolved and validated. None if they have no Outputs."""
@@ -166,7 +175,8 @@ class ClusterConfig(Settings):
         """
         title = f"Cluster {name}"
         is_python = secret_keys is None and all(key.islower() for key in args)
-        told = told or (lambda problem: problem.as_argument(in_python=is_python))
+        form: Form = "cluster" if is_python else "schema"
+        told = told or partial(for_program, form=form)
         given, hetzner = from_program(title, args), _hetzner(account)
 
         def read(
@@ -186,7 +196,8 @@ class ClusterConfig(Settings):
                 had_outputs=had_outputs,
                 earlier=earlier,
             )
-            return config if secret_keys is not None else config.but(secret_keys=_MAY_BE_SECRET)
+            hidden = _MAY_BE_SECRET if secret_keys is None else config.secret_keys
+            return config.but(secret_keys=hidden, form=form)
 
         config: Self = read(given, {}, None)
         if not outputs_in(given):

@@ -56,6 +56,9 @@ The component and argument name of each setting that does not follow `_GROUPS`, 
 to a different component or has a different name.
 """
 
+NESTED_GROUPS: Final = ("talos", "api")
+"""The groups whose settings `ControlPlane` accepts both as separate arguments and nested."""
+
 POOL_SETTINGS: Final = frozenset({"workers", "workersWithout", "workerServerType", "workerPools"})
 """
 The stack settings that define workers. Components have no arguments for them, because a program
@@ -92,6 +95,11 @@ def all_arguments() -> tuple[Argument, ...]:
     return tuple(walk(Settings, ""))
 
 
+def is_group(path: str) -> bool:
+    """Return whether the settings below `path` are separate arguments."""
+    return path in _GROUPS
+
+
 def arguments_of(component: str) -> dict[str, Argument]:
     """Return the arguments of one component by their names."""
     return {one.name: one for one in all_arguments() if one.component == component}
@@ -104,21 +112,6 @@ def argument_at(path: str) -> Argument | None:
     """
     around = (one for one in all_arguments() if re.match(rf"{re.escape(one.path)}\b", path))
     return max(around, key=lambda one: len(one.path), default=None)
-
-
-def with_argument_names(text: str) -> str:
-    """
-    Replace each setting name in a message with its component and argument name. For example,
-    `podCidr` becomes `Network's pod_cidr`.
-    """
-    # Skip ambiguous names: `controlPlanes` is also a value of `publicNodes`, and lowercase names
-    # such as `location` are also ordinary words.
-    names = {
-        one.path: f"{one.component}'s {one.name}"
-        for one in all_arguments()
-        if not one.path.isalpha() or not (one.path.islower() or one.path == "controlPlanes")
-    }
-    return re.sub(r"\b\w+(?:\.\w+)*", lambda word: names.get(word[0], word[0]), text)
 
 
 def owner_advice() -> dict[str, str]:

@@ -17,7 +17,7 @@ from oxide_components import (
 )
 from oxide_components.components.firewall import finished_rules
 
-from .recording import prepare, record
+from .recording import JOIN, prepare, record
 
 FIREWALL = {"cluster_name": "demo", "admin_cidrs": ["203.0.113.7/32"]}
 EVERYBODY = ExtraRule(protocol="tcp", port="50000", source_cidrs=("0.0.0.0/0",))
@@ -99,6 +99,7 @@ def test_ranges_are_checked_once_they_are_known() -> None:
         ),
         ({"config_patches": ["machine: ["]}, "config_patches[0]: "),
         ({"taints": [pulumi.Output.from_input("b")]}, "taints[0]: an Output is not supported here"),
+        ({"skip_nodes": ["demo-db-3"]}, "skip_nodes[0]: demo-db-3 is not a node of this pool"),
         ({"cout": 3}, "cout: 3 is set for a key that does not exist; did you mean count?"),
     ],
 )
@@ -108,6 +109,17 @@ def test_a_pool_is_held_to_the_rules_of_a_stack(
     (told,) = _refusal(WorkerPool, {**POOL, "join": join, **more})
 
     assert told.startswith(f"WorkerPool one:{problem}")
+
+
+@pytest.mark.parametrize("wrap", [dict, pulumi.Output.from_input], ids=["plain", "output"])
+def test_a_pool_with_join_skips_nodes(wrap: Any) -> None:
+    def program() -> None:
+        WorkerPool("one", {**POOL, "join": wrap(JOIN), "skip_nodes": ["demo-db-2"]})
+
+    found = record(program)
+    steps = [*found.of_type("oxide:index:Node"), *found.of_type("oxide:index:Roster")]
+
+    assert [one.inputs["skip_nodes"] for one in steps] == [["demo-db-2"]] * 3
 
 
 def test_public_workers_without_a_firewall_are_refused(join: JoinArgs) -> None:

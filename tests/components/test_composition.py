@@ -90,7 +90,7 @@ def _comparable(recorder: Recorder) -> Counter[str]:
 
     def text(one: recording.Registration) -> str:
         options = one.protect, one.ignore_changes, name(one.deleted_with), one.secret_inputs
-        differ = ("server_urn", "is_composed")
+        differ = ("server_urn", "is_composed", "settings_form")
         inputs = {key: value for key, value in sorted(one.inputs.items()) if key not in differ}
         needs = sorted(map(name, one.dependencies))
         if "c-network-worker" in needs:
@@ -193,6 +193,22 @@ def test_one_message_names_the_problems_of_all_components() -> None:
         ({"plane": {"rollout": {"workers_generation": 2}}}, "set generation in the WorkerPool"),
         ({"plane": {"backup": {"secrets_file": "x"}}}, "set secrets_file in the TalosSecrets"),
         ({"secrets": {"config_contract": "v1.13"}}, "secrets: the argument is a standalone"),
+        ({"plane": {"talos": {"extensions": []}}}, "pass it to the Image as extensions"),
+        ({"plane": {"api": {"allow_public": True}}}, "pass it to the Firewall as allow_public_api"),
+        ({"plane": {"api": "public"}}, "c-cp:api: the argument is not a plain mapping"),
+        ({"plane": {"api": {"load_balancer": "x"}}}, "c-cp:api.load_balancer: x is not a"),
+        (
+            {"plane": {"talos": {"disk_encrytion": True}}},
+            "did you mean ControlPlane's disk_encryption",
+        ),
+        (
+            {"plane": {"talos": {"patches": {"all": []}}, "cluster_config_patches": []}},
+            "c-cp:talos.patches.all: the argument is also given as cluster_config_patches",
+        ),
+        (
+            {"pools": {"db": {"count": 1, "skip_nodes": []}}},
+            "pass it to the ControlPlane, in rollout",
+        ),
         ({"pools": {"cp": {"count": 1}}}, "WorkerPool c-cp:name: cp is reserved"),
         (
             {"pools": {"worker": {"count": 1}, "b": {"count": 1, "name": "worker"}}},
@@ -208,6 +224,56 @@ def test_an_argument_that_cannot_work_is_rejected(specs: dict[str, Any], problem
     lines, _ = _failure(lambda: _compose(**specs))
 
     assert problem in "\n".join(lines)
+
+
+@pytest.mark.parametrize(
+    ("specs", "problem"),
+    [
+        ({"network": {"cluster_name": "c"}}, "Network c-network:cluster_name: .* ControlPlane$"),
+        (
+            {"network": {"cluster_name": "c", "pod_cidr": "10.8.0.0/16"}},
+            "Network c-network:cluster_name: .* ControlPlane$",
+        ),
+        ({"firewall": {"cluster_name": "c"}}, r".* remove cluster_name \(an .* ControlPlane\)"),
+        (
+            {"secrets": {"cluster_name": "c"}},
+            "TalosSecrets c-secrets:cluster_name: .* ControlPlane$",
+        ),
+        ({"plane": {"subnet_id": "1"}}, "ControlPlane c-cp:subnet_id: .* standalone"),
+        ({"cilium": {"kubeconfig": "x"}}, "CiliumRelease c-cilium:kubeconfig: .* standalone"),
+    ],
+)
+def test_a_key_of_the_standalone_form_is_one_problem(specs: dict[str, Any], problem: str) -> None:
+    (_, line), _ = _failure(lambda: _compose(**specs))
+
+    assert re.match(problem, line), line
+
+
+def test_a_key_of_the_composed_form_is_one_problem() -> None:
+    subnets = {"control_subnet_cidr": "10.0.0.0/24", "worker_subnet_cidr": "10.0.1.0/24"}
+    args: Any = {
+        "cluster_name": "c",
+        "cidr": "10.0.0.0/21",
+        "network_zone": "eu-central",
+        **subnets,
+    }
+    (_, line), _ = _failure(lambda: oxide.Network("n", {**args, "ipv6": False}))
+
+    assert line.startswith("Network n:ipv6: the argument is not supported by a standalone")
+
+
+def test_talos_and_api_can_be_nested() -> None:
+    flat = {"disk_encryption": True, "config_patches": [PATCH], "load_balancer": "private"}
+    nested = {
+        "talos": {"disk_encryption": True, "patches": {"control_planes": [PATCH]}},
+        "api": {"load_balancer": "private"},
+    }
+    plain, one, other = (
+        _comparable(record(lambda: _compose(plane=args) and None))  # noqa: B023
+        for args in ({}, flat, nested)
+    )
+
+    assert plain != one == other
 
 
 def test_all_components_need_the_same_hetzner_project() -> None:
@@ -430,10 +496,10 @@ def test_options_in_place_of_the_arguments_are_rejected(name: str) -> None:
 @pytest.mark.parametrize(
     ("component", "args", "problems"),
     [
-        (oxide.Network, {"cluster_name": "c", "cdir": "10.0.0.0/8"}, 5),
-        (oxide.Firewall, {"cluster_name": "c", "extra_rules": [{"port": 1}]}, 2),
+        (oxide.Network, {"cluster_name": "c", "network_zone": "z", "cdir": "10.0.0.0/8"}, 4),
+        (oxide.Firewall, {"cluster_name": "c", "admin_cidrs": [], "extra_rules": [{"port": 1}]}, 1),
         (oxide.TalosSecrets, {"config_contract": "v1.13", "file": "x"}, 1),
-        (oxide.ControlPlane, {"cluster": {**FACTS, "name": None}}, 7),
+        (oxide.ControlPlane, {"cluster": {**FACTS, "name": None}, "subnet_id": "1"}, 6),
         (oxide.WorkerPool, {"cout": 1}, 2),
         (oxide.WorkerPool, {"join": {"name": "c"}, "count": -1}, 16),
         (oxide.CiliumRelease, {"hubble": "ui"}, 3),

@@ -111,7 +111,8 @@ def test_that_test_covers_every_setting_that_may_be_an_output() -> None:
             elif one.members:
                 yield from missing(one.type, values, f"{above}{one.name}.")
             elif one.kind == "array" and one.entry.members:
-                yield from missing(one.entry.type, sum(values, []), f"{above}{one.name}.")
+                entries = [entry for value in values for entry in value]
+                yield from missing(one.entry.type, entries, f"{above}{one.name}.")
 
     assert list(missing(Settings, [everything(lambda _: "wrapped")], "")) == []
 

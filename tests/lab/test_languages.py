@@ -131,6 +131,9 @@ def in_yaml(lab: Lab, clone: Path) -> Iterator[Stack]:
     resources = project["resources"]
     resources["cluster"]["properties"] |= IN_THE_LAB
     west = {**resources["cluster"]["properties"], "clusterName": "west", "workers": 0}
+    # The first preview does not know this value.
+    peer = {"podAnnotations": {"example.com/peer": "${cluster.endpoint}"}}
+    west["cilium"] = {**west["cilium"], "values": peer}
     resources["west"] = {"type": "oxide:Cluster", "properties": west}
     resources["batch"]["properties"]["configPatches"] = [{"fn::secret": STORED_AS_SECRET}]
     (stack.project / "Pulumi.yaml").write_text(json.dumps(project))
@@ -140,8 +143,10 @@ def in_yaml(lab: Lab, clone: Path) -> Iterator[Stack]:
 
 
 def test_the_yaml_example_creates_the_resources_of_a_python_program(in_yaml: Stack) -> None:
-    in_yaml.up()
+    in_yaml.ok("up", "--yes")
 
+    releases = [one for one in in_yaml.resources() if one["urn"].endswith("Release::west-cilium")]
+    assert "https://127." in json.dumps(releases[-1]["inputs"]["values"]["podAnnotations"])
     readme = (in_yaml.project / "README.md").read_text()
     *_, access, nodes = re.findall(r"^    (\S.*)$", readme, re.MULTILINE)
     shown = typed(in_yaml.lab, in_yaml.project, f"{access}\n{nodes}").stdout

@@ -1,5 +1,6 @@
-"""Type checkers know the arguments of `Cluster`."""
+"""Type checkers know the arguments of the components."""
 
+import re
 from pathlib import Path
 
 from mypy import api
@@ -45,3 +46,41 @@ def test_a_wrong_name_and_a_wrong_value_fail_in_a_type_checker(tmp_path: Path) -
         "missing",
         "choice",
     ]
+
+
+MISSPELLED = """
+import pulumi
+import oxide_components as oxide
+
+text, plane = pulumi.Output.from_input("x"), oxide.ControlPlane.__new__(oxide.ControlPlane)
+oxide.Cluster("c", oxide.load_config())
+oxide.Cluster("c", {"admin_cidrs": [text], "network": {"id": text}, "talos": {"patches": {"all": [text]}}})
+oxide.WorkerPool("w", {"join": plane.join, "count": 1, "taints": ["a=b:NoSchedule"], "labels": {"a": text}})
+oxide.Cluster("c", {"wrokers": 3})
+oxide.Cluster("c", {"cilium": {"huble": "ui"}})
+oxide.Cluster("c", {"worker_pools": [{"name": "a", "cuont": 1}]})
+oxide.Network("n", {"cird": "10.0.0.0/16"})
+oxide.Firewall("f", {"admin_cirds": []})
+oxide.Image("i", {"extentions": []})
+oxide.TalosSecrets("s", {"secret_file": "x"})
+oxide.ControlPlane("p", {"talos": {"pathces": {}}})
+oxide.WorkerPool("w", {"control_plane": plane, "lables": {}})
+oxide.CiliumRelease("c", {"control_plane": plane, "vaules": {}})
+oxide.Image("i", {"talos_version": text})
+"""
+
+
+def test_a_type_checker_names_a_misspelled_key_and_an_output_that_must_be_plain(
+    tmp_path: Path,
+) -> None:
+    program = tmp_path / "misspelled.py"
+    program.write_text(MISSPELLED)
+
+    said, _, _ = api.run([str(program)])
+
+    assert re.findall(r'error: .*?(?:Extra key|TypedDict item) "(\w+)"', said) == [
+        *("wrokers", "huble", "cuont", "cird", "admin_cirds", "extentions", "secret_file"),
+        *("pathces", "lables", "vaules", "talos_version"),
+    ]
+    # The first calls are correct.
+    assert not re.search(r"misspelled.py:[1-8]: error", said), said

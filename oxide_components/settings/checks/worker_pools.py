@@ -1,17 +1,23 @@
 """Validates worker pools, both in `workerPools` and as arguments of a `WorkerPool`."""
 
 from collections.abc import Collection, Iterator, Mapping
+from fnmatch import fnmatchcase
 from typing import Any
 
-from oxide_components.errors import Problem, inside, refuse, show
+from oxide_components.errors import Problem, inside, listed, refuse, show
 from oxide_components.facts import kubernetes_labels as syntax
 from oxide_components.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
-from oxide_components.facts.naming import CONTROL_PLANE_POOL, DEFAULT_WORKER_POOL, POOL_NODE_LABEL
+from oxide_components.facts.naming import (
+    CONTROL_PLANE_POOL,
+    DEFAULT_WORKER_POOL,
+    POOL_NODE_LABEL,
+    server_name,
+)
 from oxide_components.facts.versions import AUTOSCALER_SINCE, parse
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.schema.declaration import from_program, outputs_in
 from oxide_components.settings.schema.invalid_values import check, known
-from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
+from oxide_components.settings.schema.settings import RolloutSettings, Settings, WorkerPoolConfig
 
 from .fallback_types import architecture_problem
 from .machine_config_patches import user_patch_problems
@@ -46,6 +52,29 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
 
         validated_later(pool, given, read, title)
     return pool
+
+
+def read_skipped(
+    name: str, given: object, pool: WorkerPoolConfig, cluster: object
+) -> tuple[str, ...]:
+    """
+    Parse and validate the argument `skip_nodes` of a `WorkerPool`. Raises ConfigError.
+
+    `cluster` is the cluster's name, or an Output, in which case any prefix is accepted.
+    """
+    title, reader = f"WorkerPool {name}", Reader(from_stack=False)
+    rollout = reader.record("", from_program(title, {"skip_nodes": given}), RolloutSettings)
+    names: tuple[str, ...] = known(lambda: rollout.skip_nodes, ())
+    prefix = cluster if isinstance(cluster, str) else "*"
+    nodes = [server_name(prefix, pool.name, one, pool.generation) for one in pool.numbers]
+    for index, node in enumerate(names):
+        if not any(fnmatchcase(node, one) for one in nodes):
+            fix = f"use one of {listed(nodes)}, or remove it" if nodes else "remove it"
+            reader.add(
+                Problem(f"skipNodes[{index}]", show(node), "is not a node of this pool", fix)
+            )
+    refuse(title, reader.problems(may_exist=True)[0])
+    return names
 
 
 def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterator[Problem]:

@@ -1,0 +1,115 @@
+"""Rewords messages about settings for a program that passes the settings as arguments."""
+
+import re
+from dataclasses import replace
+from functools import cache
+from typing import Any, Final, Literal
+
+from oxide_components.errors import Problem, snake_case
+
+from .component_arguments import argument_at
+from .schema.declaration import Setting, settings_of
+from .schema.settings import ExtraRule, Settings, SnapshotBucket, WorkerPoolConfig
+
+Form = Literal["stack", "schema", "cluster", "composed", "pool"]
+"""
+How the settings are given: in the stack's config, in another language, or in Python as arguments
+of a `Cluster`, of composed components, or of a `WorkerPool` with `join`.
+"""
+
+_OF_POOL: Final = {
+    "workers": "count",
+    "workersWithout": "without",
+    "workerServerType": "server_type",
+    "rollout.workersGeneration": "generation",
+}
+"""The arguments of `WorkerPool` that replace the settings of the default pool."""
+
+_PATH: Final = r"[a-z]\w*(?:\.[a-z]\w*|\[\d+\])*"
+_COMMAND: Final = re.compile(
+    rf"(?P<run>[Rr]un )?`pulumi config (?P<verb>set|rm)(?: --\w*)* '?(?P<path>{_PATH})'?"
+    r"(?: --)?(?: (?P<value>[^`&<]+)| < [^`]+)?`"
+)
+_KEYS: Final = re.compile(r"(?<=a mapping with the keys )[\w, ]+")
+_NAME: Final = re.compile(
+    rf'"(?:[^"\\\n]|\\.)*"|`[^`]* [^`]*`|(?<![\w./:-])(oxide:)?({_PATH})(?![\w/-])'
+)
+"""Matches a possible setting as group 2, and quoted values and commands, which must not change."""
+
+
+def for_program(problem: Problem, form: Form) -> Problem:
+    """Return a copy of a problem that names arguments, and suggests no `pulumi config` command."""
+    reason, fix = (with_arguments(text, form) for text in (problem.reason, problem.fix))
+    return replace(problem, reason=reason, fix=fix).as_argument(in_python=form != "schema")
+
+
+def with_arguments(message: str, form: Form) -> str:
+    """Replace the settings and the `pulumi config` commands in a message with arguments."""
+    if form == "stack":
+        return message
+    if form == "pool":
+        # All other settings belong to the cluster, which may have any form.
+        return message.replace("rollout.skipNodes", "skip_nodes")
+
+    def renamed(found: re.Match[str]) -> str:
+        prefix, path = found.groups()
+        # `location` is also an ordinary word, and `controlPlanes` a value of `publicNodes`.
+        is_word = path and path.isalpha() and path.islower()
+        is_value = path == "controlPlanes" and re.search("publicNodes|all, controlPlanes", message)
+        if not path or (not prefix and (is_word or is_value)):
+            return found[0]
+        return _argument(path, form, is_subject=bool(prefix)) or found[0]
+
+    def instruction(found: re.Match[str]) -> str:
+        if not _is_setting(found["path"]):
+            return found[0]
+        verb = "set" if found["verb"] == "set" else "remove"
+        name = _argument(found["path"], form, is_subject=False)
+        text = f"{verb} {name}" + (f" to {found['value']}" if found["value"] else "")
+        return text[0].upper() + text[1:] if found["run"] == "Run " else text
+
+    if form != "schema":
+        message = _KEYS.sub(lambda keys: " ".join(map(snake_case, keys[0].split(" "))), message)
+    return _COMMAND.sub(instruction, _NAME.sub(renamed, message))
+
+
+def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
+    """
+    Return the argument for a setting's path, or None if there is no such setting.
+
+    A subject begins a message, and is written as `Component:argument`.
+    """
+    if not _is_setting(path):
+        return snake_case(path) if form != "schema" and path in _entry_keys() else None
+    if form != "composed":
+        return "Cluster:" * is_subject + (path if form == "schema" else snake_case(path))
+    component, name = "ControlPlane", path
+    if path in _OF_POOL:
+        component, name = "WorkerPool", _OF_POOL[path]
+    elif path == "workerPools":
+        return "the WorkerPools"
+    elif entry := re.match(r"workerPools(\[\d+\])?\.?", path):
+        component, name = "WorkerPool", path[entry.end() :]
+    elif argument := argument_at(path):
+        component, name = argument.component, argument.name + path.removeprefix(argument.path)
+    return f"{component}:{snake_case(name)}" if is_subject else f"{component}'s {snake_case(name)}"
+
+
+def _is_setting(path: str) -> bool:
+    """Return whether a path names a setting, or something inside a setting's value."""
+    members: tuple[Setting, ...] = settings_of(Settings)
+    for key in re.findall(r"[a-z]\w*", path):
+        if (found := next((one for one in members if one.key == key), None)) is None:
+            return False
+        if found.kind == "object" and not found.members:
+            # The remaining keys are the user's, such as Helm values.
+            break
+        members = (found.entry if found.kind == "array" else found).members
+    return True
+
+
+@cache
+def _entry_keys() -> frozenset[str]:
+    """Return the keys of pools, rules and buckets, which messages also name without their path."""
+    kinds: tuple[Any, ...] = (WorkerPoolConfig, ExtraRule, SnapshotBucket)
+    return frozenset(one.key for kind in kinds for one in settings_of(kind))
